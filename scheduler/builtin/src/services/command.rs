@@ -183,16 +183,6 @@ pub struct Claim {
     pub home: Option<InstanceId>,
 }
 
-impl Claim {
-    pub(super) fn without_home(instance: InstanceId, ports: Vec<u16>) -> Claim {
-        Claim {
-            instance,
-            ports,
-            home: None,
-        }
-    }
-}
-
 /// A status update of an instance's task.
 #[derive(Clone, Debug)]
 pub struct Seen<'a> {

@@ -13,20 +13,16 @@ impl Services {
                 detail,
             })
         };
-        if let Some((invariant, detail)) = self.definitions.violation() {
+        let of_part = self.definitions.violation().or(self.instances.violation());
+        if let Some((invariant, detail)) = of_part.or(self.volumes.violation()) {
             return violation(invariant, detail);
         }
-        if let Some((number, _)) = self
-            .scales
-            .iter()
-            .find(|(id, _)| !self.definitions.has_number(id))
-        {
+        let mut scales = self.scales.iter();
+        if let Some((number, _)) = scales.find(|(id, _)| !self.definitions.has_number(id)) {
             return violation("who scales itself is there", format!("{number}"));
         }
-        if let Some((invariant, detail)) = self.instances.violation() {
-            return violation(invariant, detail);
-        }
-        for (id, row) in self.instances.iter().filter(|it| it.1.placed().is_none()) {
+
+        for (id, row) in self.instances.iter().filter(|it| it.1.is_pending()) {
             let service = self.numbered(id.service);
             if !service.is_some_and(|service| self.indexes.wants(service, row.configured)) {
                 return violation("who waits is wanted", format!("{id:?}"));
@@ -36,9 +32,7 @@ impl Services {
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
         }
-        if let Some((invariant, subject)) = self.volumes.violation() {
-            return violation(invariant, subject);
-        }
+
         if let Some(deployment) = self.stray_gate() {
             return violation(
                 "gates belong to running deployments",

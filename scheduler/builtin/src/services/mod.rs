@@ -229,9 +229,8 @@ impl Services {
                 groups,
                 others,
             } => {
-                return self
-                    .change(now, ChangeSet::new(changes, groups, others), out)
-                    .map(Some);
+                let set = ChangeSet::new(changes, groups, others);
+                return self.change(now, set, out).map(Some);
             }
             ServicesCommand::ChangeIndexes {
                 change,

@@ -113,6 +113,14 @@ impl Goal {
         let keeps = self.pace != Pace::Goes;
         configured == self.configured || (keeps && self.former.as_ref().is_some_and(is_kept))
     }
+
+    pub(super) fn to_former(&self) -> Former {
+        Former {
+            spec: Arc::clone(&self.spec),
+            version: self.version,
+            configured: self.configured,
+        }
+    }
 }
 
 /// How far an update may replace outdated instances.
@@ -258,6 +266,15 @@ impl InstanceRow {
             Stage::Waiting { since } => Some(since),
             Stage::Placed(_) => None,
         }
+    }
+
+    pub(super) fn is_pending(&self) -> bool {
+        self.placed().is_none()
+    }
+
+    /// Whether it is pending, or placed and not stopping.
+    pub(super) fn stays(&self) -> bool {
+        self.placed().is_none_or(|it| it.fate == Fate::Stays)
     }
 }
 

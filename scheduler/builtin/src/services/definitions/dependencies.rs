@@ -110,12 +110,7 @@ impl<'a> Graph<'a> {
                 let own = ServiceId::new(path).ok();
                 let own = own.and_then(|id| match self.changed.get_key_value(&id) {
                     Some((id, spec)) => spec.is_some().then_some(*id),
-                    None => self
-                        .current
-                        .services
-                        .range(&id..=&id)
-                        .next()
-                        .map(|(id, _)| id),
+                    None => Some(self.current.services.range(&id..=&id).next()?.0),
                 });
                 let all = own.into_iter().chain(self.below(path));
                 all.map(Node::Service).collect()

@@ -109,10 +109,7 @@ impl Definitions {
 
     /// Marks the newest version as incomplete, if it introduces a configuration.
     pub(crate) fn begin_release(&mut self, id: &ServiceId, now: Moment) {
-        let row = self
-            .services
-            .get(id)
-            .filter(|it| it.configured == it.version);
+        let row = self.service(id).filter(|it| it.configured == it.version);
         if let Some(row) = row.filter(|_| !level3::lacks_release_checks(now.level)) {
             self.update_record(id, row.version, |it| it.is_incomplete = true);
         }
@@ -120,7 +117,7 @@ impl Definitions {
 
     /// Records that the goal of a service has been rolled out.
     pub(crate) fn complete_release(&mut self, id: &ServiceId) {
-        if let Some(row) = self.services.get(id) {
+        if let Some(row) = self.service(id) {
             self.update_record(id, row.goal.configured, |it| it.is_incomplete = false);
         }
     }
@@ -128,8 +125,7 @@ impl Definitions {
     /// Records which task has the logs of a configuration's failure.
     pub(crate) fn record_failed_task(&mut self, id: &ServiceId, task: &str, now: Moment) {
         if let Some(row) = self
-            .services
-            .get(id)
+            .service(id)
             .filter(|_| !level3::lacks_release_checks(now.level))
         {
             self.update_record(id, row.goal.configured, |it| {
@@ -173,7 +169,7 @@ impl Definitions {
     /// Records the failure of an instance of the newest configuration. If the service crash-loops soon after a
     /// change of its configuration, that version has failed, even if no update policy rolls it back.
     pub(crate) fn record_crash(&mut self, id: &ServiceId, seen: &Seen<'_>, now: Moment) {
-        let row = self.services.get(id);
+        let row = self.service(id);
         let Some(row) = row.filter(|_| !level1::keeps_no_history(now.level)) else {
             return;
         };
@@ -226,10 +222,8 @@ impl Services {
         };
         let mut number = 0;
         let revisions = self.versions(id).map(|(version, row)| {
-            let (own, first) = (
-                self.definitions.record(id, version),
-                self.definitions.record(id, row.configured),
-            );
+            let own = self.definitions.record(id, version);
+            let first = self.definitions.record(id, row.configured);
             number = own.map_or(number + 1, |r| r.number);
             Revision {
                 spec: &row.spec,

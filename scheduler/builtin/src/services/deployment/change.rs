@@ -18,7 +18,8 @@ use crate::services::sites::check_exclusive;
 use crate::services::volumes::resize;
 use crate::services::{
     Action, ActionKind, Consequence, Context, Delay, DeploymentRow, Done, Due, Goal, GroupChange,
-    Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted, level2,
+    InstanceRow, Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted,
+    level2,
 };
 
 /// The changes of one deployment.
@@ -92,7 +93,9 @@ impl Services {
         let before: Vec<_> = before.collect();
         let versions = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
         let actions = self.write_changes(version, changes, &layers, now, out);
-        self.limit_updates(&before, &scope, undoes.is_some());
+        for (id, spec) in &before {
+            self.limit_update((id, spec.as_deref()), &scope, undoes.is_some());
+        }
         let ids: Vec<ServiceId> = versions.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.definitions.write_groups(version, &ids, groups);
         let root = RootRow {
@@ -206,9 +209,7 @@ impl Services {
         actions: &mut Vec<(Phase, Action)>,
         out: &mut Vec<Consequence>,
     ) {
-        let ServiceChange {
-            service, wanted, ..
-        } = change;
+        let (service, wanted) = (change.service, change.wanted);
         let known = self.service(&service);
         let spec = wanted.spec().or(known.map(|row| &*row.spec));
         let pod = spec.is_some_and(ServiceSpec::is_pod);
@@ -222,13 +223,8 @@ impl Services {
             };
             actions.push((phase, action));
         };
-        let left = |row: &ServiceRow| match self.holds_orphans(row)
-            && !level2::overlooks_held_orphans(level)
-        {
-            true => Remaining::Outdated,
-            false => Remaining::of(self, row),
-        };
-        let known = known.map(|row| (row.number, row.spec.config, left(row)));
+
+        let known = known.map(|row| (row.number, row.spec.config, self.remaining(row, level)));
         match (wanted, known) {
             (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {
                 let number = self.create(&service, version, Arc::new(*spec), level);
@@ -236,26 +232,21 @@ impl Services {
                 act(Phase::Layer(layer), ActionKind::Scale, &service, number);
             }
             (Wanted::Spec(spec) | Wanted::Kept(spec), Some((number, config, left))) => {
-                let replace = match spec.config == config {
-                    true => Replace::None,
-                    false => Replace::All,
-                };
-                let kind = match (replace, left) {
+                let kind = match left {
                     // Replace the instances that a cancelled deployment left outdated, and keep those that it updated.
-                    (Replace::All, _) | (Replace::None, Remaining::Outdated) => {
-                        Some(ActionKind::Restart)
-                    }
-                    (Replace::None, Remaining::Count(count)) => {
+                    Remaining::Outdated => Some(ActionKind::Restart),
+                    Remaining::Count(_) if spec.config != config => Some(ActionKind::Restart),
+                    Remaining::Count(count) => {
                         (count != spec.instances).then_some(ActionKind::Scale)
                     }
                 };
-                self.redefine(&service, version, Some(Arc::new(*spec)), replace);
+                self.redefine(&service, version, Some(Arc::new(*spec)));
                 if let Some(kind) = kind {
                     act(Phase::Layer(layer), kind, &service, number);
                 }
             }
             (Wanted::Restart, Some((number, ..))) => {
-                self.redefine(&service, version, None, Replace::All);
+                self.redefine(&service, version, None);
                 act(Phase::Layer(layer), ActionKind::Restart, &service, number);
             }
             (Wanted::Nothing, Some((number, ..))) => {
@@ -302,13 +293,7 @@ impl Services {
         number
     }
 
-    fn redefine(
-        &mut self,
-        id: &ServiceId,
-        version: Timestamp,
-        spec: Option<Arc<ServiceSpec>>,
-        replace: Replace,
-    ) {
+    fn redefine(&mut self, id: &ServiceId, version: Timestamp, spec: Option<Arc<ServiceSpec>>) {
         let is_restart = spec.is_none();
         // As under Docker, a restart also starts the instances that have exited.
         let revived = self
@@ -320,7 +305,7 @@ impl Services {
             if row.spec.instances != spec.instances {
                 row.scaled = version;
             }
-            if replace == Replace::All {
+            if is_restart || spec.config != row.spec.config {
                 // Instances that already run this configuration count as up to date.
                 let existing = row.goal.time_of(spec.config).filter(|_| !is_restart);
                 row.configured = existing.unwrap_or(version);
@@ -348,10 +333,8 @@ impl Services {
         layer: usize,
         out: &mut Vec<Consequence>,
     ) {
-        let due = self
-            .instances_of(number)
-            .filter(|(_, it)| layer == 0 || it.placed().is_none());
-        for instance in Vec::from_iter(due.map(|(one, _)| one)) {
+        let is_due = |it: &InstanceRow| layer == 0 || it.is_pending();
+        for instance in self.instances.select(number, is_due) {
             self.stop(instance, out);
         }
         self.volumes.retire_homes(number, out);
@@ -412,8 +395,7 @@ impl Services {
             if scale == Scale::Wipe {
                 self.volumes.retire_home_of(*instance);
             }
-            let lost = self.instances.get(instance);
-            let lost = lost.and_then(|row| row.placed()?.lost);
+            let lost = self.instances.placed(*instance).and_then(|it| it.lost);
             match lost.filter(|_| scale == Scale::Wipe) {
                 // The agent may never return, and the replacement does not need its volumes.
                 Some(_) => self.expunge(*instance, out),
@@ -538,13 +520,19 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         for (service, count) in sizes {
-            let Some(row) = self.numbered(service) else {
-                continue;
-            };
-            if row.spec.kind != ServiceKind::Everywhere || row.spec.instances == 0 || count == 0 {
-                continue;
+            let is_on = |it: &ServiceSpec| it.kind == ServiceKind::Everywhere && it.instances > 0;
+            if count > 0 && self.numbered(service).is_some_and(|row| is_on(&row.spec)) {
+                self.set_count(service, count, now, out);
             }
-            self.set_count(service, count, now, out);
+        }
+    }
+
+    fn remaining(&self, row: &ServiceRow, level: FormatLevel) -> Remaining {
+        let has_orphans = self.holds_orphans(row) && !level2::overlooks_held_orphans(level);
+        let is_updating = row.goal.configured != row.configured || row.goal.former.is_some();
+        match has_orphans || is_updating || self.indexes.awaits_retry(row) {
+            true => Remaining::Outdated,
+            false => Remaining::Count(self.indexes.covered(row)),
         }
     }
 }
@@ -555,25 +543,6 @@ enum Remaining {
     Outdated,
     /// No instance is outdated, and the goal covers this count.
     Count(u32),
-}
-
-impl Remaining {
-    fn of(services: &Services, row: &ServiceRow) -> Remaining {
-        match row.goal.configured != row.configured
-            || row.goal.former.is_some()
-            || services.indexes.awaits_retry(row)
-        {
-            true => Remaining::Outdated,
-            false => Remaining::Count(services.indexes.covered(row)),
-        }
-    }
-}
-
-/// Which instances a change replaces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Replace {
-    None,
-    All,
 }
 
 /// Sorts the actions of a deployment into steps.

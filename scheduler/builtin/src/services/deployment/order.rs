@@ -3,26 +3,9 @@
 //! All rows are removed at once. The instances of a dependency *linger* until its step begins, or the deployment is
 //! cancelled. The order of starts is in `gates`.
 
-use crate::services::{Action, ActionKind, Consequence, Services};
+use crate::services::{ActionKind, Consequence, Services};
 
 impl Services {
-    /// Stops the instances of a removed service whose step begins. Those of the first step stop with their row.
-    pub(super) fn stop_lingering(
-        &mut self,
-        deployment: u64,
-        action: &Action,
-        out: &mut Vec<Consequence>,
-    ) {
-        if self
-            .deployments
-            .get(&deployment)
-            .is_some_and(|it| it.current > 0)
-        {
-            self.instances
-                .stop_removed(&action.service, action.number, out);
-        }
-    }
-
     /// Stops all lingering instances of a deployment that is cancelled.
     pub(super) fn stop_all_lingering(&mut self, deployment: u64, out: &mut Vec<Consequence>) {
         let row = self.deployments.get(&deployment).into_iter();

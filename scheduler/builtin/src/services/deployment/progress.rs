@@ -39,16 +39,8 @@ impl Services {
                 Err(ServiceRefusal::NotSo(deployment, why))
             }
             Steer::Pause => {
-                self.pause(
-                    deployment.0,
-                    Arc::from(reason(
-                        now.level,
-                        "an operator paused it",
-                        "somebody wants it",
-                    )),
-                    now,
-                    out,
-                );
+                let why = reason(now.level, "an operator paused it", "somebody wants it");
+                self.pause(deployment.0, Arc::from(why), now, out);
                 Ok(())
             }
             Steer::Resume if !is_paused && !self.awaits_promotion(deployment) => {
@@ -340,11 +332,12 @@ impl Services {
         if !row.is_some_and(DeploymentRow::runs) {
             return Err(ServiceRefusal::NoDeployment(deployment));
         }
-        let why = Arc::from(reason(
+        let why = reason(
             now.level,
             "an operator cancelled it",
             "somebody cancelled it",
-        ));
+        )
+        .into();
         match how {
             Cancel::Stop => {
                 self.fail(deployment, why, now, out);

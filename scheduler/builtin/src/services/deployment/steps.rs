@@ -6,7 +6,7 @@ use shoal_api::Instant;
 
 use crate::services::compat::level1;
 use crate::services::{
-    Action, ActionKind, Consequence, Context, Delay, Former, Goal, Pace, ServiceRow, Services, Turn,
+    Action, ActionKind, Consequence, Context, Delay, Goal, Pace, ServiceRow, Services, Turn,
 };
 
 impl Services {
@@ -14,7 +14,15 @@ impl Services {
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         for action in self.deployments.step(number).to_vec() {
             if action.kind == ActionKind::Stop {
-                self.stop_lingering(number, &action, out);
+                // The instances of the first step stopped when their service was removed.
+                if self
+                    .deployments
+                    .get(&number)
+                    .is_some_and(|it| it.current > 0)
+                {
+                    self.instances
+                        .stop_removed(&action.service, action.number, out);
+                }
             } else if action.kind != ActionKind::Start
                 && !self.await_dependencies(number, &action)
                 && !self.close_gate(number, &action, now)
@@ -61,8 +69,7 @@ impl Services {
     pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         loop {
             self.release_dependents(number, now, out);
-            let row = self.deployments.get(&number);
-            let Some(row) = row.filter(|row| row.runs() && row.paused.is_none()) else {
+            let Some(row) = self.deployments.unpaused(number).filter(|row| row.runs()) else {
                 return;
             };
             if row.steps.len() <= row.current as usize {
@@ -146,13 +153,7 @@ fn set_goal(row: &mut ServiceRow, kind: ActionKind, instances: u32, now: Instant
     let old = &row.goal;
     let former = match kind {
         ActionKind::Restart => {
-            let last = (old.instances > 0).then(|| {
-                Arc::new(Former {
-                    spec: Arc::clone(&old.spec),
-                    version: old.version,
-                    configured: old.configured,
-                })
-            });
+            let last = (old.instances > 0).then(|| Arc::new(old.to_former()));
             // A goal that was never reached is no rollback target.
             let both = match old.goes_back() {
                 true => [last, old.former.clone()],

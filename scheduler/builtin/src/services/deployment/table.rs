@@ -138,4 +138,9 @@ impl Deployments {
             result
         })
     }
+
+    /// The deployment, if it exists and is not paused.
+    pub(super) fn unpaused(&self, number: u64) -> Option<&DeploymentRow> {
+        self.get(&number).filter(|row| row.paused.is_none())
+    }
 }

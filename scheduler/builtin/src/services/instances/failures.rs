@@ -75,11 +75,7 @@ tables!(Failures: rows = 50);
 impl Failures {
     /// The recent failures of a definition of a service.
     pub fn by_agent(&self, service: u64, configured: Timestamp, now: Instant) -> AgentFailures {
-        let streaks = self
-            .rows
-            .get(&service)
-            .into_iter()
-            .flat_map(|row| &row.0.streaks);
+        let streaks = self.streaks(service).iter();
         let own = streaks.filter(|it| it.configured == configured.as_nanos() && it.is_recent(now));
         AgentFailures(own.map(|it| (it.agent.into(), it.count)).collect())
     }
@@ -109,11 +105,7 @@ impl Failures {
             },
             at: now.time.as_nanos(),
         };
-        let mut streaks = self
-            .rows
-            .get(&service)
-            .map(|row| row.0.streaks.clone())
-            .unwrap_or_default();
+        let mut streaks = self.streaks(service).to_vec();
         streaks.retain(|it| {
             it.is_recent(now.time) && (it.agent, it.configured) != (new.agent, new.configured)
         });
@@ -124,5 +116,9 @@ impl Failures {
 
     pub(crate) fn remove_service(&mut self, service: u64) {
         self.rows.remove(&service);
+    }
+
+    fn streaks(&self, service: u64) -> &[Streak] {
+        self.rows.get(&service).map_or(&[], |row| &row.0.streaks)
     }
 }

@@ -186,7 +186,7 @@ impl Services {
                 self.observe_container(id, row, seen, now, out)
             }
             // The offer was gone before the launch, so the instance stays pending.
-            Some(row) if seen.state == TaskState::Dropped && row.placed().is_none() => false,
+            Some(row) if seen.state == TaskState::Dropped && row.is_pending() => false,
             Some(row) if seen.state.is_terminal() => {
                 self.on_terminal(id, &row, seen, now, out);
                 true
@@ -304,7 +304,7 @@ impl Services {
         let index = self.index_of(id);
         self.instances.remove(id);
         self.volumes.vacate(id, out);
-        let was_wanted = row.placed().is_none_or(|placed| placed.fate == Fate::Stays);
+        let was_wanted = row.stays();
         let is_done = restarts.is_some_and(|own| own.finished == Finished::Done);
         if was_wanted && is_done && seen.state == TaskState::Finished {
             self.on_finished((id, index), row, now);

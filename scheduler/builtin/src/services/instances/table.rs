@@ -108,7 +108,7 @@ impl Instances {
 
     /// Adds an instance, and queues it if it is pending.
     pub(crate) fn insert(&mut self, id: InstanceId, row: InstanceRow) {
-        if row.placed().is_none() {
+        if row.is_pending() {
             self.queue.insert(id, Mark);
         }
         self.rows.insert(id, row);
@@ -280,7 +280,7 @@ impl Instances {
         let mut all = self.identified(instance.service);
         let found = all.find(|(id, row, identity)| {
             *id > instance
-                && row.placed().is_none_or(|placed| placed.fate == Fate::Stays)
+                && row.stays()
                 && identity.is_some_and(|own| own.index == index && !own.is_migrating)
         });
         found.map(|(id, ..)| id)
@@ -295,7 +295,7 @@ impl Instances {
 
     /// The first invariant that does not hold, and what breaks it.
     pub(crate) fn violation(&self) -> Option<(&'static str, String)> {
-        let is_pending = |id| self.get(id).is_some_and(|row| row.placed().is_none());
+        let is_pending = |id| self.get(id).is_some_and(|row| row.is_pending());
         let mut all = (self.rows.iter().map(|it| it.0)).chain(self.queue.iter().map(|it| it.0));
         if let Some(id) = all.find(|id| is_pending(id) != self.queue.contains(id)) {
             return Some(("waiting instances are queued", format!("{id:?}")));
@@ -305,5 +305,15 @@ impl Instances {
         }
         let (id, _) = self.identities.iter().find(|(id, _)| !self.contains(id))?;
         Some(("index rows have owners", format!("{id:?}")))
+    }
+
+    /// The ids of a service's instances that pass a filter, for changing them afterwards.
+    pub(crate) fn select(
+        &self,
+        service: u64,
+        filter: impl Fn(&InstanceRow) -> bool,
+    ) -> Vec<InstanceId> {
+        let found = self.of_service(service).filter(|(_, row)| filter(row));
+        found.map(|(id, _)| id).collect()
     }
 }

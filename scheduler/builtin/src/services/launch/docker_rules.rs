@@ -36,21 +36,15 @@ pub(super) fn complete(launch: &mut Launch, service: &ServiceId, definition: Def
         // Any container of a pod may be the one for which the agent creates the network.
         let mut settings = Vec::from_iter(main.docker_rules.then_some(Setting::OwnNames));
         if at > 0 {
-            settings.extend(
-                main.name_servers
-                    .iter()
-                    .map(|&it| Setting::NameServer(it.into())),
-            );
-            settings.extend(
-                main.dns_search
-                    .iter()
-                    .map(|&it| Setting::DnsSearch(it.into())),
-            );
-            settings.extend(
-                main.dns_options
-                    .iter()
-                    .map(|&it| Setting::DnsOption(it.into())),
-            );
+            for &server in main.name_servers.iter() {
+                settings.push(Setting::NameServer(server.into()));
+            }
+            for &domain in main.dns_search.iter() {
+                settings.push(Setting::DnsSearch(domain.into()));
+            }
+            for &option in main.dns_options.iter() {
+                settings.push(Setting::DnsOption(option.into()));
+            }
         }
         if task.settings().docker_rules {
             let template = spec.containers().get(at).map_or(&spec.task, |it| &it.task);

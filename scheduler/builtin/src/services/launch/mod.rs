@@ -97,7 +97,7 @@ impl Services {
                 volumes: Some(&self.volumes),
                 ..definition
             };
-            (is_own && instance.placed().is_none()).then_some((id, definition))
+            (is_own && instance.is_pending()).then_some((id, definition))
         })
     }
 
@@ -116,7 +116,7 @@ impl Services {
         instance: InstanceId,
         now: Context<'_>,
     ) -> Option<(&ServiceId, Definition<'_>)> {
-        let pending = self.instance(instance).filter(|it| it.placed().is_none())?;
+        let pending = self.instance(instance).filter(|it| it.is_pending())?;
         let (id, row) = self.service_of(instance)?;
         let mut definition = definitions_of(row).find(|it| it.configured == pending.configured)?;
         definition.index = self.index_of(instance);
@@ -226,14 +226,8 @@ pub(crate) fn launch(
     agent: (AgentId, &AgentInfo),
 ) -> Option<Launch> {
     fallback::launch(definition, ports, agent.1, |definition, ports| {
-        build(
-            service,
-            definition,
-            instance,
-            ports,
-            resources.clone(),
-            agent,
-        )
+        let resources = resources.clone();
+        build(service, definition, instance, ports, resources, agent)
     })
 }
 
@@ -244,17 +238,10 @@ fn build(
     instance: InstanceId,
     ports: &[u16],
     resources: Resources,
-    (agent, info): (AgentId, &AgentInfo),
+    target @ (agent, info): (AgentId, &AgentInfo),
 ) -> Option<Launch> {
     let mut launch = if definition.spec.is_pod() {
-        pods::launch(
-            service,
-            definition,
-            instance,
-            ports,
-            resources,
-            (agent, info),
-        )?
+        pods::launch(service, definition, instance, ports, resources, target)?
     } else {
         let host = &info.http.host;
         let mut spec = task_spec(service, definition, instance, ports, resources, host)?;

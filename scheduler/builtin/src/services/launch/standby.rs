@@ -67,14 +67,8 @@ impl Standby<'_> {
         needs.avoided_ports = Some(self.avoided_ports);
         let fit = needs.fit(free, instance)?;
         fallback::launch(definition, &fit.ports, agent.1, |definition, ports| {
-            let launch = build(
-                id,
-                definition,
-                instance,
-                ports,
-                fit.resources.clone(),
-                agent,
-            )?;
+            let resources = fit.resources.clone();
+            let launch = build(id, definition, instance, ports, resources, agent)?;
             self.convert(launch, definition)
         })
     }

@@ -17,6 +17,7 @@ use shoal_api::{InstanceId, Instant, ServiceSpec};
 use super::compat::level1;
 use super::counters::Counter;
 use super::instances::is_inactive;
+use super::launch::definitions_of;
 use super::{Consequence, Context, Fate, Goal, InstanceRow, Moment, ServiceRow, Services, Stage};
 use rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
 use steady::Trigger;
@@ -134,20 +135,12 @@ impl Services {
 
     /// The instances that a rollout would start and stop next.
     fn next_actions(&self, row: &ServiceRow, members: &[Member], now: Context<'_>) -> Actions {
-        let former = row
-            .goal
-            .former
-            .as_ref()
-            .map(|it| (Generation::Former, it.configured));
         let mut delayed = BTreeSet::new();
-        for (generation, configured) in former
-            .into_iter()
-            .chain([(Generation::Newest, row.goal.configured)])
+        for (definition, generation) in
+            definitions_of(row).zip([Generation::Newest, Generation::Former])
         {
-            let waiting = self
-                .indexes
-                .delays(row.number, configured)
-                .filter(|(_, it)| it.until > now.time);
+            let delays = self.indexes.delays(row.number, definition.configured);
+            let waiting = delays.filter(|(_, it)| it.until > now.time);
             delayed.extend(waiting.map(|(index, _)| (index, generation)));
         }
         let rollout = Rollout {
@@ -279,11 +272,11 @@ impl Services {
         let Unreachable::Replace { expunge, .. } = spec.unreachable else {
             return;
         };
-        let lost = self.instances_of(service).filter(|(_, row)| {
+        let lost = self.instances.select(service, |row| {
             let since = row.placed().and_then(|placed| placed.lost);
             since.is_some_and(|since| since + expunge <= now)
         });
-        let lost: Vec<InstanceId> = lost.map(|(id, _)| id).collect();
+
         for id in lost {
             self.expunge(id, out);
         }
@@ -294,11 +287,9 @@ impl Services {
         let Some(row) = self.numbered(service) else {
             return;
         };
-        let outdated = self
-            .instances_of(service)
-            .filter(|(_, one)| one.placed().is_none() && !self.indexes.wants(row, one.configured));
-        let outdated: Vec<InstanceId> = outdated.map(|(id, _)| id).collect();
-        for id in outdated {
+        let is_outdated =
+            |it: &InstanceRow| it.is_pending() && !self.indexes.wants(row, it.configured);
+        for id in self.instances.select(service, is_outdated) {
             self.instances.remove(id);
         }
     }

@@ -147,9 +147,8 @@ impl Services {
         if !self.recovery.was_restored() || self.recovery.is_on_hold(now) {
             return Vec::new();
         }
-        let running = self
-            .deployments()
-            .filter(|(_, row)| row.runs() && row.paused.is_none());
+        let running = self.deployments.running();
+        let running = running.filter(|(_, row)| row.paused.is_none());
         let done = running.map(|(_, row)| row.step()).filter(|step| {
             step.iter()
                 .all(|it| it.kind == ActionKind::Stop && self.instances.is_stopped(it.number, now))

@@ -207,12 +207,7 @@ impl Services {
         number: u64,
         out: &mut Vec<Consequence>,
     ) {
-        let unknown: Vec<u64> = self
-            .recovery
-            .unknown_at(path)
-            .map(|(number, _)| number)
-            .collect();
-        for number in unknown {
+        for number in Vec::from_iter(self.recovery.unknown_at(path).map(|it| it.0)) {
             self.remove_unknown(path, number, out);
         }
         if self.recovery.is_older(number) {

@@ -49,11 +49,8 @@ impl Services {
             let pins = rows.filter_map(|(index, row)| Some((index, row.agent?.into())));
             by_index.extend(pins.map(|(index, agent)| (index, Affinity::Only(agent))));
         }
-        if let Some((source, agent)) = self
-            .volumes
-            .carry_source(service)
-            .zip(self.volumes.carry_agent(service))
-        {
+        let source = self.volumes.carry_source(service);
+        if let Some((source, agent)) = source.zip(self.volumes.carry_agent(service)) {
             by_index
                 .entry(source.index)
                 .or_insert(Affinity::Only(agent));
@@ -82,11 +79,7 @@ impl Services {
             let is_gone = |placed| is_inactive(placed, &row.goal.spec, now.time);
             !instance.placed().is_some_and(is_gone) && !identity.is_some_and(|own| own.is_migrating)
         };
-        let all: Vec<_> = self
-            .instances
-            .identified(row.number)
-            .filter(is_counted)
-            .collect();
+        let all = Vec::from_iter(self.instances.identified(row.number).filter(is_counted));
         let holds_groups = filter.spread.has_groups() && self.instances.waits_for_balance(row, now);
         let mut seen = BTreeSet::new();
         for (_, instance, identity) in all.into_iter().rev() {
@@ -140,7 +133,7 @@ impl Services {
         let filter = self.filter(row, &row.goal.spec, now);
         let pinned = filter.pinned();
         let mut all = self.instances_of(row.number);
-        let pending = all.find(|(_, one)| one.placed().is_none());
+        let pending = all.find(|(_, one)| one.is_pending());
         let next = pending.map_or(ANY_INSTANCE, |(id, _)| id);
         let homes = stateful::pending_homes(self, row, next, now.fleet);
         move |target| {

@@ -78,7 +78,7 @@ impl Planner {
             cursor: None,
             offers: Vec::new(),
             search: Search::default(),
-            held: HeldAgents::new(services, services.waiting(now).map(|(_, row)| row), now),
+            held: HeldAgents::new(services, now),
             plan: Plan::default(),
             placed: 0,
             limit,
@@ -213,7 +213,11 @@ impl Planner {
                 }
             };
             open[at].target.take(&fit, &mut filter);
-            let claim = Claim::without_home(instance, fit.ports);
+            let claim = Claim {
+                instance,
+                ports: fit.ports,
+                home: None,
+            };
             open[at].placement.unbuilt.push((claim, fit.resources));
             cursor.chosen.push(at);
             self.placed += tasks;

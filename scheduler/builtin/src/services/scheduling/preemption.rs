@@ -153,7 +153,9 @@ impl Services {
             .pending_definitions(now.time)
             .filter(|(_, row, definition)| {
                 let spec = definition.spec;
-                spec.priority.is_some() && !spec.is_resident() && !self.has_preempted(row, now.time)
+                spec.priority.is_some()
+                    && !spec.is_resident()
+                    && self.held_agent(row, now.time).is_none()
             });
         let mut all: Vec<Preemptor<'_>> = definitions
             .filter_map(|(_, row, definition)| {
@@ -173,17 +175,12 @@ impl Services {
         all
     }
 
-    /// Whether an instance that has preempted is still pending, and its hold has not expired.
-    fn has_preempted(&self, row: &ServiceRow, now: Instant) -> bool {
-        let made = row.room.as_ref().filter(|room| room.until > now);
-        made.is_some_and(|room| self.instances.is_pending(&room.instance))
-    }
-
-    /// The agent that is held for this service after a preemption.
+    /// The agent that is held for this service after a preemption, until the preemptor is placed or the hold expires.
     fn held_agent(&self, row: &ServiceRow, now: Instant) -> Option<AgentId> {
-        let made = row.room.as_ref();
-        made.filter(|_| self.has_preempted(row, now))
-            .map(|room| room.agent)
+        let room = row.room.as_ref().filter(|room| room.until > now)?;
+        self.instances
+            .is_pending(&room.instance)
+            .then_some(room.agent)
     }
 
     /// How many more instances of a service may be preempted.
@@ -276,7 +273,7 @@ impl Services {
         } = eviction;
         let found = self.service_of(instance);
         let found = found.filter(|(_, row)| {
-            row.goal.spec.priority.is_some() && !self.has_preempted(row, now.time)
+            row.goal.spec.priority.is_some() && self.held_agent(row, now.time).is_none()
         });
         let (Some((service, row)), true) = (found, self.instances.is_pending(&instance)) else {
             return;
@@ -335,12 +332,8 @@ fn has_waited(row: &InstanceRow, now: Timestamp) -> bool {
 pub(crate) struct HeldAgents(Vec<(AgentId, i16)>);
 
 impl HeldAgents {
-    pub(crate) fn new<'a>(
-        services: &Services,
-        waiting: impl Iterator<Item = &'a ServiceRow>,
-        now: Instant,
-    ) -> HeldAgents {
-        let held = waiting.filter_map(|row| {
+    pub(crate) fn new(services: &Services, now: Instant) -> HeldAgents {
+        let held = services.waiting(now).filter_map(|(_, row)| {
             let agent = services.held_agent(row, now)?;
             Some((agent, row.goal.spec.level()))
         });

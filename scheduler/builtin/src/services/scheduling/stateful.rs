@@ -112,10 +112,8 @@ pub(super) fn pending_homes(
     instance: InstanceId,
     fleet: &dyn Fleet,
 ) -> BTreeMap<AgentId, InstanceId> {
-    let (homes, index) = (
-        waiting_homes(services, row, fleet),
-        services.index_of(instance),
-    );
+    let homes = waiting_homes(services, row, fleet);
+    let index = services.index_of(instance);
     let own = homes
         .into_iter()
         .filter(|(home, _)| services.volumes.index_of_home(*home) == index);

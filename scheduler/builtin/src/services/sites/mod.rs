@@ -86,11 +86,11 @@ impl Services {
         };
         let (id, spec) = (id.clone(), Arc::clone(&row.goal.spec));
         let since = self.sites.lost_since(service, *now);
-        let awaited = self.instances_of(service).filter(|(_, one)| {
+        let awaited = self.instances.select(service, |one| {
             let lost = one.placed().filter(|placed| placed.lost.is_some());
             lost.is_some_and(|placed| !is_inactive(placed, &spec, now.time))
         });
-        for instance in awaited.map(|(id, _)| id).collect::<Vec<_>>() {
+        for instance in awaited {
             self.instances
                 .update_placed(instance, |placed| placed.lost = Some(since));
             self.timers.watch_unreachable(service, since, &spec);
@@ -116,19 +116,12 @@ impl Services {
         if !spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
             return;
         }
-        let own = self
-            .instances
-            .identified(id.service)
-            .find(|(one, ..)| *one == id);
-        let index = own.and_then(|(.., identity)| Some(identity?.index));
-        let is_replaced = self
-            .instances
-            .identified(id.service)
-            .any(|(other, row, identity)| {
-                other != id
-                    && identity.is_some_and(|identity| Some(identity.index) == index)
-                    && row.placed().is_some_and(|placed| placed.serves())
-            });
+        let index = self.index_of(id);
+        let is_replaced = (self.instances.identified(id.service)).any(|(other, row, identity)| {
+            other != id
+                && identity.is_some_and(|identity| Some(identity.index) == index)
+                && row.placed().is_some_and(|placed| placed.serves())
+        });
         if is_replaced {
             self.stop(id, out);
         }

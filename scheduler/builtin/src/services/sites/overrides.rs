@@ -41,13 +41,9 @@ impl Sites {
     }
 
     fn update_override(&mut self, service: u64, change: impl FnOnce(&mut OverrideRow)) {
-        let mut row = self
-            .overrides
-            .get(&service)
-            .map(|it| it.0.clone())
-            .unwrap_or_default();
-        change(&mut row);
-        self.overrides.insert(service, Proto(row));
+        let mut row = self.overrides.remove(&service).unwrap_or_default();
+        change(&mut row.0);
+        self.overrides.insert(service, row);
     }
 }
 
@@ -55,10 +51,8 @@ impl Services {
     /// The suspension or the rollback that is in force for some instances of a service.
     pub fn override_of(&self, id: &ServiceId) -> Option<&Override> {
         let row = self.service(id)?;
-        let (known, releases) = (
-            self.sites.known_override(row.number)?,
-            self.definitions.releases(id),
-        );
+        let known = self.sites.known_override(row.number)?;
+        let releases = self.definitions.releases(id);
         let mut instances = self.instances_of(row.number);
         let is_left = instances.any(|(_, it)| releases.get(&it.configured) == Some(&known.release));
         let release = if is_left {
@@ -122,10 +116,8 @@ impl Services {
         let (first, own) = self
             .versions(id)
             .find(|(_, it)| it.configured == configured)?;
-        let (row, releases) = (
-            self.sites.overrides.get(&self.service(id)?.number),
-            self.definitions.releases(id),
-        );
+        let row = self.sites.overrides.get(&self.service(id)?.number);
+        let releases = self.definitions.releases(id);
         let all = self.versions(id).zip(self.history(id, now));
         let good = all.filter(|((version, it), revision)| {
             *version < first

@@ -96,21 +96,13 @@ pub(crate) fn gains(old: &ServiceSpec, new: &ServiceSpec) -> Vec<Gain> {
 impl Volumes {
     /// Ends the carry-over of a service that has reached `spec`. The volumes that it mounts are never filled again.
     pub(super) fn finish_carry(&mut self, service: u64, spec: &ServiceSpec) {
-        let Some(mut volumes) = self.carries.get(&service).map(|it| it.0.volumes.clone()) else {
-            return;
-        };
+        let mut volumes = self.gains_of(service).to_vec();
         volumes.retain(|gain| {
             gain.created.is_some() && spec.named_volumes().all(|it| *it.name != *gain.name)
         });
         self.carries.remove(&service);
         if !volumes.is_empty() {
-            self.carries.insert(
-                service,
-                Proto(CarryRow {
-                    source: None,
-                    volumes,
-                }),
-            );
+            self.set_carry(service, None, volumes);
         }
     }
 
@@ -140,10 +132,8 @@ impl Volumes {
     /// The part of an unfinished carry-over that concerns one container.
     pub(crate) fn carry_over(&self, service: u64, sidecar: &str) -> Option<CarryOver> {
         let Proto(row) = self.carries.get(&service)?;
-        let (source, own) = (
-            row.source?,
-            row.volumes.iter().filter(|it| it.sidecar == sidecar),
-        );
+        let source = row.source?;
+        let own = row.volumes.iter().filter(|it| it.sidecar == sidecar);
         own.clone().next()?;
         let mount = |it: &Gain| NamedMount {
             name: it.name.as_str().into(),
@@ -171,11 +161,7 @@ impl Volumes {
 
     /// What the agent of the source must accept before the newest definition of a service stops an instance.
     pub(crate) fn carry_overs(&self, row: &ServiceRow) -> Vec<CarryOver> {
-        let gains = self
-            .carries
-            .get(&row.number)
-            .into_iter()
-            .flat_map(|it| &it.0.volumes);
+        let gains = self.gains_of(row.number).iter();
         let mounted =
             gains.filter(|gain| row.spec.named_volumes().any(|it| *it.name == *gain.name));
         let sidecars = BTreeSet::from_iter(mounted.map(|it| &*it.sidecar));
@@ -183,6 +169,15 @@ impl Volumes {
             .into_iter()
             .filter_map(|it| self.carry_over(row.number, it))
             .collect()
+    }
+
+    fn gains_of(&self, service: u64) -> &[Gain] {
+        self.carries.get(&service).map_or(&[], |it| &it.0.volumes)
+    }
+
+    fn set_carry(&mut self, service: u64, source: Option<Layer>, volumes: Vec<Gain>) {
+        let row = CarryRow { source, volumes };
+        self.carries.insert(service, Proto(row));
     }
 }
 
@@ -195,10 +190,8 @@ impl Services {
         fleet: &dyn Fleet,
     ) -> Result<Vec<Planned>, ServiceRefusal> {
         let (mut all, mut claimed) = (Vec::new(), BTreeMap::new());
-        for ServiceChange {
-            service, wanted, ..
-        } in changes
-        {
+        for change in changes {
+            let (service, wanted) = (&change.service, &change.wanted);
             let new = wanted
                 .spec()
                 .filter(|it| it.instances > 0 && keeps_layers(it));
@@ -233,12 +226,7 @@ impl Services {
         version: Timestamp,
     ) -> Option<Planned> {
         let (source, old) = self.holder(row)?;
-        let earlier = self
-            .volumes
-            .carries
-            .get(&row.number)
-            .into_iter()
-            .flat_map(|it| &it.0.volumes);
+        let earlier = self.volumes.gains_of(row.number).iter();
         let earlier = Vec::from_iter(earlier.filter(|it| self.volumes.is_fillable(it, source)));
         let mut volumes = gains(old, new);
         if volumes.is_empty() && self.volumes.carry_source(row.number).is_none() {
@@ -345,28 +333,17 @@ impl Services {
 
     /// Records carry-overs, and binds their new volumes.
     pub(crate) fn begin_carries(&mut self, all: Vec<Planned>) {
-        for Planned {
-            service,
-            source,
-            volumes,
-            users,
-        } in all
-        {
-            let users = Vec::from_iter(users.iter().map(String::as_str));
-            for gain in &volumes {
+        for plan in all {
+            let (service, source) = (plan.service, plan.source);
+            let users = Vec::from_iter(plan.users.iter().map(String::as_str));
+            for gain in &plan.volumes {
                 if let Some(created) = gain.created {
                     self.volumes
                         .named
                         .bind(&gain.name, source.agent.into(), created, &users);
                 }
             }
-            self.volumes.carries.insert(
-                service,
-                Proto(CarryRow {
-                    source: Some(source),
-                    volumes,
-                }),
-            );
+            self.volumes.set_carry(service, Some(source), plan.volumes);
             self.record_layer(InstanceId {
                 service,
                 number: source.instance,

@@ -39,10 +39,8 @@ impl Resize {
         free: &Resources,
     ) -> Option<Resize> {
         let held = kept(total, home);
-        let (spare, volumes) = (
-            held.filter(|it| !is_volume(it)),
-            in_use(&held, spec).filter(is_volume),
-        );
+        let spare = held.filter(|it| !is_volume(it));
+        let volumes = in_use(&held, spec).filter(is_volume);
         let mut launch = spec
             .task
             .resources
@@ -88,10 +86,8 @@ impl Resize {
             .and_then(|()| launch.add(&added))
             .ok()?;
         let (more, less) = (excess(&needed, &spare)?, excess(&spare, &needed)?);
-        let (growth, launch) = (
-            undo(&more, Terms::without_top)?,
-            resizes.is_empty().then_some(launch),
-        );
+        let growth = undo(&more, Terms::without_top)?;
+        let launch = resizes.is_empty().then_some(launch);
         let mut changes = Vec::from_iter((!more.is_empty()).then_some(Change::Reserve(more)));
         changes.extend(resizes);
         changes.extend((!added.is_empty()).then_some(Change::Create(added)));
@@ -185,10 +181,8 @@ impl Services {
             self.volumes.check_constraints(row, change, now)?;
         }
         let mut free = BTreeMap::new();
-        for ServiceChange {
-            service, wanted, ..
-        } in changes
-        {
+        for change in changes {
+            let (service, wanted) = (&change.service, &change.wanted);
             let Some(new) = wanted.spec() else { continue };
             let refusal = |why| {
                 ServiceRefusal::Volume(
@@ -315,10 +309,8 @@ impl Services {
         let placed: BTreeMap<AgentId, InstanceId> = placed.collect();
         let filter = Filter::new(Needs::service(new), fleet, []);
         let fit = |agent| {
-            let (info, free) = (
-                fleet.agent(agent)?,
-                fleet.available(agent, placed.get(&agent).copied()),
-            );
+            let info = fleet.agent(agent)?;
+            let free = fleet.available(agent, placed.get(&agent).copied());
             filter.fit(
                 crate::placement::ANY_INSTANCE,
                 &Target { agent, info, free },

@@ -85,9 +85,7 @@ impl Services {
     ) {
         while let Some((action, left)) = self.next_release(deployment, now) {
             if !left.is_empty() {
-                self.gates
-                    .closed
-                    .update(&action.number, |gate| gate.0.awaited = left);
+                self.gates.update(action.number, |it| it.awaited = left);
                 continue;
             }
             self.gates.closed.remove(&action.number);
@@ -108,11 +106,7 @@ impl Services {
                     .is_some_and(|it| self.has_started(it))
                 || action.is_none_or(|it| self.is_done(it, now))
         };
-        let mut gates = self
-            .gates
-            .closed
-            .iter()
-            .filter(|(_, it)| it.0.deployment == deployment);
+        let mut gates = self.gates.of_deployment(deployment);
         let (service, Proto(gate)) = gates.find(|(_, it)| it.0.awaited.iter().any(is_met))?;
         let left = gate.awaited.iter().filter(|it| !is_met(it));
         Some((

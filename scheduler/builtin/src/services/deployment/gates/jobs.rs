@@ -113,9 +113,7 @@ impl Services {
                 continue;
             };
             // A migration must not run for a step that may yet fail to get an image.
-            if (self.gates.closed.iter())
-                .any(|(_, it)| it.0.deployment == deployment && it.0.is_prefetching)
-            {
+            if (self.gates.of_deployment(deployment)).any(|(_, it)| it.0.is_prefetching) {
                 continue;
             }
             let names = self.definitions.job_dependencies(&row.spec);
@@ -126,7 +124,7 @@ impl Services {
             has_acted |= !matches!(awaited, Ok(Some(_)));
             match awaited {
                 Ok(None) => self.open_gate(service, now, out),
-                Ok(job) => _ = self.gates.closed.update(&service, |gate| gate.0.job = job),
+                Ok(job) => self.gates.update(service, |it| it.job = job),
                 Err(why) => self.fail_gate(service, &why, now, out),
             }
         }

@@ -71,10 +71,7 @@ tables!(Gates: closed = 39, runs = 40);
 impl Gates {
     /// Forgets the gates and the runs of a deployment that has ended.
     pub(super) fn remove_deployment(&mut self, deployment: DeploymentId) {
-        let gates = self
-            .closed
-            .iter()
-            .filter(|(_, gate)| gate.0.deployment == deployment.0);
+        let gates = self.of_deployment(deployment.0);
         for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
             self.closed.remove(&service);
         }
@@ -86,6 +83,15 @@ impl Gates {
 
     pub(super) fn is_closed(&self, service: u64) -> bool {
         self.closed.contains(&service)
+    }
+
+    fn of_deployment(&self, number: u64) -> impl Iterator<Item = (&u64, &Proto<Gate>)> {
+        let all = self.closed.iter();
+        all.filter(move |(_, gate)| gate.0.deployment == number)
+    }
+
+    fn update(&mut self, service: u64, change: impl FnOnce(&mut Gate)) {
+        self.closed.update(&service, |gate| change(&mut gate.0));
     }
 }
 
@@ -144,14 +150,12 @@ impl Services {
 
     /// Returns whether the service has a closed gate.
     pub(super) fn restart_gate_timer(&mut self, service: u64, now: Context<'_>) -> bool {
-        let gate = self
-            .gates
-            .closed
-            .update(&service, |gate| gate.0.since = now.time.as_nanos());
+        self.gates
+            .update(service, |it| it.since = now.time.as_nanos());
         if let Some(deadline) = self.gate_deadline(service) {
             self.timers.set(deadline, Due::Service(service));
         }
-        gate.is_some()
+        self.gates.is_closed(service)
     }
 
     /// The time of the goal is later than that of the gate after a dark site has returned.
@@ -180,10 +184,7 @@ impl Services {
     /// The deployment and the action that wait at a gate, unless the deployment is paused.
     fn gated_action(&self, service: u64) -> Option<(u64, &Action)> {
         let number = self.gates.closed.get(&service)?.0.deployment;
-        let row = self
-            .deployments
-            .get(&number)
-            .filter(|it| it.paused.is_none())?;
+        let row = self.deployments.unpaused(number)?;
         Some((number, row.step().iter().find(|it| it.number == service)?))
     }
 
@@ -208,10 +209,8 @@ impl Services {
         else {
             return;
         };
-        let (why, trial) = (
-            format!("{} was not deployed: {cause}", action.service),
-            &row.spec.trial,
-        );
+        let why = format!("{} was not deployed: {cause}", action.service);
+        let trial = &row.spec.trial;
         let is_judged = matches!(trial.verdict, Verdict::Guarded { .. })
             || trial.failures.is_some()
             || trial.limit.is_some();
@@ -244,13 +243,8 @@ impl Services {
             .former
             .as_deref()
             .filter(|_| !goal.goes_back() && self.indexes.range_of(row).is_none());
-        (is_ahead && goal.instances > 0).then(|| {
-            former.cloned().unwrap_or_else(|| Former {
-                spec: Arc::clone(&goal.spec),
-                version: goal.version,
-                configured: goal.configured,
-            })
-        })
+        (is_ahead && goal.instances > 0)
+            .then(|| former.cloned().unwrap_or_else(|| goal.to_former()))
     }
 
     /// The definition that a rollback restores. A rollback has no gate, so it must not deploy a `previous` definition

@@ -219,12 +219,7 @@ impl Services {
         match (gate.map(|gate| gate.0.needs_jobs), result.error) {
             (None, _) => {}
             (Some(_), Some(why)) => self.fail_gate(service, &why, now, out),
-            (Some(true), None) => {
-                _ = self
-                    .gates
-                    .closed
-                    .update(&service, |gate| gate.0.is_prefetching = false)
-            }
+            (Some(true), None) => self.gates.update(service, |it| it.is_prefetching = false),
             (Some(false), None) => self.open_gate(service, now, out),
         }
     }

@@ -14,7 +14,7 @@ use shoal_ledger::{Proto, Table};
 use crate::services::compat::level3;
 use crate::services::row::AgentRef;
 use crate::services::snapshot::tables;
-use crate::services::{Fate, Services, section};
+use crate::services::{InstanceRow, Services, section};
 use outcomes::OutcomeRow;
 use partial::RangeRow;
 
@@ -172,10 +172,8 @@ impl Services {
             {
                 continue;
             }
-            let staying = self
-                .instances_of(service)
-                .filter(|(_, row)| row.placed().is_none_or(|it| it.fate == Fate::Stays));
-            for (id, index) in Vec::from_iter(staying.map(|(id, _)| id).zip(0..)) {
+            let staying = self.instances.select(service, InstanceRow::stays);
+            for (id, index) in staying.into_iter().zip(0..) {
                 self.claim_index(id, index);
             }
         }
@@ -219,11 +217,11 @@ impl Services {
         let (mut taken, mut missing) = ([BTreeSet::new(), BTreeSet::new()], Vec::new());
         for (id, row, identity) in self.instances.identified(service) {
             let generation = usize::from(Some(row.configured) == newest);
-            let stays = row.placed().is_none_or(|one| one.fate == Fate::Stays);
+            let stays = row.stays();
             match identity {
                 Some(identity) if stays => drop(taken[generation].insert(identity.index)),
                 Some(_) => {}
-                None => missing.push((!stays, row.placed().is_none(), id, generation)),
+                None => missing.push((!stays, row.is_pending(), id, generation)),
             }
         }
         missing.sort_unstable();

@@ -3,8 +3,6 @@
 //! Its deployment succeeds when those indexes are updated. The service then keeps two definitions until a later
 //! change finishes the update or replaces it.
 
-use std::sync::Arc;
-
 use shoal_api::{ServiceId, ServiceSpec, Timestamp};
 use shoal_ledger::Proto;
 
@@ -90,27 +88,14 @@ impl Services {
         (range.spans != [ALL]).then(|| spans.collect())
     }
 
-    /// Records which indexes a new change applies to. `before` has the definitions that it replaced.
-    pub(crate) fn limit_updates(
+    /// Records which indexes a new change applies to. `before` is the definition that it replaced.
+    pub(crate) fn limit_update(
         &mut self,
-        before: &[(ServiceId, Option<Arc<ServiceSpec>>)],
+        (id, before): (&ServiceId, Option<&ServiceSpec>),
         scope: &Scope,
         is_rollback: bool,
     ) {
-        for (id, spec) in before {
-            if let Some(spec) = spec {
-                self.limit_update((id, spec), scope, is_rollback);
-            }
-        }
-    }
-
-    fn limit_update(
-        &mut self,
-        (id, before): (&ServiceId, &ServiceSpec),
-        scope: &Scope,
-        is_rollback: bool,
-    ) {
-        let Some(row) = self.service(id) else {
+        let Some((row, before)) = self.service(id).zip(before) else {
             return;
         };
         let configured = row.configured.as_nanos();

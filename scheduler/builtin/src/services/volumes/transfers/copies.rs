@@ -89,11 +89,7 @@ impl Volumes {
 
     /// Records that the volumes with snapshots on an agent wait for a restore.
     pub fn mark_lost(&mut self, agent: AgentId) {
-        let keys = self
-            .transfers
-            .snapshotted
-            .iter()
-            .map(|(key, _)| key.clone());
+        let keys = self.transfers.snapshotted.iter().map(|it| it.0.clone());
         let keys = keys.filter(|key| self.agent_of(&Subject::parse(key)) == Some(agent));
         for key in keys.collect::<Vec<_>>() {
             self.transfers

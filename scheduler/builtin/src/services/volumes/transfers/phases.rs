@@ -10,7 +10,7 @@ use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
 use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
 use crate::services::compat::level3;
 use crate::services::counters::Counter;
-use crate::services::{Consequence, Context, Services, Volumes};
+use crate::services::{Consequence, Context, InstanceRow, Services, Volumes};
 
 const IN_DOUBT: &str = "the cluster was restored during this transfer, and no task shows which copy is current; \
                         `shoal volumes move --cancel` uses the source, and puts the target in its trash";
@@ -94,12 +94,8 @@ impl Services {
     ) -> Result<(), ServiceRefusal> {
         let TransferCommand { id, attempt, kind } = command;
         let refusal = |why: &str| ServiceRefusal::Volume(format!("transfer {id} {why}").into());
-        let active = self
-            .volumes
-            .transfers
-            .active
-            .get(&id)
-            .map(|row| row.0.clone());
+        let active = self.volumes.transfers.active.get(&id);
+        let active = active.map(|row| row.0.clone());
         let current = active
             .clone()
             .filter(|it| it.attempt == attempt && !it.is_in_doubt);
@@ -288,10 +284,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         for service in services {
-            let pending = self
-                .instances_of(service)
-                .filter(|(_, it)| it.placed().is_none());
-            for id in pending.map(|(id, _)| id).collect::<Vec<_>>() {
+            for id in self.instances.select(service, InstanceRow::is_pending) {
                 self.stop(id, out);
             }
             self.reconcile(service, now, out);

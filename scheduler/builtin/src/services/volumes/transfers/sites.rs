@@ -67,20 +67,14 @@ impl Services {
             ),
             Subject::Named(name) => vec![named::terms(name, new.copy).into()],
         };
-        let known = self
-            .volumes
-            .named
-            .get(&new.subject)
-            .map_or(0, |it| it.created);
+        let binding = self.volumes.named.get(&new.subject);
+        let known = binding.map_or(0, |it| it.created);
         if volumes.is_empty() {
             // No instance can be placed on volumes without a reservation, so the ledger's copy must outrank the site's.
             new.epoch = new.epoch.saturating_add(1);
         } else if (from, known) != (to, new.copy) {
-            let source = self
-                .volumes
-                .transfers
-                .reversible_move(subject)
-                .map(|(it, _)| it.from());
+            let last_move = self.volumes.transfers.reversible_move(subject);
+            let source = last_move.map(|(it, _)| it.from());
             for terms in &volumes {
                 self.volumes.reinstate_copy(subject, to, terms);
                 if let Some(volume) = terms.volume() {
