@@ -21,7 +21,6 @@ impl Services {
         if let Some((number, _)) = scales.find(|(id, _)| !self.definitions.has_number(id)) {
             return violation("who scales itself is there", format!("{number}"));
         }
-
         for (id, row) in self.instances.iter().filter(|it| it.1.is_pending()) {
             let service = self.numbered(id.service);
             if !service.is_some_and(|service| self.indexes.wants(service, row.configured)) {
@@ -32,7 +31,6 @@ impl Services {
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
             return violation("who is in a home is there", format!("{id:?}"));
         }
-
         if let Some(deployment) = self.stray_gate() {
             return violation(
                 "gates belong to running deployments",

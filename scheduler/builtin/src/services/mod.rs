@@ -128,7 +128,6 @@ const fn section(table: u16) -> SectionId {
 #[derive(Clone, Debug)]
 pub struct Services {
     pub definitions: Definitions,
-
     pub instances: Instances,
     pub volumes: Volumes,
     pub indexes: Indexes,
@@ -149,7 +148,6 @@ impl Default for Services {
     fn default() -> Services {
         Services {
             definitions: Definitions::default(),
-            scales: Table::new(section(11)),
             instances: Instances::default(),
             volumes: Volumes::default(),
             indexes: Indexes::default(),
@@ -160,6 +158,7 @@ impl Default for Services {
             failures: Failures::default(),
             counters: Counters::default(),
             timers: Timers::default(),
+            scales: Table::new(section(11)),
             verifications: Table::new(section(70)),
             steady: Table::new(section(54)),
         }

@@ -7,7 +7,7 @@ pub(super) mod level3;
 use shoal_api::AgentInfo;
 use shoal_api::FormatLevel;
 
-/// Whether an agent is new enough for tasks of this [level](ServiceSpec::task_level).
+/// Whether an agent is new enough for tasks of this [level](shoal_api::ServiceSpec::task_level).
 pub(crate) fn supports_level(info: &AgentInfo, level: FormatLevel) -> bool {
     level == FormatLevel::FIRST || FormatLevel::of_agent(&info.version) >= level
 }

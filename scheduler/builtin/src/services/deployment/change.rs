@@ -86,11 +86,9 @@ impl Services {
             self.fail(deployment, Arc::clone(&why), now, out);
         }
         self.begin_carries(carries);
-        let before = changes.iter().map(|change| {
-            let row = self.service(&change.service);
-            (change.service.clone(), row.map(|row| Arc::clone(&row.spec)))
-        });
-        let before: Vec<_> = before.collect();
+        let spec_of = |id| self.service(id).map(|row| Arc::clone(&row.spec));
+        let before = changes.iter().map(|it| &it.service);
+        let before = Vec::from_iter(before.map(|id| (id.clone(), spec_of(id))));
         let versions = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
         let actions = self.write_changes(version, changes, &layers, now, out);
         for (id, spec) in &before {
@@ -223,7 +221,6 @@ impl Services {
             };
             actions.push((phase, action));
         };
-
         let known = known.map(|row| (row.number, row.spec.config, self.remaining(row, level)));
         match (wanted, known) {
             (Wanted::Spec(spec) | Wanted::Kept(spec), None) => {

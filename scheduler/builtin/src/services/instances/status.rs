@@ -72,7 +72,6 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let id = claim.instance;
-
         self.volumes.occupy(claim, self.index_of(id), agent);
         let spec = self.definition_of(id);
         let ready = spec.as_ref().is_none_or(|spec| spec.readiness.is_none());

@@ -276,7 +276,6 @@ impl Services {
             let since = row.placed().and_then(|placed| placed.lost);
             since.is_some_and(|since| since + expunge <= now)
         });
-
         for id in lost {
             self.expunge(id, out);
         }
@@ -309,7 +308,6 @@ impl Services {
             stage: Stage::Waiting { since: now.wall },
         };
         self.instances.insert(id, row);
-
         Some(id)
     }
 

@@ -32,10 +32,8 @@ pub(crate) fn place(
     homes.sort_by_key(|(home, _)| offered.contains_key(home));
     let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
     for (home, agent) in homes {
-        let own = by_index
-            .entry(services.volumes.index_of_home(home))
-            .or_default();
-        own.push((home, agent));
+        let index = services.volumes.index_of_home(home);
+        by_index.entry(index).or_default().push((home, agent));
     }
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
     let (mut returning, mut new) = (Vec::new(), Vec::new());

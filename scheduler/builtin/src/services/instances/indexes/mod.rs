@@ -246,7 +246,6 @@ impl Services {
     /// Describes the first row of these tables whose owner is gone.
     pub(crate) fn stray_index_row(&self) -> Option<String> {
         let tables = &self.indexes;
-
         let services = tables.active.iter().map(|((service, _), _)| service);
         let services = services.chain(tables.ranges.iter().map(|(service, _)| service));
         let services = services.chain(tables.outcomes.iter().map(|((service, _), _)| service));
