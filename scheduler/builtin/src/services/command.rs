@@ -61,7 +61,7 @@ pub enum ServicesCommand {
     },
     /// An agent has moved a volume to its trash.
     VolumeTrashed { agent: AgentId, volume: VolumeKey },
-    /// For each of these services, by its number, whether its site is dark.
+    /// For each of these services, by its number, whether its site is disconnected from the masters.
     SetDark(Vec<(u64, bool)>),
     /// Agents have downloaded what an update needs, or one has failed to.
     Prefetched(shoal_ledger::Proto<Prefetched>),

@@ -1,7 +1,8 @@
 //! The ledger module of long-running services, their instances and their deployments.
 //!
 //! Reconciliation runs inside apply, so every replica reacts to a change or a status update in the same way. The leader
-//! only matches offers to pending instances ([`Planner`]) and reports that time has passed ([`ServicesCommand::Tick`]).
+//! matches offers to pending instances ([`Planner`]) and reports that time has passed ([`ServicesCommand::Tick`]).
+//! Preemptions, metrics and the results of prefetches and verifications also arrive as commands.
 //!
 //! Start at [`Services::apply`] and [`Services::reconcile`]. Each group imports only from those above it:
 //!
@@ -9,12 +10,12 @@
 //! | --- | --- | --- |
 //! | `compat` | The rules of earlier format levels | |
 //! | `definitions` | Services, versions, groups and dependencies | [`Definitions`] |
-//! | `instances` | Instances, indexes and status updates | [`Instances`], [`Indexes`], [`Failures`] |
+//! | `instances` | Instances, indexes, status updates and restart backoff | [`Instances`], [`Indexes`], [`Failures`] |
 //! | `volumes` | Persistent volumes, writable layers and transfers | [`Volumes`] |
 //! | `sites` | Disconnected sites and local overrides | [`Sites`] |
 //! | `launch` | The tasks of an instance | |
 //! | `scheduling` | Placement, preemption and rebalancing | |
-//! | `reconcile` | Which instances to start and to stop | |
+//! | `reconcile` | Which instances to start and to stop; rolling updates | |
 //! | `deployment` | Changes, gates, canaries, rollbacks and autoscaling | [`Deployments`], [`Gates`] |
 //! | `recovery` | The hold and the orphans after a restore | [`Recovery`] |
 //!
@@ -120,7 +121,7 @@ const fn section(table: u16) -> SectionId {
 /// Each part lists its own. [`Module::check`] also verifies those that span parts:
 ///
 /// - a pending instance has the goal's definition, or the one that is being replaced;
-/// - the tenant of a home is an existing instance;
+/// - the tenant of a home (a reservation with volumes) is an existing instance;
 /// - autoscaling state, indexes and layers belong to existing services;
 /// - gates and verifications belong to running deployments.
 ///

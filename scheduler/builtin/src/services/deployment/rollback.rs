@@ -30,7 +30,7 @@ impl Goal {
         }
     }
 
-    /// How long a new instance must serve before it counts.
+    /// How long a new instance must stay healthy and ready before it counts as available.
     pub fn watch(&self) -> Duration {
         self.guard().unwrap_or(self.spec.trial.watch)
     }

@@ -81,7 +81,7 @@ pub struct JudgedUpdate<'a> {
 }
 
 impl Services {
-    /// The updates that have passed their gates, except those of dark sites.
+    /// The updates that have passed their gates, except those of disconnected sites.
     pub fn judged_updates(&self, now: Moment) -> impl Iterator<Item = JudgedUpdate<'_>> {
         let all = self.deployments.running().flat_map(move |(number, row)| {
             row.step()

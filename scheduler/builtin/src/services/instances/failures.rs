@@ -1,7 +1,7 @@
 //! Remembers on which agents the instances of a service keep failing, so that replacements prefer other agents.
 //!
 //! The comparison is relative. A version that fails everywhere avoids no agent, and an instance that fits only on a
-//! failing agent runs there.
+//! failing agent runs there. The restart backoff is computed in `status`.
 
 use std::collections::BTreeMap;
 
@@ -45,12 +45,12 @@ impl Streak {
 pub struct AgentFailures(pub(crate) BTreeMap<AgentId, u32>);
 
 impl AgentFailures {
-    /// Their number on an agent.
+    /// The number of recent failures on an agent.
     pub fn on(&self, agent: AgentId) -> u32 {
         self.0.get(&agent).copied().unwrap_or(0)
     }
 
-    /// Whether `agent` has failed so much more often than `other` that an instance should go there.
+    /// Whether an instance should prefer `other`: `other` has n failures, and `agent` has at least 2n + 2.
     pub fn is_worse(&self, agent: AgentId, other: AgentId) -> bool {
         self.on(agent) / 2 > self.on(other)
     }

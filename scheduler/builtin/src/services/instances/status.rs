@@ -417,7 +417,7 @@ impl Delay {
         if self.until > now {
             return self;
         }
-        // After a long time without a failure, the backoff starts again.
+        // If the last backoff ended at least the maximum backoff ago, the backoff resets.
         let has_expired = self.until + backoff.most <= now;
         let wait = backoff.after(if has_expired {
             Duration::ZERO

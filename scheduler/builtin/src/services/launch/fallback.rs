@@ -97,7 +97,8 @@ pub(crate) fn launch(
             Ok(all) => {
                 let (old, is_delayed) = (all.get(at)?, fallback.delay_ms > 0);
                 fallback.previous = postcard::to_allocvec(old).ok()?.into();
-                // A delayed task has not fetched its own files yet.
+                // The previous version can reuse the task's files only if the URIs match and the task has fetched
+                // them. A task that waits for its restart backoff has not.
                 fallback.has_own_files =
                     old.uris() != task.uris() || (is_delayed && !old.uris().is_empty());
             }

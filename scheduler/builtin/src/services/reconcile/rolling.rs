@@ -241,7 +241,7 @@ impl Rollout<'_> {
         chosen
     }
 
-    /// How many available instances may stop.
+    /// How many available instances may stop at once: those above the minimum healthy count.
     fn spare(&self, replicas: &[Replica<'_>]) -> usize {
         let ready = || {
             let all = replicas.iter();

@@ -205,7 +205,7 @@ impl Services {
         let fits = |it: &Target<'_>| filter.fit(ANY_INSTANCE, it).is_some();
         let waits = (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
             || self.instances.waits_for_balance(row, now);
-        // An idle standby gives up its room meanwhile.
+        // An idle standby releases its resources during the wait, so an agent that is full now also counts.
         let has_standbys =
             row.goal.former.is_none() && definition.spec.site().is_some_and(|it| it.standby > 0);
         let awaited = waits.then(|| now.fleet.agents()).into_iter().flatten();

@@ -1,7 +1,8 @@
 //! Carry-overs: updates that mount a named volume where a single instance may hold data in an unmounted `VOLUME`.
 //!
-//! The change binds the new volumes to the instance's agent. At the gate, that agent promises to keep the container's
-//! layer. Until a deployment succeeds, the service stays there, and each launch names the source and the volumes.
+//! The change binds the new volumes to the instance's agent. At the deployment's prefetch gate, that agent promises to
+//! keep the container's writable layer. Until a deployment succeeds, the service stays on that agent, and each launch
+//! names the layer to copy from (the *source*) and the volumes to fill.
 //! `docs/internals/writable-layers.md` has the agent's part.
 
 use std::collections::{BTreeMap, BTreeSet};

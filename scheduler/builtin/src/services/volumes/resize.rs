@@ -211,7 +211,8 @@ impl Services {
         if self.homes_of(row.number).all(|(_, home)| home.doomed) {
             return Ok(());
         }
-        // Without any volume the homes go to the trash, so only an unfinished update may be rolled back that far.
+        // Only a rollback may drop a volume. Dropping all of them moves the homes to the trash, so only the rollback
+        // of an unfinished update may do that.
         let is_rollback = match new.is_resident() {
             true => self
                 .versions(id)

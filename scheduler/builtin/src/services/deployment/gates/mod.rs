@@ -48,12 +48,12 @@ struct Gate {
 ///
 /// # Invariants
 /// - each closed gate belongs to the current step of a running deployment;
-/// - each run belongs to a running deployment.
+/// - each job run belongs to a running deployment.
 #[derive(Clone, Debug)]
 pub struct Gates {
     /// Keyed by service number.
     closed: Table<u64, Proto<Gate>>,
-    /// The number of the run that a deployment has started of a job.
+    /// The number of each job run that a deployment has started, by deployment and job.
     runs: Table<(u64, JobName), Count>,
 }
 
@@ -69,7 +69,7 @@ impl Default for Gates {
 tables!(Gates: closed = 39, runs = 40);
 
 impl Gates {
-    /// Forgets the gates and the runs of a deployment that has ended.
+    /// Forgets the gates and the job runs of a deployment that has ended.
     pub(super) fn remove_deployment(&mut self, deployment: DeploymentId) {
         let gates = self.of_deployment(deployment.0);
         for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
@@ -158,7 +158,7 @@ impl Services {
         self.gates.is_closed(service)
     }
 
-    /// The time of the goal is later than that of the gate after a dark site has returned.
+    /// When `update.timeout` expires at a closed gate. If a site reconnects, the timeout restarts from `goal.since`.
     fn gate_deadline(&self, service: u64) -> Option<Instant> {
         let (Proto(gate), row) = (self.gates.closed.get(&service)?, self.numbered(service)?);
         let limit = row.spec.trial.limit.filter(|_| gate.awaited.is_empty())?;
@@ -225,7 +225,7 @@ impl Services {
         }
     }
 
-    /// A deployment that has ended and still has a gate, a run or a verification.
+    /// A deployment that has ended and still has a gate, a job run or a verification.
     pub(crate) fn stray_gate(&self) -> Option<u64> {
         let gates = self.gates.closed.iter().map(|(_, gate)| gate.0.deployment);
         let gates = gates.chain(self.verifications.iter().map(|(_, it)| it.0.deployment));

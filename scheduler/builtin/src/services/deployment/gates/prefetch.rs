@@ -156,7 +156,7 @@ impl Services {
             .filter(|it| it.serves() || it.fate == Fate::Stays && it.lost.is_some())
     }
 
-    /// The prefetches that deployments wait for, except those of dark sites.
+    /// The prefetches that deployments wait for, except those of disconnected sites.
     pub fn prefetches(&self, now: Context<'_>) -> Vec<Prefetch> {
         let gates = self.gates.closed.iter().filter(|(service, gate)| {
             gate.0.is_prefetching

@@ -1,4 +1,5 @@
-//! Advances a transfer from its start to the switch.
+//! Advances a transfer. A move copies while its instances run, stops them, and copies again. When that final pass
+//! succeeds, the target becomes authoritative. A restore has only the final pass.
 
 use std::collections::BTreeSet;
 
