@@ -1,4 +1,4 @@
-//! How long a pass of the allocator takes: 10 000 agents and 1 000 frameworks, and one event.
+//! Times allocation with 10,000 agents and 1,000 frameworks: a full pass, and a pass after one event.
 //!
 //! Run with `cargo bench -p shoal-offers`. The ledger is a map here; only touched rows are read.
 
@@ -108,7 +108,7 @@ fn world() -> World {
     world
 }
 
-/// All of the frameworks have declined all of the first `agents` agents, up to the bound of filters.
+/// Makes every framework decline the first `agents` agents, up to the limit on filters.
 fn decline(allocator: &mut Allocator, world: &World, agents: usize) {
     for (id, info) in world.agents.iter().take(agents) {
         for (framework, of) in &world.frameworks {

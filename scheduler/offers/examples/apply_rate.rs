@@ -1,8 +1,8 @@
-//! How many accepts of one task each one core applies in a second.
+//! Measures how many single-task ACCEPT calls one core applies per second.
 //!
-//! `cargo run --release -p shoal-offers --example apply_rate [ACCEPTS]`: entries of 256 accepts are
-//! decoded and applied with their window of outcomes, as a master does; the offers between them,
-//! the reports and acknowledgements of every task, are timed apart. Times are of this thread's core.
+//! Run `cargo run --release -p shoal-offers --example apply_rate [ACCEPTS]`. Entries of 256 calls are decoded and
+//! applied, and their outcomes recorded, as on a master. Offers, status updates and acknowledgements are timed
+//! separately. All times are thread CPU time.
 
 #![expect(clippy::print_stdout, reason = "a measurement prints")]
 
@@ -24,7 +24,7 @@ const AGENTS: u64 = 100;
 const BATCH: usize = 256;
 const STREAM: StreamId = StreamId(1);
 
-/// What this thread has used of its core, so that other work on the machine does not count.
+/// This thread's CPU time, which other load on the machine does not affect.
 fn cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = text.split_whitespace().next().expect("a first field");
@@ -103,7 +103,7 @@ fn hello(node: u64) -> OffersCommand {
     }
 }
 
-/// A task as frameworks send them.
+/// A task of typical size.
 fn task(number: usize) -> TaskSpec {
     let resources = Resources::parse("cpus:0.1;mem:32").expect("resources");
     TaskSpec {

@@ -1,9 +1,8 @@
-//! What the allocator costs: a whole cycle, one event, and the memory of what it is about.
+//! Measures the allocator: a full pass, a pass after one event, and memory per agent and task.
 //!
-//! `cargo run --release -p shoal-offers --example cycle`: 1 000, 10 000 and 50 000 agents with 1 000 frameworks
-//! in 200 roles, some of them below others, with weights; then the same with a quota for every fifth role
-//! at the top.
-//! Times are of this thread's core. Memory is what the process grew by, ledger and allocator together.
+//! Run `cargo run --release -p shoal-offers --example cycle`. It uses 1,000, 10,000 and 50,000 agents, and 1,000
+//! frameworks in 200 weighted, partly nested roles. A second run gives every fifth top-level role a quota. Times are
+//! thread CPU time. Memory is the growth in RSS, for the ledger and the allocator together.
 
 #![expect(clippy::print_stdout, reason = "a measurement prints")]
 
@@ -25,17 +24,17 @@ use shoal_offers::{Context, Effect, Offers, OffersCommand, QuotaChange, sample};
 const FRAMEWORKS: u64 = 1_000;
 const ROLES: u64 = 200;
 const ROUNDS: u32 = 9;
-/// Tasks on each agent, for their memory.
+/// Tasks per agent in the memory measurement.
 const TASKS: usize = 10;
 
-/// What this thread has used of its core, so that other work on the machine does not count.
+/// This thread's CPU time, which other load on the machine does not affect.
 fn cpu_time() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").expect("Linux");
     let nanos = text.split_whitespace().next().expect("a first field");
     Duration::from_nanos(nanos.parse().expect("nanoseconds"))
 }
 
-/// Bytes of memory that this process has.
+/// The process's RSS in bytes.
 fn memory() -> u64 {
     let text = std::fs::read_to_string("/proc/self/status").expect("Linux");
     let line = text.lines().find(|line| line.starts_with("VmRSS:"));
@@ -69,7 +68,7 @@ impl World {
         };
         let mut effects = Vec::new();
         let applied = self.offers.apply(&context, command, &mut effects);
-        applied.expect("every command here makes sense");
+        applied.expect("the command is valid");
         effects
     }
 
@@ -96,7 +95,7 @@ impl World {
         self.apply(OffersCommand::WeightsUpdated { weights });
     }
 
-    /// A quota for every fifth role at the top.
+    /// Gives every fifth top-level role a quota.
     fn limit(&mut self, agents: u64) {
         let cpus: Arc<str> = Arc::from("cpus");
         let quotas = (0..ROLES).step_by(10).map(|number| {
@@ -114,7 +113,7 @@ impl World {
     }
 }
 
-/// Every second role stands below another one.
+/// Every second role is a child of the previous one.
 fn role(number: u64) -> Role {
     let name = match number % 2 {
         0 => format!("role-{number:03}"),
@@ -144,7 +143,7 @@ fn framework(number: u64) -> OffersCommand {
     }
 }
 
-/// The median of a whole cycle, and of a pass after the resources of one agent are free again.
+/// The median times of a full pass and of a pass after one agent becomes free, and the number of offers.
 fn passes(world: &World) -> (Duration, Duration, usize) {
     let fresh = Allocator::new(Dice::new(1), &world.offers);
     let (mut cycles, mut events) = (Vec::new(), Vec::new());
@@ -170,7 +169,7 @@ fn passes(world: &World) -> (Duration, Duration, usize) {
     (cycles[middle], events[middle], made)
 }
 
-/// What one task adds to the memory of a ledger in which agents run some.
+/// The ledger's memory per task.
 fn task_bytes(world: &mut World, agents: u64) -> u64 {
     let mut allocator = Allocator::new(Dice::new(1), &world.offers);
     let offers = allocator.allocate(Instant::ZERO, &world.offers).offers;

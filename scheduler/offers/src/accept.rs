@@ -24,23 +24,21 @@ use crate::row::{AgentRow, OfferRow, Standing, TaskRow};
 use crate::state::Offers;
 use crate::steps;
 
-/// Who wants resources: a task, with an executor or without.
+/// The subject of Mesos's message about insufficient resources, for a task outside a group.
 pub(crate) const TASK: &str = "task and its executor is";
 
-/// Resources of accepted offers, all of one agent and one role, shrinking task by task.
+/// The merged resources of accepted offers, which share one agent and one role. Each launch takes from them.
 pub(crate) struct Pool {
     pub(crate) agent: AgentId,
     pub(crate) role: Role,
     pub(crate) left: Resources,
-    /// The tasks that took the rest.
     pub(crate) launched: Vec<TaskKey>,
-    /// If the offers still count as what their framework uses: how many more of them there are than tasks that took
-    /// their place.
+    /// Set if the offers are still charged to the framework: their number minus the number of launches.
     pub(crate) counted: Option<i64>,
 }
 
 impl Pool {
-    /// Whether so many tasks may be launched beside those that were: the accept's outcome names them all.
+    /// Bounds the launches of one ACCEPT, because its stored outcome lists them all.
     pub(crate) fn check_count(&self, tasks: usize) -> Result<(), Rejection> {
         if self.launched.len() + tasks <= TASKS_PER_ACCEPT {
             return Ok(());
@@ -49,8 +47,8 @@ impl Pool {
         Err(Rejection::invalid(message))
     }
 
-    /// Whether there is so much, in the role that the framework wrote into it if it did; `who` wants it, in the
-    /// words of Mesos.
+    /// Checks that the pool contains `wanted`, and has `role` if the framework named one. `who` is the subject of the
+    /// error message.
     pub(crate) fn check_room(
         &self,
         wanted: &Resources,
@@ -92,7 +90,7 @@ impl Rejection {
         }
     }
 
-    /// The ledger has no room for another task.
+    /// The task table has reached its limit.
     pub(crate) fn full() -> Rejection {
         let message = format!("the ledger has {} tasks already", limits::TASKS);
         Rejection::invalid(message)
@@ -158,7 +156,7 @@ impl Offers {
         Ok(Outcome::Accepted { launched, refused })
     }
 
-    /// Gives what is launched its rows, if all is well with it.
+    /// Validates a launch and adds its tasks.
     pub(crate) fn place(
         &mut self,
         context: &Context<'_>,
@@ -179,8 +177,8 @@ impl Offers {
         Ok(())
     }
 
-    /// The offers of one accept: at least one, none twice, all out, own, of one role and one agent. What is broken
-    /// first of these is told, in the words of Mesos.
+    /// Validates the offers of an ACCEPT: at least one, no duplicates, all outstanding, and all for this framework, one
+    /// role and one agent. Returns Mesos's message for the first violation.
     pub(crate) fn check_offers(
         &self,
         framework: &FrameworkId,
@@ -233,7 +231,7 @@ impl Offers {
         }
     }
 
-    /// Gives back those offers of a bad list that are out and the framework's, without a filter.
+    /// Frees the framework's outstanding offers in an invalid list, without a decline filter.
     pub(crate) fn discard(
         &mut self,
         framework: &FrameworkId,
@@ -304,18 +302,18 @@ impl Offers {
             }
         }
         let pool = pool.expect("at least one offer was checked");
-        // An invariant of the state, which is checked as such: here it costs a search for every accept.
+        // `invariants` checks this too. In release builds it would cost a lookup for every ACCEPT.
         debug_assert!(
             self.agents
                 .get(&pool.agent)
                 .is_some_and(AgentRow::is_connected),
-            "an offer of agent {} is out though it has no session",
+            "disconnected agent {} has an outstanding offer",
             pool.agent
         );
         pool
     }
 
-    /// Checks one task that needs no executor, in the order in which Mesos does.
+    /// Validates a command task, in the same order as Mesos.
     fn admit(
         &self,
         framework: &FrameworkId,
@@ -325,7 +323,7 @@ impl Offers {
         let (agent, spec, role) = match launch {
             Launch::Task { agent, spec } => (agent, spec, None),
             Launch::TaskIn { role, agent, spec } => (agent, spec, Some(role)),
-            Launch::Hosted(_) => unreachable!("it has a way of its own"),
+            Launch::Hosted(_) => unreachable!("executor launches are validated separately"),
             Launch::Invalid { why, .. } => return Err(Rejection::invalid(why.to_string())),
             Launch::InvalidGroup { why, .. } => {
                 return Err(Rejection {
@@ -354,7 +352,7 @@ impl Offers {
         Ok(Arc::clone(spec))
     }
 
-    /// What is checked of each task, whoever runs it.
+    /// The checks that apply to every task, with or without an executor.
     pub(crate) fn check_spec(
         &self,
         framework: &FrameworkId,
@@ -385,7 +383,7 @@ impl Offers {
         }
     }
 
-    /// Gives an admitted task its row.
+    /// Adds a validated task, and takes its resources from the pool.
     pub(crate) fn launch(
         &mut self,
         context: &Context<'_>,

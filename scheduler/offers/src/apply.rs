@@ -1,7 +1,4 @@
-//! The one way in: a command, applied to the state.
-//!
-//! The rules are in the files of the commands: sessions, subscriptions, offering, accepting,
-//! reports, kills and removals.
+//! Command handlers, grouped by subject. [`Offers::apply`] dispatches to them.
 
 use shoal_api::{FrameworkId, Incarnation, Index, Instant, Origin, Plants, StreamId, Timestamp};
 use shoal_ledger::Header;
@@ -11,20 +8,19 @@ use crate::effect::Effect;
 use crate::outcome::{Outcome, Refusal};
 use crate::state::Offers;
 
-/// Where in the ledger a command stands.
+/// A command's position in the ledger, and the inputs that make applying it deterministic.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// Of its entry.
+    /// The index of its entry.
     pub index: Index,
     /// Its position in the entry.
     pub position: u32,
     /// Its header. [`Header::level`] is the format level of the ledger.
     pub header: &'a Header,
-    /// The life of the cluster.
     pub incarnation: Incarnation,
-    /// What ids are assigned under; one per incarnation.
+    /// The prefix of assigned ids. Each incarnation has its own.
     pub origin: Origin,
-    /// Deliberate defects, for the simulator.
+    /// Injected bugs, for the simulator.
     pub plants: Plants,
 }
 
@@ -115,7 +111,7 @@ impl Offers {
         }
     }
 
-    /// What a subscribed framework asks for on its stream.
+    /// Dispatches the scheduler calls that concern tasks and suppression.
     fn apply_call(
         &mut self,
         context: &Context<'_>,
@@ -187,7 +183,7 @@ impl Offers {
         }
     }
 
-    /// The framework itself calls on its stream, an operator for it on none.
+    /// Validates the caller: the framework on its current stream, or an operator, which has no stream.
     pub(crate) fn check_caller(
         &self,
         framework: &FrameworkId,

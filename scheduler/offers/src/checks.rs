@@ -1,6 +1,5 @@
-//! Whether an operation makes sense, whatever is free at the moment.
-//!
-//! Source: facts 3.29; the order and the texts are those of Mesos where it has some.
+//! Validation of offer operations, independent of which resources are free. The order of the checks and the messages
+//! follow Mesos where it has them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,14 +12,14 @@ use shoal_api::{
 
 use crate::notices;
 
-/// Who asks for a change.
+/// The origin of an operation.
 pub(crate) enum Asker<'a> {
     /// A framework, with resources allocated to a role.
     Framework {
         info: &'a FrameworkInfo,
         role: &'a Role,
     },
-    /// An operator, by name if it said one.
+    /// An operator, with its principal if known.
     Operator(Option<&'a Principal>),
 }
 
@@ -32,7 +31,7 @@ impl Asker<'_> {
         }
     }
 
-    /// A resource as Mesos writes it to whoever asks.
+    /// Formats a resource as Mesos does for this kind of caller.
     fn shown(&self, resource: &Resource) -> String {
         match self {
             Asker::Framework { role, .. } => notices::allocated_one(resource, role),
@@ -41,10 +40,7 @@ impl Asker<'_> {
     }
 }
 
-/// Checks a change of an agent that has these resources.
-///
-/// # Errors
-/// The first thing that is wrong.
+/// Validates an operation on an agent whose resources are `total`, and returns the first error.
 pub(crate) fn check(change: &Change, asker: &Asker<'_>, total: &Resources) -> Result<(), String> {
     let (Change::Reserve(all)
     | Change::Unreserve(all)
@@ -78,7 +74,7 @@ pub(crate) fn check(change: &Change, asker: &Asker<'_>, total: &Resources) -> Re
     }
 }
 
-/// The reservation on top of what is no volume; `verb` is what is to be done with it.
+/// The topmost dynamic reservation of a resource, which must not be a volume. `verb` is for the error message.
 fn reserved<'a>(
     resource: &'a Resource,
     asker: &Asker<'_>,
@@ -102,7 +98,7 @@ fn reserved<'a>(
     Ok(top)
 }
 
-/// Whether the asker may put the reservation on top.
+/// Checks that the caller may add the topmost reservation.
 fn check_reserve(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
     let top = reserved(resource, asker, "reserve")?;
     if let Some(principal) = asker.principal() {
@@ -140,7 +136,7 @@ fn check_reserve(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether reservations can take the place of others, or of none, on the same resources.
+/// Validates a reservation update: `source` and `target` may differ only in dynamic reservations.
 fn check_exchange(source: &Resources, target: &Resources) -> Result<(), String> {
     for (all, name) in [(source, "source"), (target, "resources")] {
         let mut stacks = all.iter().map(stack);
@@ -182,7 +178,7 @@ fn stack(resource: &Resource) -> &[Reservation] {
     terms.map_or(&[][..], |terms| &terms.reservations)
 }
 
-/// The terms of what is a volume, or why it is none.
+/// The terms of a resource, which must be a persistent volume.
 fn volume_terms<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Terms, String> {
     let terms = resource.terms.as_deref();
     let Some(terms) = terms.filter(|terms| terms.disk.is_some()) else {
@@ -197,7 +193,7 @@ fn volume_terms<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Ter
     Ok(terms)
 }
 
-/// The terms of what is a volume on reserved disk.
+/// The terms of a resource, which must be a persistent volume on a reserved, usable disk.
 fn check_volume<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Terms, String> {
     let terms = volume_terms(resource, asker);
     let terms = terms.map_err(|why| format!("Not a persistent volume: {why}"))?;
@@ -237,7 +233,7 @@ fn check_create(all: &Resources, asker: &Asker<'_>, total: &Resources) -> Result
     all.iter().try_for_each(|r| check_creator(r, asker))
 }
 
-/// Whether the asker may make this volume.
+/// Checks that the caller may create this volume.
 fn check_creator(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
     let terms = check_volume(resource, asker)?;
     if let Asker::Framework { info, .. } = asker
@@ -268,7 +264,7 @@ fn check_creator(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
     }
 }
 
-/// The one volume that changes its size; `field` is where it stands.
+/// The terms of the single volume to resize. `field` is for the error message.
 fn check_resized<'a>(
     volume: &'a Resources,
     field: &str,

@@ -1,4 +1,4 @@
-//! The commands of this module, as they stand in the log. Variants are only ever appended.
+//! The commands as they are stored in the log. Variants may only be appended.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,273 +24,234 @@ use crate::outcome::Refusal;
 /// One change of agents, frameworks, offers or tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OffersCommand {
-    /// An agent said hello to a master, which may command it once this is applied.
+    /// An agent registers with a master, which may command it once this is applied.
     SessionOpened {
-        /// As sent.
+        /// Not validated yet.
         hello: Box<Hello>,
         /// The master that the agent is connected to.
         master: NodeId,
     },
-    /// A session ended; the lease goes on.
+    /// A session closed. The lease keeps running.
     SessionClosed {
-        /// Whose.
         agent: AgentId,
-        /// Which session; an older one is refused.
+        /// The session's epoch. A stale one is refused.
         epoch: Epoch,
-        /// The agent said that it restarts, and how long it wants its lease kept beyond the usual.
+        /// The lease extension that the agent requested for a planned restart.
         restarting: Option<Duration>,
     },
-    /// A disconnected agent stayed away for too long: its tasks are unreachable.
+    /// A disconnected agent's lease expired, so its tasks become unreachable.
     LeaseEnded {
-        /// Whose.
         agent: AgentId,
-        /// The session that was its last; if it has a newer one, the lease goes on.
+        /// The epoch of its last session. The command is refused if the agent has a newer one.
         epoch: Epoch,
     },
-    /// A framework subscribed with a master, which sends it all notices from here on.
+    /// SUBSCRIBE. The holder sends the framework all further notices.
     Subscribed {
-        /// As sent.
+        /// Not validated yet.
         subscribe: Box<Subscribe>,
         /// The master that holds the stream.
         holder: NodeId,
     },
-    /// A stream ended.
+    /// A framework's stream closed.
     Disconnected {
-        /// Whose.
         framework: FrameworkId,
-        /// Which; a newer one goes on.
+        /// The command is refused if the framework has a newer stream.
         stream: StreamId,
-        /// How.
         cause: DisconnectCause,
     },
-    /// A framework goes for ever, with all its tasks.
+    /// Removes a framework permanently and kills its tasks.
     FrameworkRemoved {
-        /// Which.
         framework: FrameworkId,
-        /// Why; checked.
+        /// Validated against the framework's row.
         cause: RemovalCause,
     },
-    /// A plan of the allocator; each offer is checked again.
+    /// An allocator's plan. Each offer is validated again.
     OffersMade {
         /// At most [`crate::limits::OFFERS_PER_COMMAND`].
         offers: Vec<NewOffer>,
     },
-    /// A framework takes offers and launches tasks.
+    /// ACCEPT with launches only, which are applied in order.
     Accepted {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// As sent; texts that no ledger ever assigned are `Err`.
+        /// `Err` holds a string that does not parse as an offer id.
         offers: Vec<Result<OfferId, Arc<str>>>,
-        /// In order.
         launches: Vec<Launch>,
-        /// For what is left over.
+        /// Applies to the unused resources.
         filters: Filters,
-        /// Names a row of another module; not looked at here.
+        /// Refers to a row of another module. This module ignores it.
         claim: Option<Bytes>,
     },
-    /// A framework gives offers back.
+    /// DECLINE.
     Declined {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
         /// Unknown ones are ignored.
         offers: Vec<OfferId>,
-        /// For what is given back.
         filters: Filters,
     },
-    /// Offers are taken back.
+    /// Rescinds offers or inverse offers.
     Rescinded {
         /// Unknown ones are ignored.
         offers: Vec<OfferId>,
-        /// Why.
         cause: RescindCause,
     },
-    /// A framework wants no offers in these roles.
+    /// SUPPRESS: stops offers for these roles.
     Suppressed {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// Empty is all; one that it does not have drops the whole call.
+        /// Empty means all roles. The call is dropped if the framework lacks any of them.
         roles: BTreeSet<Role>,
     },
-    /// A framework wants offers in these roles again, declined ones too.
+    /// REVIVE: resumes offers for these roles and clears their decline filters.
     Revived {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// Empty is all; one that it does not have drops the whole call.
+        /// Empty means all roles. The call is dropped if the framework lacks any of them.
         roles: BTreeSet<Role>,
     },
-    /// A framework wants a task to end.
+    /// KILL.
     Kill {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream; an operator has none.
+        /// `None` if an operator kills the task.
         stream: Option<StreamId>,
-        /// As sent.
+        /// Not validated yet.
         task: Arc<str>,
-        /// As sent; a wrong one drops the call.
+        /// The call is dropped if the task is on another agent.
         agent: Option<AgentName>,
-        /// Overrides the task's own.
+        /// Overrides the task's kill grace period.
         grace: Option<Duration>,
     },
-    /// An agent reports states of tasks.
+    /// Status updates from an agent.
     TaskStatus {
-        /// Who.
         agent: AgentId,
-        /// In which session; an older one is refused.
+        /// The session's epoch. A stale one is refused.
         epoch: Epoch,
-        /// In the order of the reports.
+        /// Oldest first.
         updates: Vec<StatusUpdate>,
     },
-    /// A framework received an update.
+    /// ACKNOWLEDGE.
     Acknowledged {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// As sent.
+        /// Not validated yet.
         agent: AgentName,
-        /// As sent.
+        /// Not validated yet.
         task: Arc<str>,
-        /// As sent; only the update that is out counts.
+        /// The call is dropped unless this is the outstanding update.
         update: UpdateId,
     },
-    /// A framework takes offers, does operations and launches tasks.
+    /// ACCEPT with operations and launches, which are applied in order.
     Operated {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// As sent; texts that no ledger ever assigned are `Err`.
+        /// `Err` holds a string that does not parse as an offer id.
         offers: Vec<Result<OfferId, Arc<str>>>,
-        /// In order.
         steps: Vec<Step>,
-        /// For what is left over.
+        /// Applies to the unused resources.
         filters: Filters,
-        /// Names a row of another module; not looked at here.
+        /// Refers to a row of another module. This module ignores it.
         claim: Option<Bytes>,
     },
-    /// A framework received the status of an operation.
+    /// ACKNOWLEDGE_OPERATION_STATUS.
     OperationAcknowledged {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// As sent.
+        /// Not validated yet.
         operation: Arc<str>,
-        /// As sent; only the status that is out counts.
+        /// The call is dropped unless this is the outstanding status.
         update: UpdateId,
     },
-    /// A framework asks where operations stand.
+    /// RECONCILE_OPERATIONS.
     OperationsReconciled {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// Empty is all.
+        /// Empty means all.
         operations: Vec<ReconcileOperation>,
     },
-    /// An operator changes what resources of an agent are reserved for.
+    /// An operator changes an agent's reservations or volumes.
     AgentOperated {
-        /// Which.
         agent: AgentId,
-        /// What.
         change: Change,
-        /// Who, if that is known.
+        /// The operator, if known.
         principal: Option<Principal>,
     },
-    /// An operator gives roles weights.
+    /// UPDATE_WEIGHTS.
     WeightsUpdated {
-        /// Of those that are named; the others keep theirs. The last of two counts.
+        /// Other roles keep their weights. If a role is listed twice, the last entry wins.
         weights: Vec<(Role, Weight)>,
     },
-    /// A framework is another from here on.
+    /// UPDATE_FRAMEWORK.
     FrameworkUpdated {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
-        /// What it is; what may not change is checked.
+        /// Refused if it changes an immutable field.
         update: Box<FrameworkUpdate>,
     },
-    /// As [`OffersCommand::Subscribed`], by a framework that wants offers of some agents only.
+    /// [`OffersCommand::Subscribed`] with offer constraints.
     SubscribedWith {
-        /// As sent.
+        /// Not validated yet.
         subscribe: Box<Subscribe>,
         /// The master that holds the stream.
         holder: NodeId,
         /// Never empty.
         constraints: OfferConstraints,
     },
-    /// An operator orders something of an agent as a whole.
+    /// Drains, deactivates or reactivates an agent, or marks it gone.
     AgentOrdered(AgentOrder),
     /// An operator changes quotas of roles.
     QuotasChanged(QuotaChange),
-    /// An agent says whether it can write to its disk. A session begins as one that can.
+    /// An agent reports whether it can start tasks. Every session begins as `Room::Free`.
     Room {
-        /// Who.
         agent: AgentId,
-        /// In which session; an older one is refused.
+        /// The session's epoch. A stale one is refused.
         epoch: Epoch,
-        /// Unless it can, it starts nothing.
         room: Room,
     },
-    /// Machines are maintained.
     Maintenance(MaintenanceCommand),
-    /// An agent says how much it lends out of what its tasks hold and do not use.
+    /// An agent reports its oversubscribed resources: those allocated to tasks but unused.
     Lends(Lent),
-    /// A framework wants an executor to end.
+    /// SHUTDOWN of an executor.
     Dismissed(Dismissal),
 }
 
-/// What an agent lends.
+/// An agent's estimate of its oversubscribed resources.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lent {
-    /// Who.
     pub agent: AgentId,
-    /// In which session; an older one is refused.
+    /// The session's epoch. A stale one is refused.
     pub epoch: Epoch,
-    /// As sent.
+    /// Not validated yet.
     pub resources: Resources,
 }
 
-/// What an operator says of quotas.
+/// An operator's change to quotas.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum QuotaChange {
-    /// Roles have these, all of them or none.
+    /// UPDATE_QUOTA, applied atomically.
     Update {
-        /// Of those that are named; the others keep theirs. One that says nothing takes it away.
+        /// Other roles keep their quotas. A default quota removes the role's quota.
         quotas: Vec<(Role, Quota)>,
-        /// What the cluster cannot hold and what a role exceeds already is taken, too.
+        /// Skips the checks against cluster capacity and current consumption.
         force: bool,
     },
-    /// A role that has none has this one, in the older manner.
+    /// The legacy SET_QUOTA, for a role without a quota.
     Set {
-        /// Which.
         role: Role,
-        /// Its guarantee and its limit.
+        /// Both the guarantee and the limit.
         amounts: Amounts,
-        /// What the cluster cannot hold is taken, too.
+        /// Skips the check against cluster capacity.
         force: bool,
     },
-    /// A role has none any more.
-    Remove {
-        /// Whose.
-        role: Role,
-    },
+    /// The legacy REMOVE_QUOTA.
+    Remove { role: Role },
 }
 
-/// With what the body of [`OffersCommand::OffersMade`] begins: its number among the variants.
+/// The first byte of an encoded [`OffersCommand::OffersMade`]: its variant index.
 const OFFERS_MADE: u8 = 6;
-/// The same of [`OffersCommand::Declined`].
+/// The variant index of [`OffersCommand::Declined`].
 const DECLINED: u8 = 8;
-/// The same of [`OffersCommand::TaskStatus`].
+/// The variant index of [`OffersCommand::TaskStatus`].
 const TASK_STATUS: u8 = 13;
 
 /// How a framework's stream ended.
@@ -302,46 +263,45 @@ pub enum DisconnectCause {
     HolderDied,
 }
 
-/// Why a framework is removed, with what makes it so.
+/// Why a framework is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RemovalCause {
-    /// It asked for that.
+    /// The framework called TEARDOWN.
     Teardown {
-        /// On this stream.
+        /// Must be its current stream.
         stream: StreamId,
     },
-    /// It stayed away for longer than its failover timeout.
+    /// It was disconnected for longer than its failover timeout.
     FailoverTimeout {
-        /// The deadline of its row; with another one it came back meanwhile.
+        /// Must match the framework's row. A different deadline means that it resubscribed meanwhile.
         deadline: Instant,
     },
-    /// An operator asked for that.
+    /// An operator tore it down.
     Operator,
 }
 
-/// Why an offer is taken back.
+/// Why an offer is rescinded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RescindCause {
-    /// It was out for too long.
+    /// The offer timeout expired.
     Timeout,
     /// An operator or the allocator needs the resources.
     Wanted,
-    /// Its framework gave up the role.
+    /// Its framework left the role.
     RoleGivenUp,
-    /// Its framework let it lie while others waited for what is in it.
+    /// Its framework left it unanswered while others waited for the resources.
     Hoarded,
 }
 
 impl OffersCommand {
-    /// The body of a command of this module.
+    /// Encodes the body of a ledger command.
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(256);
         shoal_ledger::hash::append_postcard(self, &mut out);
         Bytes::from(out)
     }
 
-    /// Whether a body of this module is of a framework that gives offers back. The rest of it is not read: other
-    /// commands can be long.
+    /// Whether an encoded command is a decline. Reads only the first byte, because other commands can be large.
     pub fn is_decline(body: &[u8]) -> bool {
         body.first() == Some(&DECLINED)
     }
@@ -351,7 +311,7 @@ impl OffersCommand {
         body.first() == Some(&TASK_STATUS)
     }
 
-    /// Whether a body of this module makes offers, or gives some back.
+    /// Whether an encoded command makes or declines offers.
     pub fn is_offering(body: &[u8]) -> bool {
         body.first() == Some(&OFFERS_MADE) || OffersCommand::is_decline(body)
     }
@@ -375,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offers_and_declines_are_told_by_their_beginning() {
+    fn offers_and_declines_are_recognized_by_their_first_byte() {
         let (framework, stream) = (FrameworkId::new("f").unwrap(), StreamId(7));
         let declined = OffersCommand::Declined {
             framework: framework.clone(),

@@ -49,8 +49,8 @@ pub(crate) struct Derived {
     pub(crate) images: Sorted<Arc<str>, u64>,
 }
 
-/// A task in the order of launches. It shares what the task's row holds: a key of its own would be as large as half
-/// of a row.
+/// An entry of the per-agent index, ordered by launch. It shares the row's assignment, because a copy of the key would
+/// be half the size of a row.
 #[derive(Clone, Debug)]
 pub(crate) struct Launched {
     launch: LaunchIndex,
@@ -66,14 +66,13 @@ impl Launched {
         }
     }
 
-    /// Of the task's row.
     pub(crate) fn key(&self) -> &TaskKey {
         &self.assignment.key
     }
 }
 
 impl Ord for Launched {
-    /// A launch index is used once, but by agents that lie.
+    /// Launch indices are unique unless an agent misreports them, so the key breaks ties.
     fn cmp(&self, other: &Launched) -> Ordering {
         let launches = self.launch.cmp(&other.launch);
         launches.then_with(|| self.key().cmp(other.key()))
@@ -94,14 +93,13 @@ impl PartialEq for Launched {
 
 impl Eq for Launched {}
 
-/// What a framework has and was offered in one role.
+/// The resources allocated or offered to a framework in one role.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage {
-    /// Scalars.
     pub(crate) quantities: Quantities,
-    /// The part of them that is reserved or can be taken back: quotas count it elsewhere or not at all.
+    /// The reserved or revocable part, which quotas count separately or not at all.
     pub(crate) apart: Quantities,
-    /// Offers and tasks that hold them.
+    /// The number of offers and tasks that hold the resources.
     pub(crate) holders: u64,
 }
 
@@ -167,7 +165,6 @@ impl Derived {
         self.take(&offer.framework, &offer.role, &offer.resources);
     }
 
-    /// Its resources count until [`Derived::give`] or [`Derived::settle`].
     pub(crate) fn offer_removed(&mut self, row: &OfferRow) {
         let offer = &row.offer;
         self.offer_off(offer.agent, offer.id);
@@ -177,7 +174,7 @@ impl Derived {
     fn offer_on(&mut self, agent: AgentId, id: OfferId) {
         match self.offers_on.get_mut(&agent) {
             Some(ids) => {
-                // A new one is the last, unless a cluster has begun another life.
+                // A new id sorts last, unless the cluster has a new incarnation.
                 let at = match ids.back() {
                     Some(last) if *last < id => ids.len(),
                     Some(_) | None => ids.partition_point(|other| *other < id),
@@ -214,7 +211,6 @@ impl Derived {
         }
     }
 
-    /// The same for a task whose resources count already.
     pub(crate) fn counted_task_added(&mut self, key: &TaskKey, row: &TaskRow) {
         let assignment = &row.assignment;
         let own = Launched::of(row);
@@ -268,7 +264,6 @@ impl Derived {
         }
     }
 
-    /// A task no longer holds its resources.
     pub(crate) fn task_ended(&mut self, key: &TaskKey, assignment: &Assignment) {
         self.give(&key.framework, &assignment.role, &assignment.spec.resources);
         for name in assignment
@@ -301,7 +296,10 @@ impl Derived {
 
     pub(crate) fn give(&mut self, framework: &FrameworkId, role: &Role, resources: &Resources) {
         let key = (framework.clone(), role.clone());
-        let usage = self.used.get_mut(&key).expect("what is given was taken");
+        let usage = self
+            .used
+            .get_mut(&key)
+            .expect("released resources were charged");
         usage.subtract(resources);
         usage.holders -= 1;
         if usage.holders == 0 {
@@ -309,8 +307,8 @@ impl Derived {
         }
     }
 
-    /// Takes in what became of offers that still counted: `left` of them is not used, and there are so many more of
-    /// them than tasks that took their place.
+    /// Accounts for an ACCEPT whose offers were left charged. `left` is their unused part, and `over` is the number of
+    /// offers minus the number of launched tasks.
     pub(crate) fn settle(
         &mut self,
         framework: &FrameworkId,
@@ -322,7 +320,10 @@ impl Derived {
             return;
         }
         let key = (framework.clone(), role.clone());
-        let usage = self.used.get_mut(&key).expect("the offers count");
+        let usage = self
+            .used
+            .get_mut(&key)
+            .expect("the offers are still charged");
         usage.subtract(left);
         let holders = usage.holders.checked_add_signed(-over);
         usage.holders = holders.expect("each offer was counted");
@@ -348,13 +349,13 @@ impl Usage {
     }
 }
 
-/// Whether it is reserved or can be taken back. Source: facts 7.9.
+/// Quotas count reserved resources whether or not they are used, and never count revocable ones. Source: Mesos.
 pub(crate) fn is_apart(resource: &Resource) -> bool {
     let terms = resource.terms.as_ref();
     terms.is_some_and(|terms| terms.revocable || terms.role().is_some())
 }
 
-/// What is reserved on an agent that is there, role by role at the top.
+/// An agent's reservations by top-level role. An unreachable agent contributes none.
 fn reservations(row: &AgentRow) -> Vec<(Role, Resources)> {
     let all = &row.info.resources;
     if all.is_plain() || row.is_unreachable() {

@@ -14,156 +14,108 @@ use shoal_api::{
 
 use crate::row::Report;
 
-/// An operation was done, or refused.
+/// The result of an offer operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operated {
-    /// Who asked for it; an operator is none.
+    /// `None` for an operator's request.
     pub framework: Option<FrameworkId>,
-    /// Where; of offers that make no sense nobody knows.
+    /// `None` if the offers were invalid.
     pub agent: Option<AgentId>,
-    /// What.
     pub kind: OperationKind,
-    /// What its framework calls it, if it wants to be told.
+    /// Set if the framework wants operation feedback.
     pub id: Option<Arc<str>>,
-    /// Why it was not done.
+    /// The error, if the operation failed.
     pub refused: Option<Arc<str>>,
 }
 
 /// One consequence of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// An agent's session was opened, closed, or its lease ended: look at its row.
-    SessionChanged {
-        /// Whose.
-        agent: AgentId,
-    },
-    /// What these tasks should do changed: see [`crate::Offers::desired_of`]. For the master that
-    /// holds the session.
-    AgentRunsChanged {
-        /// Where.
-        agent: AgentId,
-        /// Which.
-        tasks: Vec<TaskKey>,
-    },
-    /// The ledger has this update: the agent may forget it.
+    /// An agent's session opened or closed, or its lease expired. Its row has the new state.
+    SessionChanged { agent: AgentId },
+    /// The desired state of these tasks changed; see [`crate::Offers::desired_of`]. For the master that holds the
+    /// session.
+    AgentRunsChanged { agent: AgentId, tasks: Vec<TaskKey> },
+    /// A status update is committed, so the agent can stop resending it.
     UpdateDurable {
-        /// Whose.
         agent: AgentId,
-        /// Of which task.
         task: TaskKey,
-        /// All up to this one.
+        /// Covers all earlier updates too.
         sequence: u64,
     },
     /// To be sent to a framework, by the master that holds its stream.
     Notice {
-        /// To whom.
         framework: FrameworkId,
-        /// On which stream; if it is gone, so is the notice.
+        /// The notice is dropped if this stream has closed.
         stream: StreamId,
-        /// The master that holds it.
+        /// The master that holds the stream.
         holder: NodeId,
-        /// What to say: much larger than all else here.
+        /// Boxed, because it is much larger than the other variants.
         notice: Box<Notice>,
     },
-    /// A stream is to be closed, after the notices before this.
+    /// Closes a stream after the preceding notices are sent.
     StreamEnded {
-        /// Whose.
         framework: FrameworkId,
-        /// Which.
         stream: StreamId,
-        /// The master that holds it.
+        /// The master that holds the stream.
         holder: NodeId,
     },
-    /// A framework subscribed, lost its stream, or changed in roles, suppression or what it holds.
-    FrameworkChanged {
-        /// Which.
-        framework: FrameworkId,
-    },
-    /// A framework is gone for ever.
-    FrameworkGone {
-        /// Which.
-        framework: FrameworkId,
-    },
-    /// An agent's free resources, total or session changed: the allocator may look at it again.
-    AgentChanged {
-        /// Which.
-        agent: AgentId,
-    },
-    /// An agent can write nothing to its disk, or can again.
-    AgentRoom {
-        /// Which.
-        agent: AgentId,
-        /// Unless there is room, it takes no new work.
-        room: Room,
-    },
+    /// A framework's connection, roles, suppression or allocation changed.
+    FrameworkChanged { framework: FrameworkId },
+    /// A framework was removed permanently.
+    FrameworkGone { framework: FrameworkId },
+    /// An agent's free resources, total or session changed, so the allocator should revisit it.
+    AgentChanged { agent: AgentId },
+    /// An agent lost or regained the ability to start tasks.
+    AgentRoom { agent: AgentId, room: Room },
     /// Weights or quotas of roles changed: the allocator reads them again.
     RolesChanged,
-    /// A framework gave resources back and does not want them for a while. Never zero.
+    /// Installs a decline filter.
     Refused {
-        /// Who.
         framework: FrameworkId,
-        /// In which role.
         role: Role,
-        /// Of which agent.
         agent: AgentId,
-        /// What.
         resources: Resources,
-        /// For how long.
+        /// Never zero.
         refuse: Duration,
     },
-    /// An offer was taken back from a framework that let it lie while others waited.
+    /// An unanswered offer was rescinded because other frameworks were waiting.
     Hoarded {
-        /// Who.
         framework: FrameworkId,
-        /// Of which agent.
         agent: AgentId,
-        /// What.
         resources: Resources,
     },
-    /// A framework wants to see everything again in these roles.
+    /// Clears a framework's decline filters for these roles.
     Revived {
-        /// Who.
         framework: FrameworkId,
-        /// None of them stands for all.
+        /// Empty means all roles.
         roles: BTreeSet<Role>,
     },
-    /// A task came into being, or its state changed; with a terminal state its resources are free.
+    /// A task was added or changed state. In a terminal state, its resources are free.
     TaskChanged {
-        /// Which.
         task: TaskKey,
-        /// Where.
         agent: AgentId,
         /// As a partition-aware framework sees it.
         state: TaskState,
-        /// What said that it runs. Its row keeps only the last of these, and one command may bring several.
+        /// The RUNNING report. The row keeps only the latest, and one command may carry several.
         running: Option<Box<Report>>,
     },
     /// A volume was destroyed: its agent removes the data.
     VolumeDestroyed {
-        /// Where.
         agent: AgentId,
-        /// On what terms it was had.
+        /// Identifies the volume.
         terms: Arc<Terms>,
     },
-    /// An operation was done, or refused: for people only.
+    /// An operation finished or failed. Informational.
     Operated(Operated),
-    /// Tasks were launched as one group: for people only, too.
-    GroupLaunched {
-        /// How many.
-        tasks: u32,
-    },
-    /// An agent's row is gone: another has its place, or its machine is down.
+    /// A task group was launched. Informational.
+    GroupLaunched { tasks: u32 },
+    /// An agent was removed, because another replaced it or its machine is down.
     AgentGone {
-        /// Which.
         agent: AgentId,
-        /// That has its name and its address.
+        /// The replacement, which has the same name and address.
         by: Option<AgentId>,
     },
-    /// A task's row is gone: ended, and acknowledged where that was due.
-    TaskGone {
-        /// Which.
-        task: TaskKey,
-        /// Where it ran.
-        agent: AgentId,
-    },
+    /// A terminal task's row was removed, after any required acknowledgement.
+    TaskGone { task: TaskKey, agent: AgentId },
 }

@@ -1,8 +1,7 @@
-//! Agents that never come back: what they ran ends, their ids are refused.
+//! Agent removal: MARK_AGENT_GONE, and eviction from a full registry.
 //!
-//! Source: facts 6.4 and 6.11. As in Mesos, frameworks are told once, without an update to be
-//! acknowledged, and by reconciliation. What had ended before waits for its acknowledgement all the
-//! same, which Mesos cannot do.
+//! As in Mesos, the tasks of a gone agent get one update that needs no acknowledgement, and frameworks that miss it
+//! must reconcile. Unlike in Mesos, tasks that were already terminal still wait for their acknowledgement.
 
 use std::sync::Arc;
 
@@ -23,7 +22,7 @@ use crate::state::Offers;
 const MARKED_GONE: &str = "Agent has been marked gone";
 
 impl Offers {
-    /// An agent is gone for ever; saying it again changes nothing.
+    /// Removes an agent permanently. Idempotent.
     pub(crate) fn mark_gone(
         &mut self,
         context: &Context<'_>,
@@ -34,7 +33,7 @@ impl Offers {
             return Ok(Outcome::Done);
         }
         if let Some(down) = self.down.remove(&agent) {
-            // What it ran ended when its machine was taken down.
+            // Its tasks were marked lost when its machine was taken down.
             let gone = GoneAgent {
                 node: down.node,
                 name: down.name,
@@ -71,7 +70,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// A task ends because its agent is gone.
+    /// Completes a task as GONE_BY_OPERATOR.
     fn end_with_agent(&mut self, context: &Context<'_>, key: &TaskKey, effects: &mut Vec<Effect>) {
         let state = TaskState::GoneByOperator;
         let report = Report {
@@ -115,7 +114,7 @@ impl Offers {
         });
     }
 
-    /// Takes an agent that holds nothing off the list.
+    /// Removes an agent that has no offers or live tasks, and emits the effects.
     pub(crate) fn forget_agent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) -> AgentRow {
         let row = self.take_agent(agent);
         effects.push(Effect::SessionChanged { agent });
@@ -123,8 +122,8 @@ impl Offers {
         row
     }
 
-    /// Makes room for a new agent, if there must be some: of those that are unreachable and have
-    /// nothing to do the one that is away for the longest goes. Should it come back, it keeps its id.
+    /// If the registry has `most` agents, evicts the longest-unreachable one without tasks. That agent keeps its id if
+    /// it returns.
     pub(crate) fn make_room_for_agent(&mut self, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
         self.make_room_among(limits::AGENTS, effects)
     }
@@ -184,12 +183,12 @@ mod tests {
             plants: Plants::NONE,
         };
         let result = offers.apply(&context, command, &mut Vec::new());
-        result.expect("the command makes sense")
+        result.expect("the command is valid")
     }
 
     /// Mesos' RegistryGcByCount.
     #[test]
-    fn who_is_unreachable_for_the_longest_makes_room() {
+    fn a_full_registry_evicts_the_longest_unreachable_agent() {
         let mut offers = Offers::new();
         let agents = [1, 2, 3].map(|number: u64| {
             let name = Name::new(&format!("n{number}")).expect("a name");

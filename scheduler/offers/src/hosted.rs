@@ -1,9 +1,8 @@
-//! Tasks that an executor of their framework runs, and the executors themselves.
+//! Launches tasks and task groups under an executor. Source: Mesos.
 //!
-//! An executor has a row among the tasks, under an id that no framework can choose. It is launched with its
-//! first task on an agent, its agent reports it as any task, and its end is told to the framework as a
-//! FAILURE. No acknowledgement is waited for, and nobody but its agent sees it as a task.
-//! Source: facts 3.21 to 3.23, 2.19 and 2.30.
+//! An executor has a row in the task table, under an id that no framework can choose. It is launched with its first
+//! task on an agent, and only that agent treats it as a task. Its exit reaches the framework as a FAILURE event, which
+//! needs no acknowledgement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ use crate::row::Standing;
 use crate::state::Offers;
 
 impl Offers {
-    /// An executor that has not ended.
+    /// The executor, if it is live.
     fn executor(
         &self,
         framework: &FrameworkId,
@@ -40,8 +39,7 @@ impl Offers {
             .filter(|found| found.row.holds())
     }
 
-    /// Launches tasks under an executor, all of them or none, and the executor before them where it does not
-    /// run.
+    /// Launches tasks atomically, and their executor first if it is not running.
     pub(crate) fn place_hosted(
         &mut self,
         context: &Context<'_>,
@@ -103,7 +101,7 @@ impl Offers {
         launch
     }
 
-    /// Checks tasks and their executor, in the order in which Mesos does.
+    /// Validates tasks and their executor, in the same order as Mesos.
     fn admit_hosted(
         &self,
         framework: &FrameworkId,
@@ -173,8 +171,7 @@ impl Offers {
         Ok(())
     }
 
-    /// Whether the tasks of a group are held together, or apart, as those are that its executor has already.
-    /// Source: Mesos.
+    /// Whether a group has the same `share_cgroups` setting as its executor's existing tasks. Source: Mesos.
     fn are_held_alike(&self, framework: &FrameworkId, hosted: &Hosted, agent: AgentId) -> bool {
         let executor = hosted.executor.id.executor();
         if self.executor(framework, &executor, agent).is_none() {
@@ -185,12 +182,12 @@ impl Offers {
             let host = task.row.assignment.spec.host();
             task.key.framework == *framework && host.is_some_and(|host| host.executor == executor)
         });
-        // All tasks of an executor are held alike, so that any one of them tells.
+        // All tasks of an executor have the same setting, so one is enough.
         let other = others.next();
         other.is_none_or(|task| task.row.assignment.spec.is_apart() == apart)
     }
 
-    /// A framework wants an executor to end. One that is not there is no matter, as in Mesos.
+    /// SHUTDOWN. As in Mesos, the call is dropped if the executor is unknown.
     pub(crate) fn dismiss(
         &mut self,
         context: &Context<'_>,
@@ -212,7 +209,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Tells a framework that an executor ended.
+    /// Sends a FAILURE event for an executor.
     pub(crate) fn tell_executor_ended(
         &self,
         key: &TaskKey,
@@ -233,7 +230,7 @@ impl Offers {
         });
     }
 
-    /// All executors that have not ended, by their agents.
+    /// All live executors, in order of agent.
     pub fn executors(&self) -> impl Iterator<Item = TaskRef<'_>> {
         let keys = self.derived.executors.iter();
         keys.map(|((_, key), ())| TaskRef {
@@ -255,7 +252,7 @@ impl Offers {
     }
 }
 
-/// What is wrong with one task of a group, as all of them are told. Source: Mesos.
+/// Names the invalid task in the rejection that its whole group receives. Source: Mesos.
 fn of_member(hosted: &Hosted, spec: &TaskSpec, rejection: Rejection) -> Rejection {
     if !hosted.grouped || rejection.reason != Reason::TaskInvalid {
         return rejection;
@@ -267,7 +264,7 @@ fn of_member(hosted: &Hosted, spec: &TaskSpec, rejection: Rejection) -> Rejectio
     }
 }
 
-/// Tasks and their executor want the same ports, words or volumes. Source: Mesos.
+/// The error for tasks and an executor that request the same ports, set items or volumes. Source: Mesos.
 fn overlap(hosted: &Hosted, role: &Role) -> String {
     let executor = notices::allocated(&hosted.executor.resources, role);
     let tasks = hosted.tasks.iter();
@@ -284,7 +281,7 @@ fn overlap(hosted: &Hosted, role: &Role) -> String {
             "There are overlapping resources in the task resources {tasks} and executor resources {executor}"
         ),
     };
-    // Each task of the group is told of it.
+    // Every task of the group receives a copy.
     text.truncate(text.floor_char_boundary(STATUS_MESSAGE_BYTES));
     text
 }

@@ -1,4 +1,4 @@
-//! Every invariant of the state, checked by looking at everything.
+//! Checks the invariants of [`Offers`] with a full scan.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ fn ensure(
 }
 
 impl Offers {
-    /// Checks everything.
+    /// Checks all invariants.
     ///
     /// # Errors
     /// The first invariant that does not hold.
@@ -146,7 +146,7 @@ impl Offers {
 
     fn check_limits(&self) -> Result<(), Violation> {
         for (role, consumed) in self.consumption() {
-            let quota = &self.quotas.get(&role).expect("it is of quotas").quota;
+            let quota = &self.quotas.get(&role).expect("the role has a quota").quota;
             let over = quota::exceeded(&quota.limits, &consumed);
             let offers = self.offers.iter().map(|(_, row)| &row.offer);
             let mut own = offers.filter(|offer| offer.role.top() == role);

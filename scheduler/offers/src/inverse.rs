@@ -1,8 +1,6 @@
-//! Inverse offers: a framework that has something on a machine which is to be away is asked what it says to
-//! that. Its answer is kept for operators, and nothing else follows from it.
+//! Inverse offers ask a framework to vacate an agent before maintenance. Responses are only shown to operators.
 //!
-//! They are rows, as offers are: whoever leads next asks nobody twice and forgets no answer. Source: facts 7.15,
-//! 10.3 and 10.4. Ours: answers outlive a failover.
+//! Unlike in Mesos, inverse offers and responses are replicated, so a new leader neither repeats nor forgets them.
 
 use std::collections::BTreeSet;
 
@@ -20,12 +18,11 @@ use crate::outcome::{Outcome, Refusal};
 use crate::row::InverseRow;
 use crate::state::Offers;
 
-/// Of which agent, to which framework.
 type Key = (AgentId, FrameworkId);
 
 impl Offers {
-    /// Who has or is offered something on an agent whose machine is to be away, and was not asked about it or may
-    /// be asked again.
+    /// The inverse offers that are due: one for each framework with tasks or offers on an agent of a draining machine,
+    /// unless one is outstanding or filtered.
     pub fn unasked(&self, now: Instant) -> Vec<Key> {
         let mut all = Vec::new();
         let rows = self.machines.iter();
@@ -56,7 +53,7 @@ impl Offers {
                 .is_none_or(|row| row.out.is_none() && row.until <= now)
     }
 
-    /// Asks those that may still be asked.
+    /// Makes the planned inverse offers that are still valid.
     pub(crate) fn make_inverse_offers(
         &mut self,
         context: &Context<'_>,
@@ -83,11 +80,13 @@ impl Offers {
                 http: self
                     .agents
                     .get(&agent)
-                    .expect("it may be asked about")
+                    .expect("the inverse offer was validated")
                     .info
                     .http
                     .clone(),
-                unavailability: self.unavailability(agent).expect("it may be asked about"),
+                unavailability: self
+                    .unavailability(agent)
+                    .expect("the inverse offer was validated"),
             };
             let row = InverseRow {
                 out: Some(id),
@@ -202,14 +201,14 @@ impl Offers {
         }
     }
 
-    /// Who was asked about which agent, and what it said.
+    /// The inverse offer state of every agent and framework that has any.
     pub fn inverse_offers(&self) -> impl Iterator<Item = (AgentId, &FrameworkId, &InverseRow)> {
         self.inverse
             .iter()
             .map(|((agent, framework), row)| (*agent, framework, row))
     }
 
-    /// What frameworks said about one agent.
+    /// The frameworks' latest responses to inverse offers for an agent.
     pub fn answers_on(
         &self,
         agent: AgentId,

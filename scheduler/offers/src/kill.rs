@@ -1,4 +1,4 @@
-//! Kills: a row of the task until its agent confirms the end.
+//! KILL. The request stays in the task's row until the agent reports a terminal state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::row::KillOrder;
 use crate::state::Offers;
 
 impl Offers {
-    /// Orders a task's end; of an unknown task the framework is told as if it had asked for it.
+    /// Requests a kill. For an unknown task, the framework receives a reconciliation update.
     pub(crate) fn kill(
         &mut self,
         context: &Context<'_>,
@@ -55,7 +55,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Writes the order down and has the agent look at it.
+    /// Records a kill request for the task's agent. A repeated request keeps the original time.
     pub(crate) fn order_kill(
         &mut self,
         context: &Context<'_>,

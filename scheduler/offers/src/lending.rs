@@ -1,9 +1,8 @@
-//! What agents lend out: resources that their tasks hold and do not use, offered again as revocable ones.
+//! Oversubscription: resources that are allocated but unused are offered again as revocable. Source: Mesos.
 //!
-//! An agent measures, and says how much that is. It is then part of what the agent has, so that offers and
-//! tasks take it as they take anything else. Tasks may hold more of it than is lent since: then nothing of it
-//! is free. What deliberately does not live here: the measuring, and who has to go when an owner needs his
-//! share, which the agent decides at once, master or not. Source: Mesos, facts 3.5 and 11.25.
+//! The agent's estimate becomes part of its total, so offers and tasks use it like any other resource. If the estimate
+//! drops below what tasks hold, none of it is free. The agent measures usage and evicts revocable tasks by itself, with
+//! or without a master.
 
 use std::sync::Arc;
 
@@ -20,12 +19,12 @@ use crate::row::{AgentRow, LentRow};
 use crate::state::Offers;
 
 impl Offers {
-    /// What an agent lends out, revocable; tasks may hold more.
+    /// An agent's oversubscribed resources. Its tasks may hold more.
     pub fn lent_by(&self, agent: AgentId) -> Option<&Resources> {
         self.lent.get(&agent).map(|row| &row.resources)
     }
 
-    /// Whether it is known that an agent lends this.
+    /// Whether the ledger already has this estimate for the agent.
     pub fn lends(&self, agent: AgentId, said: &Resources) -> bool {
         let known = self.lent_by(agent);
         self.agents.get(&agent).is_some_and(|row| {
@@ -34,7 +33,7 @@ impl Offers {
         })
     }
 
-    /// An agent lends this from here on. When it is less than before, offers of it are taken back.
+    /// Records an agent's estimate. A lower one rescinds the offers of revocable resources.
     pub(crate) fn lend(
         &mut self,
         lent: &Lent,
@@ -61,7 +60,6 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Takes back all offers that hold something of what an agent lends.
     fn rescind_lent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let lent = self.offers_on(agent).filter(|row| {
             let mut resources = row.offer.resources.iter();
@@ -73,7 +71,7 @@ impl Offers {
         }
     }
 
-    /// Makes that free which an agent lends and which is neither offered nor held.
+    /// Adjusts the agent's free and total revocable resources to its estimate.
     pub(crate) fn fit_lent(&mut self, agent: AgentId) {
         let Some(row) = self.agents.get(&agent) else {
             return;
@@ -85,10 +83,10 @@ impl Offers {
         let exchange = |resources: &mut Resources| {
             resources
                 .subtract(&free)
-                .expect("what is free is part of the total");
+                .expect("free resources are part of the total");
             resources
                 .add(&fits)
-                .expect("what is lent was checked against the total");
+                .expect("the estimate was capped at the total");
         };
         let mut info = (**row.info.content()).clone();
         exchange(&mut info.resources);
@@ -99,7 +97,7 @@ impl Offers {
         });
     }
 
-    /// What an agent lends and nobody has.
+    /// The oversubscribed resources that are neither offered nor allocated.
     pub(crate) fn unborrowed(&self, agent: AgentId, row: &AgentRow) -> Resources {
         let Some(lent) = self.lent_by(agent) else {
             return Resources::new();
@@ -108,17 +106,17 @@ impl Offers {
         let mut out = Resources::new();
         for resource in &row.info.resources.revocable() {
             out.add(&beyond(resource, &free))
-                .expect("each is there once");
+                .expect("resource names are distinct");
         }
         let mut rest = Resources::new();
         for resource in lent {
             rest.add(&beyond(resource, &out))
-                .expect("each is there once");
+                .expect("resource names are distinct");
         }
         rest
     }
 
-    /// An agent begins a session: what it lends goes on if it is in the same life and has the same.
+    /// Drops a registering agent's estimate if it has restarted or its resources have changed.
     pub(crate) fn keep_lending(
         &mut self,
         agent: AgentId,
@@ -135,7 +133,7 @@ impl Offers {
         }
     }
 
-    /// What an agent has, together with what tasks, newcomers among them, and offers hold of what it lent.
+    /// Adds to `total` the revocable resources of the agent's offers, known tasks and newly reported tasks.
     pub(crate) fn with_borrowed<'a>(
         &self,
         agent: AgentId,
@@ -151,14 +149,14 @@ impl Offers {
             if !held.is_plain() {
                 total
                     .add(&held.revocable())
-                    .expect("a planned merge leaves room for what is borrowed");
+                    .expect("revocable resources were validated");
             }
         }
         total
     }
 }
 
-/// What an agent can lend of what it says: scalars, at most as much as it has.
+/// The plain scalars of an estimate as revocable resources, capped at the agent's total.
 fn lendable(said: &Resources, row: &AgentRow) -> Resources {
     let own = row.info.resources.lasting();
     let terms = Terms {
@@ -173,5 +171,5 @@ fn lendable(said: &Resources, row: &AgentRow) -> Resources {
         }
         Value::Scalar(_) | Value::Ranges(_) | Value::Set(_) => None,
     });
-    Resources::from_list(lent).expect("each name is there once and no amount is negative")
+    Resources::from_list(lent).expect("names are distinct and amounts are not negative")
 }

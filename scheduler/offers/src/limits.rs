@@ -51,7 +51,10 @@ pub const RESTART_GRACE: Duration = Duration::from_secs(60);
 /// The longest `refuse_seconds` of a declined offer; a longer one is reduced to this. Source: Mesos.
 pub const REFUSE_MOST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
-const _: () = assert!(PENDING_PER_TASK >= 3, "a head, a merged middle and an end");
+const _: () = assert!(
+    PENDING_PER_TASK >= 3,
+    "the outstanding, a merged and the terminal update"
+);
 const _: () = assert!(COMPLETED_TASKS < TASKS);
 const _: () = assert!(AMOUNT_PER_AGENT.checked_mul(AGENTS as i64).is_some());
 const _: () = assert!(

@@ -1,9 +1,8 @@
-//! Maintenance: when machines are away, and which are.
+//! Machine maintenance. Behaviour and messages follow Mesos.
 //!
-//! The schedule is told beforehand, in every offer; nothing of it is enforced. A machine that is taken
-//! down loses its agents and has none until it is up again. Source: facts 10.1 to 10.5; the texts are
-//! those of Mesos. Ours: what is reserved on an agent waits for it, and offers are taken back of those
-//! agents only whose machine is away at another time than before.
+//! The schedule is advisory: offers carry it, and nothing enforces it. Taking a machine down removes its agents, and
+//! none can register there until it is up. Unlike in Mesos, those agents keep their reservations, and a schedule update
+//! rescinds offers only on machines whose unavailability changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,52 +24,49 @@ use crate::outcome::{Outcome, Refusal};
 use crate::row::{DownAgent, MachineRow};
 use crate::state::Offers;
 
-/// One change around the maintenance of machines.
+/// A command about machine maintenance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MaintenanceCommand {
-    /// An operator plans one, begins it or ends it.
+    /// An operator schedules, starts or ends maintenance.
     Ordered(MaintenanceOrder),
-    /// Frameworks are asked about agents whose machine will be away; each is checked again.
+    /// Makes inverse offers. Each is validated again.
     Asked {
         /// At most [`crate::limits::OFFERS_PER_COMMAND`].
         to: Vec<(AgentId, FrameworkId)>,
     },
-    /// A framework says something to inverse offers.
+    /// A framework accepts or declines inverse offers.
     Answered {
-        /// Who.
         framework: FrameworkId,
-        /// Its stream.
         stream: StreamId,
         /// Unknown ones are ignored.
         offers: Vec<OfferId>,
-        /// What.
         answer: InverseAnswer,
-        /// How long it is not to be asked again.
+        /// Delays the next inverse offer for the same agents.
         filters: Filters,
     },
 }
 
-/// What an operator wants of machines.
+/// An operator's maintenance request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MaintenanceOrder {
-    /// This is the schedule from here on, and nothing else.
+    /// Replaces the whole schedule.
     Schedule(Vec<Window>),
-    /// These machines are away at that time; the rest of the schedule stays.
+    /// Moves these machines to a new window, and keeps the rest of the schedule.
     Plan(Window),
-    /// These machines will not be away after all.
+    /// Removes these machines from the schedule.
     Cancel(Vec<Machine>),
-    /// These machines are away: their agents are removed.
+    /// Starts maintenance, and removes the machines' agents.
     Down(Vec<Machine>),
-    /// These machines are back, and not in the schedule any more.
+    /// Ends maintenance, and removes the machines from the schedule.
     Up(Vec<Machine>),
 }
 
-/// Where the maintenance of a machine stands.
+/// The mode of a scheduled machine. Any other machine is up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MachineMode {
-    /// It is planned: whoever has something there may move it.
+    /// Maintenance is scheduled, and frameworks may move their tasks.
     Draining,
-    /// It has begun.
+    /// Maintenance has started.
     Down,
 }
 
@@ -175,7 +171,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// The rows that a schedule stands for; a machine that is down stays so.
+    /// Validates a schedule and returns its rows. Machines that are down stay down.
     fn rows_of(&self, windows: &[Window]) -> Result<BTreeMap<Machine, MachineRow>, Refusal> {
         let mut rows = BTreeMap::new();
         for (window, at) in windows.iter().zip(0..) {
@@ -272,7 +268,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Whether a machine is in that mode. One that is not in the schedule is up, if there is one.
+    /// Checks a machine's mode. An unscheduled machine is up if it has an agent, and otherwise unknown.
     fn check_mode(&self, machine: &Machine, mode: MachineMode) -> Result<(), Refusal> {
         let key = machine.folded();
         let row = self.machines.get(&key);
@@ -292,7 +288,7 @@ impl Offers {
         })
     }
 
-    /// Draining is no part of a maintenance: Mesos wants one or the other.
+    /// Checks that an agent can be drained. As in Mesos, draining and maintenance exclude each other.
     ///
     /// # Errors
     /// The agent's machine is in the maintenance schedule.
@@ -316,8 +312,8 @@ impl Offers {
         }
     }
 
-    /// Whether an agent gets no session yet: its machine is down, or was, and the agent still runs
-    /// something that is lost for everybody else.
+    /// Whether registration must wait: the agent's machine is down, or the agent still runs tasks that were reported
+    /// lost when it went down.
     pub fn must_wait(&self, hello: &Hello, level: FormatLevel) -> bool {
         let keys = match level2::ties_maintenance_to_addresses(level) {
             true => vec![hello.info.machine().folded()],
@@ -328,7 +324,7 @@ impl Offers {
             return true;
         }
         let down = hello.agent.and_then(|id| self.down.get(&id));
-        // After a restore it may have had sessions since that this ledger does not remember.
+        // After a restore, the agent may have had later sessions that this ledger does not know.
         let obeyed = (hello.fence.incarnation, hello.fence.epoch);
         let owes = down.is_some_and(|row| obeyed <= (row.incarnation, row.epoch));
         owes && hello.tasks.iter().any(|report| !report.state.is_terminal())
@@ -344,12 +340,12 @@ impl Offers {
         self.down.iter().map(|(id, row)| (*id, row))
     }
 
-    /// Whether an agent is down with its machine: what is reserved there waits for it.
+    /// Whether an agent was removed for maintenance. Its reservations are retained.
     pub fn is_down(&self, agent: AgentId) -> bool {
         self.down.contains(&agent)
     }
 
-    /// When the machine of an agent is away, if that is planned.
+    /// The scheduled maintenance of an agent's machine.
     pub fn unavailability(&self, agent: AgentId) -> Option<Unavailability> {
         Some(self.machine_of(agent)?.unavailability)
     }
@@ -385,7 +381,7 @@ fn twice(machine: &Machine) -> String {
     format!("Machine '{machine}' appears more than once in the schedule")
 }
 
-/// Machines named in one order.
+/// Checks that a request names at least one machine, each valid and only once.
 fn check_list(machines: &[Machine]) -> Result<(), Refusal> {
     if machines.is_empty() {
         return invalid("List of machines is empty");

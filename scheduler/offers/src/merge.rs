@@ -1,7 +1,7 @@
-//! A hello, merged: what an agent runs against what the ledger says of it.
+//! Agent registration: reconciles the tasks and resources in a hello with the ledger.
 //!
-//! Planned and checked as a whole first, so that a refused hello changes nothing.
-//! Source: design section 5.1, facts 6.8 and 6.9 for what frameworks see.
+//! The whole hello is validated first, so a refused one changes nothing. Frameworks see the same updates as when a
+//! Mesos agent reregisters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -27,17 +27,17 @@ use crate::row::{AgentRow, KillOrder, Report, Standing, TaskRow};
 use crate::state::Offers;
 use crate::{level1, shrink};
 
-/// What a hello will do, decided and checked before anything changes.
+/// The validated plan for a hello.
 pub(crate) struct Merge {
-    /// The agent's id, if it is to keep one.
+    /// `None` if the agent needs a new id.
     pub(crate) agent: Option<AgentId>,
     pub(crate) epoch: Epoch,
     pub(crate) registered: Timestamp,
-    /// What it has: as configured, on the terms that operations left, without what it lends.
+    /// The configured resources with dynamic reservations and volumes applied, without revocable ones.
     pub(crate) total: Resources,
-    /// Whether its offers stay out.
+    /// Whether its outstanding offers stay valid.
     pub(crate) keeps_offers: bool,
-    /// Reports of tasks that get a row, by their place in the hello.
+    /// The positions in the hello of the tasks that need a new row, in ascending order.
     pub(crate) strangers: Vec<usize>,
     /// Whether launches that never reached the agent are dropped.
     drops_launches: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Merge {
     restored: bool,
 }
 
-/// How a merge treats an agent's resources.
+/// What must fit in a registering agent's resources.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fit {
     /// All reservations and all launches must fit.
@@ -165,7 +165,7 @@ impl Offers {
             agent,
             epoch: self.last_epoch(context, hello, row).next(),
             registered: row.map_or(context.wall(), |row| row.registered),
-            // Strangers may hold what is offered: then the offers are not worth their word.
+            // Unknown tasks may hold offered resources, which invalidates the offers.
             keeps_offers: row.is_some_and(same) && strangers.is_empty(),
             total,
             strangers,
@@ -174,11 +174,11 @@ impl Offers {
         })
     }
 
-    /// The highest epoch that an agent may have had in this life of the cluster.
+    /// The highest epoch that the sender of a hello may have had in this incarnation.
     fn last_epoch(&self, context: &Context<'_>, hello: &Hello, row: Option<&AgentRow>) -> Epoch {
         let same_life = hello.fence.incarnation == context.incarnation;
         let obeyed = same_life.then_some(hello.fence.epoch);
-        // Who lost its disk while its machine was down brings neither id nor fence along.
+        // An agent that lost its disk during maintenance has neither its id nor its fence.
         let machine = hello.info.machine().folded();
         let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
         let same_place = self.down.iter().filter(|(_, row)| {
@@ -194,7 +194,7 @@ impl Offers {
             .unwrap_or_default()
     }
 
-    /// What the tasks that the ledger knows hold once a hello is merged.
+    /// Adds to `held` the resources of the known tasks that stay live after the registration.
     fn hold_after(
         &self,
         agent: AgentId,
@@ -215,7 +215,7 @@ impl Offers {
         Ok(())
     }
 
-    /// The id of an agent that has or keeps one, and its row if it has one.
+    /// The id that the sender of a hello keeps, and its row if it is registered. `next` is the next id to assign.
     fn find_agent(
         &self,
         context: &Context<'_>,
@@ -229,7 +229,7 @@ impl Offers {
                 let why = format!("agent {id} is of another node");
                 Err(SessionRefusal::Invalid(Arc::from(why)))
             }
-            // Assigned in a life of the cluster that this ledger does not remember, or removed.
+            // The id is from an incarnation that this ledger does not know, or the agent was removed.
             Some(id) if id.origin != context.origin || id.number < self.agents_named() => {
                 Ok((Some(id), None))
             }
@@ -237,10 +237,10 @@ impl Offers {
         }
     }
 
-    /// The reports of tasks that have no row and get one.
+    /// The positions of the reported tasks that need a new row.
     ///
-    /// What has ended and has no row was acknowledged: it is to be forgotten. Only after a restore
-    /// may its end be news, unless the ledger lists the task as completed.
+    /// A terminal task without a row was already acknowledged, and the agent should forget it. After a restore the
+    /// framework may not have seen its update, so it gets a row unless the ledger lists it as completed.
     fn find_strangers(
         &self,
         agent: Option<AgentId>,
@@ -265,7 +265,7 @@ impl Offers {
                 return invalid(format!("task {key} is of another agent"));
             }
             let ended = report.state.is_terminal();
-            // The end of an executor that nobody remembers is nobody's news.
+            // The exit of an unknown executor is not reported.
             let news = restored
                 && !key.task.is_executor()
                 && !self.completed_frameworks.contains(&key.framework);
@@ -277,14 +277,14 @@ impl Offers {
                 strangers.push(at);
             }
         }
-        // There may be room once others have ended.
+        // The agent can retry after other tasks have completed.
         if self.tasks.len() + strangers.len() > limits::TASKS {
             return Err(SessionRefusal::Unavailable);
         }
         Ok(strangers)
     }
 
-    /// Brings the tasks that the ledger knows, or that are over, to where the agent says they are.
+    /// Reconciles all tasks except those that need a new row.
     pub(crate) fn merge_known(
         &mut self,
         context: &Context<'_>,
@@ -301,7 +301,7 @@ impl Offers {
         }
     }
 
-    /// Gives the tasks that the ledger does not know their rows; what they hold is free before.
+    /// Adds the unknown tasks. Their resources must be free.
     pub(crate) fn merge_strangers(
         &mut self,
         context: &Context<'_>,
@@ -313,17 +313,17 @@ impl Offers {
         for report in strangers.iter().map(|at| &tasks[*at]) {
             if !report.state.is_terminal() {
                 let fits = self.reserve(agent, &report.assignment.spec.resources);
-                assert!(fits, "a planned merge fits");
+                assert!(fits, "the validated total covers unknown tasks");
             }
             self.add_stranger(context, agent, report, effects);
             self.merge_report(context, agent, report, effects);
         }
     }
 
-    /// Gives a reported task its row: an orphan, or one that its framework left behind.
+    /// Adds a reported task as an orphan, or as abandoned if its framework was removed.
     ///
-    /// The updates of one that runs are taken afterwards, as any others; one that has ended gets
-    /// its row only for the end to be told.
+    /// The caller then applies a live task's updates as usual. A terminal task gets a row only to deliver its last
+    /// update.
     fn add_stranger(
         &mut self,
         context: &Context<'_>,
@@ -373,7 +373,7 @@ impl Offers {
         notices::task_changed(agent, &key, state, None, effects);
     }
 
-    /// Tasks of the ledger that the agent does not report.
+    /// Terminates the ledger's tasks that the agent does not report, except for pending launches.
     fn merge_missing(
         &mut self,
         context: &Context<'_>,
@@ -398,7 +398,7 @@ impl Offers {
         }
     }
 
-    /// One report of a hello: updates that the ledger lacks, and the return from unreachable.
+    /// Applies a reported task's new updates, and marks it as reachable again.
     fn merge_report(
         &mut self,
         context: &Context<'_>,
@@ -441,7 +441,7 @@ impl Offers {
         }
     }
 
-    /// After a restore a row may be behind what the agent had confirmed: its word counts.
+    /// Adopts the agent's state of a task. After a restore, the row may lack updates that were already confirmed.
     fn believe(&mut self, context: &Context<'_>, report: &TaskReport, effects: &mut Vec<Effect>) {
         let key = &report.assignment.key;
         let Some(row) = self.tasks.get(key).filter(|row| row.holds()) else {
@@ -472,11 +472,10 @@ fn by_key(tasks: &[TaskReport]) -> BTreeMap<&TaskKey, &TaskReport> {
     tasks.iter().map(|t| (&t.assignment.key, t)).collect()
 }
 
-/// How a task ends that its agent does not report; nothing if it is to be launched.
+/// The terminal state of a task that its agent does not report, or `None` if it should still be launched.
 ///
-/// What the agent never confirmed and is still wanted will be launched. What it had and does not
-/// know any more, or was given up meanwhile, must never run again. After a restore nobody can tell
-/// whether a task ran and was forgotten, and after a shrink it may not fit: both set `drops_launches`.
+/// A task that has run, or was killed or unreachable meanwhile, must never be launched again. After a restore it is
+/// unknown whether a task ran, and after a shrink it may not fit: both set `drops_launches`.
 fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
     let never_ran = row.sequence == 0;
     if !never_ran {
@@ -490,7 +489,7 @@ fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
     }
 }
 
-/// Queues the end of a task that was over before the ledger knew of it.
+/// Queues the terminal update of a task that ended before the ledger knew it.
 fn queue_end(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
     let end = report.updates.last().filter(|u| u.state.is_terminal());
     let end = end.map_or_else(|| confirmed_end(context, report), Report::from);
@@ -500,7 +499,7 @@ fn queue_end(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
     row.pending.push(end);
 }
 
-/// The end of a task that another life of the ledger had confirmed.
+/// A terminal report for a task whose own update an earlier incarnation confirmed.
 fn confirmed_end(context: &Context<'_>, report: &TaskReport) -> Report {
     Report {
         reason: None,
@@ -526,7 +525,7 @@ pub(crate) fn word(context: &Context<'_>, key: &TaskKey, row: &TaskRow, state: T
     }
 }
 
-/// Whether sums over many such agents are sure to fit.
+/// Bounds an agent's scalars, so that sums over all agents cannot overflow.
 fn check_amounts(resources: &Resources) -> Result<(), SessionRefusal> {
     let mut sums: BTreeMap<&str, i128> = BTreeMap::new();
     for resource in resources {

@@ -1,4 +1,4 @@
-//! This state as a module of the ledger: its hash, its sections in snapshots, its number.
+//! The ledger's [`Module`] interface: the state hash and snapshots.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,7 +14,6 @@ use crate::state::{
     WEIGHTS,
 };
 
-/// The number of this module.
 pub(crate) const NUMBER: ModuleNumber = ModuleNumber(1);
 
 /// The version of every section that this build writes.
@@ -134,7 +133,7 @@ impl Offers {
         derived
     }
 
-    /// Takes the hashes of rows that changed, which [`Module::hash`] would take each time.
+    /// Caches the deferred row hashes, which [`Module::hash`] would otherwise compute on every call.
     pub fn hash_changed(&mut self) {
         self.agents.hash_changed();
         self.counters.hash_changed();
@@ -153,7 +152,7 @@ impl Offers {
         self.tasks.hash().with(self.orders.hash())
     }
 
-    /// The hash as it is when every row's is taken anew.
+    /// Recomputes the state hash from every row.
     pub fn rehash(&self) -> StateHash {
         self.agents
             .rehash()

@@ -1,4 +1,4 @@
-//! What frameworks are told: statuses in the terms that they understand, addressed to their stream.
+//! Builds the task statuses that frameworks receive, and the effects of task changes.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use shoal_api::{
 use crate::effect::Effect;
 use crate::row::{FrameworkRow, Report, TaskRow};
 
-/// A report of a task, to be acknowledged.
+/// A status update that the framework must acknowledge.
 pub(crate) fn update_status(
     info: &FrameworkInfo,
     key: &TaskKey,
@@ -39,7 +39,7 @@ pub(crate) fn update_status(
     }
 }
 
-/// A master's word about a task: not to be acknowledged.
+/// A status update that the master generates. It is sent once and needs no acknowledgement.
 pub(crate) struct Word {
     pub(crate) task: Arc<str>,
     pub(crate) agent: Option<AgentName>,
@@ -100,7 +100,7 @@ pub(crate) fn tell(
     });
 }
 
-/// Says that a task's state changed. Of executors only their agents know as tasks.
+/// Emits [`Effect::TaskChanged`], except for executors, which only agents treat as tasks.
 pub(crate) fn task_changed(
     agent: AgentId,
     task: &TaskKey,
@@ -118,7 +118,7 @@ pub(crate) fn task_changed(
     }
 }
 
-/// Adds tasks to what an agent is to look at, one effect per agent in a row.
+/// Emits [`Effect::AgentRunsChanged`], merging consecutive effects for one agent.
 pub(crate) fn runs_changed(agent: AgentId, task: TaskKey, effects: &mut Vec<Effect>) {
     if let Some(Effect::AgentRunsChanged { agent: last, tasks }) = effects.last_mut()
         && *last == agent
@@ -132,7 +132,7 @@ pub(crate) fn runs_changed(agent: AgentId, task: TaskKey, effects: &mut Vec<Effe
     });
 }
 
-/// Resources as Mesos writes allocated ones.
+/// Formats allocated resources as Mesos does.
 pub(crate) fn allocated(resources: &Resources, role: &Role) -> String {
     if resources.is_empty() {
         return "{}".to_owned();
@@ -144,7 +144,7 @@ pub(crate) fn allocated(resources: &Resources, role: &Role) -> String {
     parts.join("; ")
 }
 
-/// One resource as Mesos writes an allocated one.
+/// Formats one allocated resource as Mesos does.
 pub(crate) fn allocated_one(resource: &Resource, role: &Role) -> String {
     let terms = resource.terms.as_ref();
     let terms = terms.map(ToString::to_string).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Offers: made by the allocator's plan, given back, taken back; and who wants any.
+//! Making, declining and rescinding offers; SUPPRESS and REVIVE.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::state::Offers;
 /// The new offers of one framework.
 type Batch = (FrameworkId, Vec<Offered>);
 
-/// Whether a role may use all of it.
+/// Whether all the resources can be allocated to the role.
 pub(crate) fn is_for(resources: &Resources, role: &Role) -> bool {
     let fits = |r: &Resource| r.terms.as_ref().is_none_or(|terms| terms.is_for(role));
     resources.iter().all(fits)
@@ -45,7 +45,7 @@ impl Offers {
         }
     }
 
-    /// Makes the offers that still fit: the plan was made of an older state.
+    /// Makes the planned offers that are still valid. The allocator planned them from an older state.
     pub(crate) fn make_offers(
         &mut self,
         context: &Context<'_>,
@@ -105,8 +105,7 @@ impl Offers {
         })
     }
 
-    /// Framework and agent of a planned offer, if they still want it and can give it. The id is that
-    /// of the row, so that all of a framework's rows share its text.
+    /// Revalidates a planned offer. Returns the framework id from the row, so that all rows share one string.
     fn still_fits(&self, new: &NewOffer) -> Option<(FrameworkId, Arc<AgentInfo>)> {
         let framework = self.frameworks.get(&new.framework)?;
         let wanted = framework.stream().is_some()
@@ -122,7 +121,7 @@ impl Offers {
         fits.then(|| (id, Arc::clone(agent.info.content())))
     }
 
-    /// A framework gives offers back.
+    /// DECLINE. Ignores unknown offers and those of other frameworks.
     pub(crate) fn decline(
         &mut self,
         context: &Context<'_>,
@@ -154,7 +153,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Resources of taken offers become free, and their framework does not want them for a while.
+    /// Frees the unused resources of removed offers, and installs a decline filter for them.
     pub(crate) fn give_back(
         &mut self,
         framework: &FrameworkId,
@@ -183,7 +182,7 @@ impl Offers {
         });
     }
 
-    /// Takes offers back and says so.
+    /// Rescinds offers and notifies their frameworks.
     pub(crate) fn rescind(
         &mut self,
         offers: &[OfferId],
@@ -219,7 +218,7 @@ impl Offers {
         });
     }
 
-    /// Takes all offers of an agent back and says so; inverse ones, too.
+    /// Rescinds all of an agent's offers and inverse offers.
     pub(crate) fn rescind_offers_on(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let ids: Vec<OfferId> = self.offers_on(agent).map(|row| row.offer.id).collect();
         for id in ids {
@@ -228,7 +227,7 @@ impl Offers {
         self.recall_inverse_offers_on(agent, effects);
     }
 
-    /// Takes all offers of a framework back without a word: it has no stream, or a new one.
+    /// Removes a framework's offers without RESCIND events, because the stream that received them is gone.
     pub(crate) fn withdraw_offers_of(
         &mut self,
         framework: &FrameworkId,
@@ -243,7 +242,7 @@ impl Offers {
         }
     }
 
-    /// A framework wants no offers in some roles; those that are out stay.
+    /// SUPPRESS. Outstanding offers stay valid.
     pub(crate) fn suppress(
         &mut self,
         framework: &FrameworkId,
@@ -268,7 +267,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// A framework wants offers in some roles again.
+    /// REVIVE. Also clears the filters on inverse offers.
     pub(crate) fn revive(
         &mut self,
         framework: &FrameworkId,

@@ -1,9 +1,8 @@
-//! Operations: what an agent's resources are reserved for changes at once, in what it has and in what
-//! is offered or free of it.
+//! Offer operations: RESERVE, UNRESERVE, CREATE, DESTROY, GROW_VOLUME and SHRINK_VOLUME.
 //!
-//! Source: facts 3.9 to 3.18, 3.29, 15.1 and 19; the texts are those of Mesos where it has some. The
-//! resources in an agent's row are as operations left them; what its hello says is brought there by
-//! [`carried_over`].
+//! An operation takes effect when it is applied, on both the agent's total and the offered or free resources. Agents
+//! report only their configured resources, so registration reapplies the results. Messages follow Mesos where it has
+//! them.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,17 +27,17 @@ use crate::outcome::{Outcome, Refusal};
 use crate::row::{AgentRow, ChangeRow, OperationRow};
 use crate::state::Offers;
 
-/// How long a framework does not see again what was taken back from it for an operator.
+/// The duration of the decline filter on an offer that was rescinded for an operator's operation.
 const RESCINDED: Duration = Duration::from_secs(5);
 
-/// Resources before and after a change.
+/// The resources that an operation consumes and produces, like Mesos's `ResourceConversion`.
 pub(crate) struct Conversion {
     pub(crate) consumed: Resources,
     pub(crate) converted: Resources,
 }
 
 impl Conversion {
-    /// Of a change whose volumes are resolved; new ones get the number.
+    /// The volumes in `change` must be resolved. New volumes get `number`.
     fn of(change: &Change, number: u64) -> Result<Conversion, ResourceError> {
         let on = |resources: &Resources, change: fn(&Terms) -> Terms| {
             resources.on_terms(|r| terms(r).map(change).unwrap_or_default())
@@ -78,14 +77,14 @@ impl Conversion {
         })
     }
 
-    /// Replaces the one by the other.
+    /// Replaces the consumed resources with the converted ones.
     fn convert(&self, resources: &mut Resources) -> Result<(), ResourceError> {
         resources.remove(&self.consumed)?;
         resources.add(&self.converted)
     }
 }
 
-/// A volume with another size.
+/// The volume with `by` added to its size.
 fn resized(volume: &Resources, by: i64) -> Result<Resources, ResourceError> {
     Resources::from_list(volume.iter().map(|r| {
         let amount = match r.value {
@@ -99,7 +98,7 @@ fn resized(volume: &Resources, by: i64) -> Result<Resources, ResourceError> {
     }))
 }
 
-/// The change with its volumes as they are had.
+/// Replaces the volumes that a client named with the matching ones in `have`.
 fn resolved(change: &Change, have: &Resources) -> Change {
     match change {
         Change::Reserve(_) | Change::Unreserve(_) | Change::Create(_) | Change::Exchange { .. } => {
@@ -121,11 +120,11 @@ fn terms(resource: &Resource) -> Option<&Terms> {
     resource.terms.as_deref()
 }
 
-/// What an agent has: as configured, on the terms that operations left in what it had before. What its
-/// tasks hold on terms that nobody knows of, as after a restore, was made by operations, too.
+/// Reapplies the dynamic reservations and volumes in `before` to an agent's configured resources. Those that only its
+/// tasks hold, as after a restore, are included.
 ///
 /// # Errors
-/// It was configured with less than what operations reserved.
+/// They exceed the configured resources.
 pub(crate) fn carried_over(
     configured: &Resources,
     before: &Resources,
@@ -171,7 +170,7 @@ pub(crate) fn made_by_operations(
     Ok(changed)
 }
 
-/// What of a resource is not among others: of ranges and sets all or nothing.
+/// The part of a resource that `others` lacks. Ranges and sets are all or nothing.
 pub(crate) fn beyond(resource: &Resource, others: &Resources) -> Resources {
     let same = others
         .named(&resource.name)
@@ -190,18 +189,15 @@ pub(crate) fn beyond(resource: &Resource, others: &Resources) -> Resources {
     Resources::from_list([rest]).expect("a part of a valid resource is valid")
 }
 
-/// An agent as Mesos names it in texts.
+/// Formats an agent as Mesos does in messages.
 fn place(agent: AgentId, row: &AgentRow) -> String {
     let http = &row.info.http;
     format!("agent {agent} at slave(1)@{http} ({})", http.host)
 }
 
 impl Offers {
-    /// Does one operation of an accept on what is left of its offers; gives back what became of them,
-    /// and whether later steps may use it.
-    ///
-    /// # Errors
-    /// Why it is not done; nothing changed.
+    /// Applies one operation of an ACCEPT to the remaining offered resources. Returns the converted resources, and when
+    /// they can be used. An error changes nothing.
     pub(crate) fn operate(
         &mut self,
         context: &Context<'_>,
@@ -244,22 +240,22 @@ impl Offers {
             converted,
         } = conversion;
         left.remove(&consumed)
-            .expect("it was found to be contained");
+            .expect("the pool contains the consumed resources");
         if usable == Usable::AtOnce {
             left.add(&converted)
-                .expect("what was converted was not there before");
+                .expect("converted resources do not overlap existing ones");
         }
         Ok((converted, usable))
     }
 
-    /// Volumes have their numbers out of those of launches: none comes twice, not even after a restore.
+    /// Consumes a launch index if the change creates volumes, so that their numbers are unique even after a restore.
     fn use_number(&mut self, change: &Change) {
         if let Change::Create(_) = change {
             self.count(|counters| &mut counters.launch);
         }
     }
 
-    /// Whether volumes that are to go are there, and no task uses them: a shared one may be offered while some do.
+    /// Checks that volumes to destroy exist and are unused. A shared volume can be offered while tasks use it.
     fn check_unused(&self, agent: AgentId, change: &Change) -> Result<(), String> {
         let Change::Destroy(volumes) = change else {
             return Ok(());
@@ -283,8 +279,7 @@ impl Offers {
         Ok(())
     }
 
-    /// After volumes were destroyed: whoever is offered a shared one is not any more, and the agent
-    /// removes their data.
+    /// After a DESTROY, rescinds the offers of shared volumes and has the agent delete the data.
     fn drop_volumes(&mut self, agent: AgentId, change: &Change, effects: &mut Vec<Effect>) {
         let Change::Destroy(volumes) = change else {
             return;
@@ -312,7 +307,7 @@ impl Offers {
         }
     }
 
-    /// Replaces resources in what an agent has.
+    /// Applies a conversion to the agent's total resources.
     fn convert(&mut self, agent: AgentId, conversion: &Conversion) -> Result<(), String> {
         let row = self.agents.get(&agent).expect("the caller found the agent");
         let mut info = (**row.info.content()).clone();
@@ -354,10 +349,7 @@ impl Offers {
         notices::tell(framework, owner, effects, |_| Notice::Operation(status));
     }
 
-    /// Whether an operation with this id can be taken.
-    ///
-    /// # Errors
-    /// The text of its OPERATION_ERROR.
+    /// Checks that an operation id can be recorded. The error is the message of the OPERATION_ERROR.
     pub(crate) fn check_operation_id(
         &self,
         framework: &FrameworkId,
@@ -379,7 +371,7 @@ impl Offers {
         Ok(())
     }
 
-    /// Tells a framework of an operation that is not done, if it has an id.
+    /// Emits a failed operation, and notifies the framework if the operation has an id.
     pub(crate) fn operation_failed(
         &self,
         framework: &FrameworkId,
@@ -410,7 +402,7 @@ impl Offers {
         notices::tell(framework, owner, effects, |_| Notice::Operation(status));
     }
 
-    /// A framework received an operation's status.
+    /// Removes an operation if `update` is its outstanding status.
     pub(crate) fn acknowledge_operation(
         &mut self,
         framework: &FrameworkId,
@@ -426,8 +418,7 @@ impl Offers {
         Outcome::Done
     }
 
-    /// An operator changes what an agent's resources are reserved for; offers that hold them are
-    /// taken back.
+    /// Applies an operator's operation, and rescinds the offers that hold the resources.
     pub(crate) fn operate_agent(
         &mut self,
         context: &Context<'_>,
@@ -477,7 +468,7 @@ impl Offers {
         self.agents
             .update(&agent, |row| conversion.convert(&mut row.free))
             .expect("the agent was found")
-            .expect("what is needed was made free");
+            .expect("the conflicting offers were rescinded");
         self.use_number(change);
         self.drop_volumes(agent, change, effects);
         effects.push(Effect::Operated(Operated {
@@ -492,7 +483,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// The offers to take back so that resources of an agent are free.
+    /// The offers to rescind so that an agent's `free` resources contain `wanted`.
     fn offers_needed(&self, agent: AgentId, wanted: &Resources) -> Result<Vec<OfferId>, Refusal> {
         let row = self.agents.get(&agent).expect("the caller found the agent");
         let mut free = row.free.clone();
@@ -522,7 +513,7 @@ impl Offers {
     }
 
     fn take_back(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
-        let row = self.offers.get(&id).expect("a needed offer is out");
+        let row = self.offers.get(&id).expect("the offer is outstanding");
         let offer = row.offer.clone();
         self.rescind_one(id, effects);
         effects.push(Effect::Refused {
@@ -534,7 +525,7 @@ impl Offers {
         });
     }
 
-    /// What is out at a framework: its operations whose status it did not acknowledge.
+    /// A framework's unacknowledged operation statuses.
     pub fn pending_operations(
         &self,
         framework: &FrameworkId,
@@ -564,7 +555,7 @@ impl Offers {
         rows.map(|(key, row)| (&key.0, &key.1, row, self.changes.get(key)))
     }
 
-    /// The answers to a reconciliation: of the operations that are named, or of all that are known.
+    /// Explicit reconciliation of `asked`, or implicit reconciliation of all known operations if it is empty.
     pub fn reconcile_operations(
         &self,
         framework: &FrameworkId,
@@ -612,7 +603,6 @@ impl Offers {
         asked.iter().map(one).collect()
     }
 
-    /// Forgets the operations of a framework that goes for ever.
     pub(crate) fn forget_operations(&mut self, framework: &FrameworkId) {
         let own = self.pending_operations(framework);
         let ids: Vec<Arc<str>> = own.map(|status| status.operation).collect();
@@ -624,12 +614,12 @@ impl Offers {
     }
 }
 
-/// When what an operation made can be used.
+/// When the result of an operation can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Usable {
     /// By the next step of the same accept.
     AtOnce,
-    /// When it is offered again. Source: Mesos, for volumes that change their size.
+    /// When it is offered again. Mesos does this for resized volumes.
     Afterwards,
 }
 
@@ -646,7 +636,7 @@ impl Usable {
     }
 }
 
-/// For what was converted: it is offered again at once.
+/// Lets the resources be offered again immediately.
 pub(crate) const UNFILTERED: Filters = Filters {
     refuse: Duration::ZERO,
 };

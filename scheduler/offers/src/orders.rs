@@ -1,6 +1,4 @@
-//! What operators order of agents: to take no new work, to become empty, to be gone for ever.
-//!
-//! Source: facts 6.11, 10.6 and 10.7; the texts are those of Mesos.
+//! DRAIN_AGENT, DEACTIVATE_AGENT and REACTIVATE_AGENT. Behaviour and messages follow Mesos.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,38 +14,25 @@ use crate::outcome::{Outcome, Refusal};
 use crate::row::{Drain, KillOrder, OrdersRow, TaskRow};
 use crate::state::Offers;
 
-/// What an operator wants of an agent, or a leader for him.
+/// A change to an agent's availability, requested by an operator or by the leader on an operator's behalf.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentOrder {
-    /// It will never come back: its tasks end here and now, and its id is refused.
-    Gone {
-        /// Which.
-        agent: AgentId,
-    },
-    /// The same of one that was drained for that and is empty.
-    GoneDrained {
-        /// Which.
-        agent: AgentId,
-    },
-    /// It takes no new work, and its tasks end.
+    /// MARK_AGENT_GONE: its tasks become terminal immediately, and its id cannot register again.
+    Gone { agent: AgentId },
+    /// As `Gone`, for an agent whose drain with `mark_gone` has completed.
+    GoneDrained { agent: AgentId },
+    /// Deactivates the agent and kills its tasks.
     Drain {
-        /// Which.
         agent: AgentId,
-        /// At most so much between TERM and KILL, whatever a task says; its own without it.
+        /// Caps each task's grace period between SIGTERM and SIGKILL.
         grace: Option<Duration>,
-        /// It is gone as soon as it is empty.
+        /// Whether the agent is marked gone once it is drained.
         mark_gone: bool,
     },
-    /// It takes no new work; its tasks go on.
-    Deactivate {
-        /// Which.
-        agent: AgentId,
-    },
-    /// It takes new work again.
-    Reactivate {
-        /// Which.
-        agent: AgentId,
-    },
+    /// Stops offers for the agent. Its tasks keep running.
+    Deactivate { agent: AgentId },
+    /// Resumes offers for the agent.
+    Reactivate { agent: AgentId },
     /// The last stage of a migrating drain: as `Drain`, even if a maintenance was scheduled since the drain began.
     FinishDrain {
         /// The draining agent.
@@ -62,12 +47,12 @@ pub enum AgentOrder {
     },
 }
 
-/// How far the draining of an agent is.
+/// The progress of an agent's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrainState {
-    /// Tasks have not ended, or their ends are not acknowledged.
+    /// Some tasks are still live, or have an unacknowledged terminal update.
     Draining,
-    /// It is empty.
+    /// No tasks remain.
     Drained,
 }
 
@@ -158,7 +143,7 @@ impl Offers {
         }
     }
 
-    /// Orders the end of everything that runs on a draining agent, in time; of others nothing.
+    /// Kills the agent's live tasks if it is draining.
     pub(crate) fn drain_tasks(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
         let Some(drain) = self.drain_of(agent) else {
             return;
@@ -178,12 +163,12 @@ impl Offers {
         }
     }
 
-    /// What was ordered, if that agent is to become or stay empty.
+    /// Set while the agent is draining or drained.
     pub(crate) fn drain_of(&self, agent: AgentId) -> Option<Drain> {
         self.orders.get(&agent)?.drain
     }
 
-    /// The draining that ordered a task's end; none if its framework or nobody did.
+    /// The drain that killed a task, if its kill order came from one.
     pub(crate) fn drained_by(&self, row: &TaskRow) -> Option<Drain> {
         let kill = row.kill_order()?;
         let drain = self.drain_of(row.assignment.agent)?;
@@ -191,8 +176,8 @@ impl Offers {
     }
 }
 
-/// The order to end a task of a draining agent. One that was to end anyway keeps its reason, and gets
-/// no more time than any other.
+/// The kill order for a task on a draining agent. An earlier order keeps its time, and so its reason, but the drain
+/// still caps its grace period.
 fn kill_by(drain: &Drain, row: &TaskRow) -> KillOrder {
     let ordered = row.kill_order();
     let own = ordered.and_then(|kill| kill.grace);

@@ -1,5 +1,4 @@
-//! What came of a command: an outcome, or a typed refusal. Kept for repeated requests, so both have
-//! an encoding; variants are only ever appended.
+//! The result of a command. It is stored to answer retries, so variants may only be appended.
 
 use std::sync::Arc;
 
@@ -12,52 +11,45 @@ use thiserror::Error;
 /// A command was applied.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// Nothing more to say.
     Done,
-    /// The call was well formed but meant nothing: as in Mesos, it is dropped without an answer.
+    /// The call was well formed but had no effect. As in Mesos, it is dropped silently.
     Dropped(Dropped),
     /// A session is open.
     Session {
-        /// Assigned or confirmed.
+        /// Newly assigned, or the id that the caller already had.
         agent: AgentId,
-        /// Of this session.
         epoch: Epoch,
     },
     /// A framework is subscribed.
     Subscribed {
-        /// Assigned or confirmed.
+        /// Newly assigned, or the id that the caller already had.
         framework: FrameworkId,
     },
-    /// Offers are out.
     OffersMade {
-        /// So many.
         made: u32,
-        /// So many did not fit any more.
+        /// Planned offers that had become invalid.
         skipped: u32,
     },
-    /// Offers were taken.
     Accepted {
-        /// In order.
         launched: Vec<TaskKey>,
         /// Tasks that got TASK_ERROR or TASK_DROPPED.
         refused: u32,
     },
-    /// A framework is another.
     Updated(Updated),
 }
 
-/// What an update changed of a framework.
+/// The changes that an UPDATE_FRAMEWORK made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Updated {
-    /// Whether what it says of itself is not what it was.
+    /// Whether the `FrameworkInfo` changed, apart from suppression.
     pub info: bool,
-    /// Roles that it wants no offers for any more.
+    /// Newly suppressed roles.
     pub suppressed: Vec<Role>,
-    /// Roles that it wants offers for again.
+    /// Roles whose suppression ended.
     pub revived: Vec<Role>,
 }
 
-/// Why a well-formed call meant nothing.
+/// Why a well-formed call had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dropped {
     /// A role that the framework does not have.
@@ -66,13 +58,13 @@ pub enum Dropped {
     WrongAgent,
     /// The task has ended.
     AlreadyEnded,
-    /// The acknowledged update is not the one that is out.
+    /// The acknowledged update is not the outstanding one.
     NotOutstanding,
-    /// The framework was told by an update.
+    /// The task is unknown, and the framework was sent a reconciliation update.
     Answered,
 }
 
-/// A command changed nothing, and why. The message is what a foreign client is told.
+/// Why a command was refused. The state is unchanged. Mesos clients receive the message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum Refusal {
     /// The body is not a command of this version.
@@ -81,60 +73,50 @@ pub enum Refusal {
     /// No such framework.
     #[error("Framework cannot be found")]
     UnknownFramework,
-    /// Its id was torn down or timed out: it must subscribe anew.
+    /// The framework was torn down or timed out. It must subscribe with a new id.
     #[error("Framework has been removed")]
     FrameworkRemoved,
     /// It has no stream.
     #[error("Framework is not subscribed")]
     NotSubscribed,
-    /// Another stream is the framework's.
+    /// The call names a stream other than the framework's current one.
     #[error(
         "The stream ID included in this request didn't match the stream ID currently associated with framework ID {0}"
     )]
     OtherStream(FrameworkId),
-    /// A subscription that makes no sense.
+    /// The `FrameworkInfo` or the offer constraints are invalid.
     #[error("{0}")]
     InvalidFramework(Arc<str>),
     /// A framework keeps the principal that it first subscribed with.
     #[error("Changing framework's principal is not allowed.")]
     PrincipalChanged,
-    /// The ledger holds as many as it can.
+    /// A table has reached its limit.
     #[error("this request would exceed the limit of {limit} {what}")]
-    TooMany {
-        /// Of what.
-        what: Arc<str>,
-        /// The bound.
-        limit: u64,
-    },
+    TooMany { what: Arc<str>, limit: u64 },
     /// No such agent.
     #[error("agent {0} is not known")]
     UnknownAgent(AgentId),
-    /// The agent's session is another, or in another state: what was seen is out of date.
+    /// The command is stale: the agent has a newer session, or the session's state changed.
     #[error("agent {agent} is at epoch {current}, the command is of an older session")]
-    OldSession {
-        /// Whose.
-        agent: AgentId,
-        /// Its newest.
-        current: Epoch,
-    },
-    /// The session is not opened.
+    OldSession { agent: AgentId, current: Epoch },
+    /// The agent's registration is refused.
     #[error("{0}")]
     Session(SessionRefusal),
-    /// A timer fired for what is there no more.
+    /// The condition that a timer was set for has changed.
     #[error("what the timer was for has changed")]
     OldTimer,
-    /// An operation that makes no sense.
+    /// An operation or an operator's request is invalid.
     #[error("{0}")]
     InvalidOperation(Arc<str>),
-    /// The resources of an operation are not there, or are in use.
+    /// The resources for an operation are missing or in use.
     #[error("{0}")]
     Conflict(Arc<str>),
-    /// An update that makes no sense, or changes what stays.
+    /// An UPDATE_FRAMEWORK changes an immutable field.
     #[error("{0}")]
     InvalidUpdate(Arc<str>),
 }
 
-/// The bytes of a result, for the window of outcomes.
+/// Encodes a result for the ledger's window of recent outcomes.
 pub fn encode_result(result: &Result<Outcome, Refusal>) -> Bytes {
     let mut out = Vec::with_capacity(64);
     shoal_ledger::hash::append_postcard(result, &mut out);

@@ -1,4 +1,4 @@
-//! Sums of scalars by name: what shares are made of. Ranges and sets do not count.
+//! Sums of scalar resources by name, like Mesos's `ResourceQuantities`. Ranges and sets are ignored.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use shoal_api::{Amount, Resource, Resources, Value};
 pub struct Quantities(Vec<(Arc<str>, Amount)>);
 
 impl Quantities {
-    /// Nothing.
     pub const fn new() -> Quantities {
         Quantities(Vec::new())
     }
@@ -23,17 +22,15 @@ impl Quantities {
         }
     }
 
-    /// All of them, in order of name.
+    /// Sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, Amount)> {
         self.0.iter().map(|(name, amount)| (name, *amount))
     }
 
-    /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// As resources.
     pub fn to_resources(&self) -> Resources {
         let list = self.0.iter().map(|(name, amount)| Resource {
             name: Arc::clone(name),
@@ -43,7 +40,7 @@ impl Quantities {
         Resources::from_list(list).expect("sums of valid amounts are valid")
     }
 
-    /// Where a name is, or where it would be. Names that are read mostly share their memory.
+    /// Binary search. Decoded names are usually interned, so pointers are compared first.
     fn position(&self, name: &Arc<str>) -> Result<usize, usize> {
         self.0
             .binary_search_by(|(own, _)| match Arc::ptr_eq(own, name) {
@@ -68,17 +65,17 @@ impl Quantities {
         }
     }
 
-    /// Takes the scalars among the resources away, all of which must be in here.
+    /// Subtracts the scalars among the resources. Panics if a sum would become negative.
     pub fn subtract(&mut self, resources: &Resources) {
         for resource in resources {
             let Value::Scalar(amount) = resource.value else {
                 continue;
             };
             let at = self.position(&resource.name);
-            let at = at.expect("what is taken away was added");
+            let at = at.expect("subtracted resources were added before");
             let sum = &mut self.0[at].1.0;
             *sum -= amount.0;
-            assert!(*sum >= 0, "more {} taken away than added", resource.name);
+            assert!(*sum >= 0, "negative quantity of {}", resource.name);
             if *sum == 0 {
                 self.0.remove(at);
             }
@@ -91,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sums_of_scalars_come_and_go() {
+    fn scalars_are_added_and_subtracted_by_name() {
         let a = Resources::parse("cpus:1.5;mem:10;ports:[1-5]").unwrap();
         let b = Resources::parse("cpus:1;gpus:2").unwrap();
         let mut sum = Quantities::new();

@@ -1,4 +1,4 @@
-//! Questions to the state that change nothing.
+//! Read-only queries for other crates.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -26,16 +26,15 @@ use crate::state::Offers;
 pub enum Desired {
     /// Run it, unless it is known to the agent.
     Run(Arc<Assignment>),
-    /// End it. An agent that does not know it answers with its end.
+    /// Kill it. An agent that does not know the task reports it as terminal.
     Kill {
-        /// Which.
         task: TaskKey,
-        /// Overrides the task's own.
+        /// Overrides the task's kill grace period.
         grace: Option<Duration>,
-        /// Its framework wants to hear of TASK_KILLING.
+        /// Whether the framework understands TASK_KILLING.
         aloud: bool,
-        /// To be run before that, unless it is known to the agent: a group ends whole only where all of it
-        /// arrived.
+        /// Launch this first if the agent does not know the task. An agent can kill a whole group only after it has
+        /// received every member.
         launch: Option<Arc<Assignment>>,
     },
     /// Forget it.
@@ -45,14 +44,12 @@ pub enum Desired {
 /// A task with its key.
 #[derive(Clone, Copy, Debug)]
 pub struct TaskRef<'a> {
-    /// Which.
     pub key: &'a TaskKey,
-    /// Its row.
     pub row: &'a TaskRow,
 }
 
 impl TaskRef<'_> {
-    /// Whether its framework knows it as a task, and not as an executor of some.
+    /// False for an executor.
     pub fn is_task(&self) -> bool {
         !self.key.task.is_executor()
     }
@@ -64,7 +61,6 @@ impl Offers {
         self.agents.iter().map(|(id, row)| (*id, row))
     }
 
-    /// One agent.
     pub fn agent(&self, id: AgentId) -> Option<&AgentRow> {
         self.agents.get(&id)
     }
@@ -74,17 +70,17 @@ impl Offers {
         self.derived.nodes.get(&node).copied()
     }
 
-    /// What operators ordered of an agent; nothing if it takes work.
+    /// The agent's deactivation and drain; `None` if it is active.
     pub fn orders(&self, agent: AgentId) -> Option<&OrdersRow> {
         self.orders.get(&agent)
     }
 
-    /// All agents that take no new work, in order of id.
+    /// All deactivated agents, in order of id.
     pub fn all_orders(&self) -> impl Iterator<Item = (AgentId, &OrdersRow)> {
         self.orders.iter().map(|(id, row)| (*id, row))
     }
 
-    /// How far the draining of an agent is, if it is drained.
+    /// `None` unless the agent is draining or drained.
     pub fn drain_state(&self, agent: AgentId) -> Option<DrainState> {
         self.orders.get(&agent)?.drain?;
         Some(match self.tasks_of_agent(agent).next() {
@@ -93,12 +89,12 @@ impl Offers {
         })
     }
 
-    /// Agents that never come back, in order of id.
+    /// Agents marked gone, in order of id.
     pub fn gone_agents(&self) -> impl Iterator<Item = (AgentId, &GoneAgent)> {
         self.gone.iter().map(|(id, row)| (*id, row))
     }
 
-    /// Whether an agent will never come back.
+    /// Whether an agent is marked gone.
     pub fn is_gone(&self, agent: AgentId) -> bool {
         self.gone.contains(&agent)
     }
@@ -108,7 +104,6 @@ impl Offers {
         self.frameworks.iter()
     }
 
-    /// One framework.
     pub fn framework(&self, id: &FrameworkId) -> Option<&FrameworkRow> {
         self.frameworks.get(id)
     }
@@ -123,7 +118,7 @@ impl Offers {
     /// Whether a framework may call on this stream.
     ///
     /// # Errors
-    /// What the call is to be answered with.
+    /// The framework is unknown, is disconnected, or has another stream.
     pub fn check_stream(
         &self,
         framework: &FrameworkId,
@@ -140,12 +135,11 @@ impl Offers {
         Ok(row)
     }
 
-    /// All offers that are out, in order of id.
+    /// All outstanding offers, in order of id.
     pub fn offers(&self) -> impl Iterator<Item = &OfferRow> {
         self.offers.iter().map(|(_, row)| row)
     }
 
-    /// One offer.
     pub fn offer(&self, id: OfferId) -> Option<&OfferRow> {
         self.offers.get(&id)
     }
@@ -175,7 +169,6 @@ impl Offers {
         all.filter(TaskRef::is_task)
     }
 
-    /// One task.
     pub fn task(&self, key: &TaskKey) -> Option<&TaskRow> {
         self.tasks.get(key)
     }
@@ -243,12 +236,12 @@ impl Offers {
         })
     }
 
-    /// The newest use of a task's id that has a row.
+    /// The latest launch of a task id that has a row.
     pub fn find_task(&self, framework: &FrameworkId, task: &TaskId) -> Option<TaskRef<'_>> {
         self.uses_of(framework, task).last()
     }
 
-    /// All uses of a task's id that have a row: one, and orphans.
+    /// All rows with this task id, oldest first. Only orphans make it more than one.
     pub(crate) fn uses_of(
         &self,
         framework: &FrameworkId,
@@ -264,19 +257,19 @@ impl Offers {
             .map(|(key, row)| TaskRef { key, row })
     }
 
-    /// Ended tasks kept for people, the oldest first.
+    /// Completed tasks, oldest first.
     pub fn completed_tasks(&self) -> impl DoubleEndedIterator<Item = &CompletedTask> {
         let all: Vec<&CompletedTask> = self.completed_tasks.iter().map(|(_, row)| row).collect();
         all.into_iter()
     }
 
-    /// What an agent should do, all of it: runs and kills.
+    /// The desired state of all live tasks on an agent.
     pub fn desired(&self, agent: AgentId) -> impl Iterator<Item = Desired> {
         self.held_on(agent)
             .filter_map(|task| self.desired_by(task.key, task.row))
     }
 
-    /// What an agent should do about one task; nothing while its end waits for an acknowledgement.
+    /// The desired state of one task; `None` while its terminal update is unacknowledged.
     pub fn desired_of(&self, agent: AgentId, key: &TaskKey) -> Option<Desired> {
         match self.tasks.get(key) {
             Some(row) if row.assignment.agent == agent => self.desired_by(key, row),
@@ -294,7 +287,7 @@ impl Offers {
         let framework = self.frameworks.get(&key.framework);
         let host = row.assignment.spec.host();
         let is_grouped = host.is_some_and(|host| host.group.is_some());
-        // Without its executor it would be refused there, and not be said to be killed.
+        // Without its executor, the agent would reject the launch and not report the task as killed.
         let executor = row.assignment.host().and_then(|key| self.tasks.get(&key));
         let has_executor = executor.is_some_and(|row| row.holds() && row.kill.is_none());
         let unheard = is_grouped && has_executor && row.reported == TaskState::Staging;
@@ -306,7 +299,7 @@ impl Offers {
         })
     }
 
-    /// What is out at a framework: the first unacknowledged update of each of its tasks.
+    /// The first unacknowledged update of each of a framework's tasks.
     pub fn pending_updates(
         &self,
         framework: &FrameworkId,
@@ -320,7 +313,7 @@ impl Offers {
             .filter_map(move |(key, ())| Some((key, self.pending_update(key, row?)?)))
     }
 
-    /// What is out of one task: its first unacknowledged update.
+    /// A task's first unacknowledged update.
     pub fn head_update(&self, key: &TaskKey) -> Option<TaskStatus> {
         self.pending_update(key, self.frameworks.get(&key.framework)?)
     }
@@ -331,7 +324,7 @@ impl Offers {
         Some(notices::update_status(&framework.info, key, row, head))
     }
 
-    /// When frameworks without a stream are removed, the earliest first.
+    /// The failover deadlines of disconnected frameworks, earliest first.
     pub fn failover_deadlines(&self) -> impl Iterator<Item = (Instant, &FrameworkId)> {
         self.derived
             .deadlines
@@ -362,7 +355,7 @@ fn first_offer() -> OfferId {
     }
 }
 
-/// Not after any key of that framework: no id is less than one control-free character.
+/// A lower bound for a framework's task keys. Ids have no control characters, so none sorts before a space.
 pub(crate) fn least_key(framework: &FrameworkId) -> TaskKey {
     TaskKey {
         framework: framework.clone(),
@@ -371,7 +364,7 @@ pub(crate) fn least_key(framework: &FrameworkId) -> TaskKey {
     }
 }
 
-/// Not after any role.
+/// A lower bound for all roles.
 pub(crate) fn least_role() -> shoal_api::Role {
     shoal_api::Role::new("\0").expect("roles may have control characters")
 }

@@ -1,9 +1,8 @@
-//! Quotas: what a role at the top is guaranteed and what it must not exceed.
+//! Quota guarantees and limits of top-level roles. Behaviour and messages follow Mesos.
 //!
-//! A role has *consumed* what it and the roles below it hold and were offered of what is neither reserved
-//! nor can be taken back, and all that is reserved for them, used or not. Limits are checked again for every
-//! offer that is made. What deliberately does not live here: holding back what is guaranteed, which the
-//! allocator does. Source: Mesos, facts 7.8, 7.9, 7.14, 9.4, 9.5; the texts of refusals are Mesos'.
+//! A role *consumes* the unreserved, non-revocable resources that are allocated or offered to it and its descendants,
+//! and all their reservations, used or not. Apply checks limits again for every offer. Headroom for guarantees is the
+//! allocator's job.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,14 +18,14 @@ use crate::quantities::Quantities;
 use crate::row::{AgentRow, QuotaRow};
 use crate::state::Offers;
 
-/// What roles may still be offered; made once for all offers of a command.
+/// Checks the offers of one command against quota limits.
 pub(crate) struct Ceilings {
-    /// Limits and what is consumed.
+    /// Each role's limits and consumption.
     roles: BTreeMap<Role, (Amounts, Amounts)>,
 }
 
 impl Ceilings {
-    /// Whether a role may have that, too.
+    /// Whether the role stays within its limits with these additional resources.
     pub(crate) fn admit(&self, role: &Role, resources: &Resources) -> bool {
         if self.roles.is_empty() {
             return true;
@@ -39,7 +38,7 @@ impl Ceilings {
         !has_any(resources, &exceeded(limits, &after))
     }
 
-    /// Counts what a role was given.
+    /// Charges an offer to its role.
     pub(crate) fn add(&mut self, role: &Role, resources: &Resources) {
         if self.roles.is_empty() {
             return;
@@ -50,7 +49,7 @@ impl Ceilings {
     }
 }
 
-/// The scalars that count when they are held or offered.
+/// The scalars that consume quota when they are allocated or offered.
 fn counted(resources: &Resources) -> impl Iterator<Item = (&Arc<str>, Amount)> {
     let counted = resources.iter().filter(|resource| !is_apart(resource));
     counted.filter_map(|resource| match resource.value {
@@ -83,7 +82,7 @@ fn subtract_all(sum: &mut Amounts, less: &Quantities) {
     }
 }
 
-/// The names of which more is consumed than the limits say.
+/// The resources whose consumption exceeds their limit.
 pub(crate) fn exceeded(limits: &Amounts, consumed: &Amounts) -> Vec<Arc<str>> {
     let over = |(name, limit): (&Arc<str>, Amount)| {
         (consumed.get(name).unwrap_or_default() > limit).then(|| Arc::clone(name))
@@ -91,7 +90,7 @@ pub(crate) fn exceeded(limits: &Amounts, consumed: &Amounts) -> Vec<Arc<str>> {
     limits.iter().filter_map(over).collect()
 }
 
-/// The names of which less is there than wanted.
+/// The resources of which `have` contains less than `wanted`.
 fn short_of(have: &Amounts, wanted: &Amounts) -> Vec<Arc<str>> {
     exceeded(have, wanted)
         .into_iter()
@@ -102,12 +101,12 @@ fn short_of(have: &Amounts, wanted: &Amounts) -> Vec<Arc<str>> {
         .collect()
 }
 
-/// Whether something of these names counts among resources.
+/// Whether any resource with one of these names consumes quota.
 pub(crate) fn has_any(resources: &Resources, names: &[Arc<str>]) -> bool {
     !names.is_empty() && counted(resources).any(|(name, _)| names.contains(name))
 }
 
-/// As Mesos writes quantities: what is zero is not there.
+/// Formats quantities as Mesos does, without zeros.
 fn shown(amounts: &Amounts) -> String {
     let some = amounts.iter().filter(|(_, amount)| amount.0 != 0);
     let some = some.map(|(name, amount)| (Arc::clone(name), amount));
@@ -120,7 +119,7 @@ impl Offers {
         self.quotas.iter().map(|(role, row)| (role, &row.quota))
     }
 
-    /// What each role that has a quota has consumed, offers included.
+    /// The consumption of each role with a quota, including offers.
     pub fn consumption(&self) -> BTreeMap<Role, Amounts> {
         let with_quota = self.quotas.iter().map(|(role, _)| role.clone());
         self.consumption_of(with_quota)
@@ -144,7 +143,7 @@ impl Offers {
         all
     }
 
-    /// What a role at the top has consumed, without what it is only offered.
+    /// The consumption of a top-level role, excluding offers.
     pub fn consumed(&self, role: &Role) -> Amounts {
         let mut all = self.consumption_of(std::iter::once(role.clone()));
         let mut consumed = all.remove(role).unwrap_or_default();
@@ -156,7 +155,7 @@ impl Offers {
         consumed
     }
 
-    /// What is reserved for a role at the top and those below it, on the agents that are there.
+    /// The reservations of a top-level role and its descendants, except on unreachable agents.
     pub(crate) fn reserved_for(&self, role: &Role) -> Amounts {
         let mut sum = Amounts::new();
         if let Some(reserved) = self.derived.reserved.get(role) {
@@ -192,7 +191,7 @@ impl Offers {
         }
     }
 
-    /// UPDATE_QUOTA: all of it or nothing.
+    /// UPDATE_QUOTA, applied atomically.
     fn update_quotas(
         &mut self,
         quotas: Vec<(Role, Quota)>,
@@ -222,7 +221,7 @@ impl Offers {
         self.keep_quotas(after, effects)
     }
 
-    /// SET_QUOTA: a guarantee that is the limit, too.
+    /// SET_QUOTA: the guarantee is also the limit.
     fn set_quota(
         &mut self,
         role: Role,
@@ -269,7 +268,7 @@ impl Offers {
             .collect()
     }
 
-    /// All guarantees and all that the agents have, if the first do not fit into the second.
+    /// The total guarantees and the cluster's capacity, formatted, if the guarantees exceed it.
     fn overcommit(&self, quotas: &BTreeMap<Role, Quota>) -> Option<(String, String)> {
         let mut total = Amounts::new();
         for (name, amount) in quotas.values().flat_map(|quota| quota.guarantees.iter()) {
@@ -313,7 +312,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Takes offers of what is limited back from roles that exceed a limit, the newest first.
+    /// Rescinds offers of a limited resource from roles that exceed the limit, newest first.
     pub(crate) fn enforce_limits(&mut self, effects: &mut Vec<Effect>) {
         for (role, mut consumed) in self.consumption() {
             let limits = self.limits_of(&role);
@@ -342,12 +341,11 @@ impl Offers {
         row.map_or_else(Amounts::new, |row| row.quota.limits.clone())
     }
 
-    /// Takes offers back from roles without a guarantee until what is guaranteed and not consumed is
-    /// free, as far as offers hold it.
+    /// Rescinds offers from roles without a guarantee until the free resources cover all unmet guarantees.
     fn make_room(&mut self, effects: &mut Vec<Effect>) {
         let mut missing = Amounts::new();
         for (role, consumed) in self.consumption() {
-            let quota = &self.quotas.get(&role).expect("it is of quotas").quota;
+            let quota = &self.quotas.get(&role).expect("the role has a quota").quota;
             for (name, guarantee) in quota.guarantees.iter() {
                 let have = consumed.get(name).unwrap_or_default();
                 missing.add(name, Amount((guarantee.0 - have.0).max(0)));

@@ -1,6 +1,4 @@
-//! Reconciliation: what the ledger knows of tasks, said again.
-//!
-//! Source: facts 5.1 to 5.3. There is no "recovered" agent here: the ledger knows all of them.
+//! Task reconciliation, as in Mesos. There are no "recovered" agents, because the ledger survives a failover.
 
 use std::sync::Arc;
 
@@ -14,8 +12,7 @@ use crate::query::TaskRef;
 use crate::state::Offers;
 
 impl Offers {
-    /// The answers to a reconciliation: of the tasks that are named, or of all that are tracked and
-    /// not unreachable.
+    /// Explicit reconciliation of `tasks`, or implicit reconciliation of all reachable tasks if it is empty.
     pub fn reconcile(
         &self,
         framework: &FrameworkId,
@@ -93,7 +90,7 @@ impl Offers {
     }
 }
 
-/// The state that was sent last, which is the first unacknowledged one where there is one.
+/// The state that was last sent to the framework: that of the first unacknowledged update, if there is one.
 fn known(info: &FrameworkInfo, task: TaskRef<'_>, wall: Timestamp) -> TaskStatus {
     let row = task.row;
     let sent = match row.pending.first() {

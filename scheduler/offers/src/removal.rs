@@ -1,5 +1,5 @@
-//! The end of a framework: its tasks are killed and hold their resources until their agents
-//! confirm; its id is refused.
+//! Framework removal. The tasks are killed, and hold their resources until their agents confirm. The id cannot
+//! subscribe again.
 
 use shoal_api::{FrameworkId, Plant, TaskKey};
 
@@ -63,7 +63,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Kills what runs; what has ended waits for nobody's acknowledgement any more.
+    /// Kills the live tasks, and completes the terminal ones without an acknowledgement.
     fn abandon_tasks(
         &mut self,
         context: &Context<'_>,

@@ -1,7 +1,7 @@
-//! Agents that are gone for good: a new one has their name and their address.
+//! Removes an unreachable agent once another has its name and address.
 //!
-//! That alone removes an agent. One that only stays away keeps its row, however long, as its tasks may
-//! run on. Source: facts 6.6 and 4.5; the name is ours, as fleets behind NAT have addresses in common.
+//! Absence alone does not remove an agent, because its tasks may still run. Mesos compares only the address. Shoal also
+//! compares the name, because agents behind NAT share addresses.
 
 use std::ops::Bound;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::row::{AgentRow, Report};
 use crate::state::Offers;
 
 impl Offers {
-    /// Other agents with the name and the address of this one, and in the same remote site.
+    /// Other agents with the same name, address and remote site, each with whether it is unreachable.
     fn twins(&self, agent: AgentId, row: &AgentRow) -> Vec<(AgentId, bool)> {
         let (name, http) = (&row.info.name, &row.info.http);
         let machine = row.info.machine();
@@ -37,7 +37,7 @@ impl Offers {
             .collect()
     }
 
-    /// Removes those whose place an agent took that has just opened a session.
+    /// Removes the agents that a newly registered agent replaces.
     pub(crate) fn remove_replaced_by(
         &mut self,
         context: &Context<'_>,
@@ -47,7 +47,7 @@ impl Offers {
         let row = self.agents.get(&agent).expect("it has a session");
         let twins = self.twins(agent, row);
         let (name, http) = (&row.info.name, &row.info.http);
-        // Who lost its disk while its machine was down is another one, and what waited for it waits in vain.
+        // An agent that lost its disk during maintenance returns under a new id, so its old record is obsolete.
         let machine = row.info.machine().folded();
         let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
         let down = self.down.iter().filter(|(_, own)| {
@@ -66,7 +66,7 @@ impl Offers {
         }
     }
 
-    /// Removes an agent whose lease has just ended, if another has its place.
+    /// Removes an agent whose lease has just expired, if another has replaced it.
     pub(crate) fn remove_if_replaced(
         &mut self,
         context: &Context<'_>,
@@ -94,8 +94,7 @@ impl Offers {
         effects.push(Effect::AgentGone { agent, by });
     }
 
-    /// The tasks of an agent whose row is about to go are lost, which is told as reliably as an agent's
-    /// word.
+    /// Marks the live tasks of an agent as LOST before its removal. The updates are delivered reliably.
     pub(crate) fn lose_tasks(
         &mut self,
         context: &Context<'_>,

@@ -19,7 +19,6 @@ use crate::row::{Report, Standing, TaskRow};
 use crate::state::Offers;
 
 impl Offers {
-    /// Takes the reports of an agent's session.
     pub(crate) fn report(
         &mut self,
         context: &Context<'_>,
@@ -35,7 +34,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Takes one report; one that the ledger has already is only confirmed again.
+    /// Applies one update. A duplicate is only confirmed again.
     pub(crate) fn take_update(
         &mut self,
         context: &Context<'_>,
@@ -70,7 +69,7 @@ impl Offers {
         }
     }
 
-    /// A task's state changes.
+    /// Moves a task to the reported state, and queues the update for its framework.
     pub(crate) fn advance(
         &mut self,
         context: &Context<'_>,
@@ -128,7 +127,7 @@ impl Offers {
         }
     }
 
-    /// Planted bugs: what an ended task held is given back once more, or taken again.
+    /// Injected bugs: releases a terminal task's resources twice, or never.
     fn misaccount(&mut self, context: &Context<'_>, key: &TaskKey) {
         let plants = context.plants;
         if !plants.has(Plant::FreeTwice) && !plants.has(Plant::NeverFree) {
@@ -140,7 +139,7 @@ impl Offers {
             self.release(agent, &held);
         } else {
             let taken = self.reserve(agent, &held);
-            assert!(taken, "what was just given back is free");
+            assert!(taken, "the resources were just released");
         }
     }
 
@@ -154,7 +153,7 @@ impl Offers {
         });
     }
 
-    /// Moves an ended task to the completed ones and lets its agent forget it.
+    /// Completes a terminal task and lets its agent forget it.
     pub(crate) fn finish(
         &mut self,
         context: &Context<'_>,
@@ -172,7 +171,7 @@ impl Offers {
         });
     }
 
-    /// A framework received an update: the next one goes out, or the task is done.
+    /// ACKNOWLEDGE: sends the next update, or completes the task if this one was terminal.
     pub(crate) fn acknowledge(
         &mut self,
         context: &Context<'_>,
@@ -200,7 +199,7 @@ impl Offers {
             if context.plants.has(Plant::AcknowledgeAll) {
                 row.pending.clear();
             }
-            // Most tasks run on for long: they keep no room for what is over.
+            // Most tasks are long-running, so the spare capacity is worth freeing.
             row.pending.shrink_to_fit();
             ended = head.state.is_terminal();
             waits = !row.pending.is_empty();
@@ -252,7 +251,7 @@ pub(crate) fn keep_status(row: &mut TaskRow, report: &Report) {
     }
 }
 
-/// A report without what only its framework reads.
+/// A copy without the details that only the framework reads.
 fn brief(report: &Report) -> Report {
     Report {
         source: report.source.brief(),
@@ -260,8 +259,8 @@ fn brief(report: &Report) -> Report {
     }
 }
 
-/// Queues a report for the framework; in a full queue it takes the place of the one before it,
-/// which is neither out (that is the first) nor an end (nothing follows an end).
+/// Queues a report for the framework. In a full queue it replaces the last one, which is neither outstanding (that is
+/// the first) nor terminal (nothing follows a terminal report).
 fn keep_pending(row: &mut TaskRow, report: Report) {
     if row.pending.len() == limits::PENDING_PER_TASK {
         row.pending.pop();
@@ -269,15 +268,14 @@ fn keep_pending(row: &mut TaskRow, report: Report) {
     push_tight(&mut row.pending, report);
 }
 
-/// Adds a report without room for more: most tasks have one or two for all of their life, and a list that
-/// grows by itself begins with room for four.
+/// Pushes without spare capacity. Most tasks only ever have one or two reports, and `Vec` would allocate four.
 fn push_tight(reports: &mut Vec<Report>, report: Report) {
     reports.reserve_exact(1);
     reports.push(report);
 }
 
-/// The end of a task that its agent does not know, or no longer proves: told as reliably as an
-/// agent's word, under an id that is the same on every replica.
+/// A terminal report for a task that its agent does not report. It is delivered reliably, like an agent's update, under
+/// an id that is the same on every replica.
 pub(crate) fn ending(context: &Context<'_>, key: &TaskKey, state: TaskState) -> Report {
     let (reason, message) = if state == TaskState::Killed {
         let reason = Reason::TaskKilledDuringLaunch;

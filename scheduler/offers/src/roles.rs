@@ -1,6 +1,4 @@
-//! What operators say of roles.
-//!
-//! Who is offered what follows from it in the allocator.
+//! UPDATE_WEIGHTS. The allocator applies the weights.
 
 use std::sync::Arc;
 
@@ -13,13 +11,12 @@ use crate::row::WeightRow;
 use crate::state::Offers;
 
 impl Offers {
-    /// All weights that an operator gave, in order of role.
+    /// The weights that operators have set, in order of role.
     pub fn weights(&self) -> impl Iterator<Item = (&Role, Weight)> {
         self.weights.iter().map(|(role, row)| (role, row.weight))
     }
 
-    /// Gives roles weights. If that is new to a role that somebody is subscribed with, all offers are
-    /// taken back, so that what is offered next follows it. Source: Mesos.
+    /// Sets weights. A change to a role in use rescinds all offers, so that the next ones follow it. Source: Mesos.
     pub(crate) fn update_weights(
         &mut self,
         weights: &[(Role, Weight)],
@@ -51,7 +48,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Whether a framework has a role, or one below it.
+    /// Whether any framework has this role or a descendant of it.
     fn is_subscribed(&self, role: &Role) -> bool {
         let below = |own: &Role| own == role || shoal_api::terms::is_below(own, role);
         let mut frameworks = self.frameworks.iter();

@@ -23,20 +23,18 @@ use shoal_ledger::{Row, Sealed, append_hashed};
 use crate::command::{DisconnectCause, RemovalCause};
 use crate::maintenance::MachineMode;
 
-/// An agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentRow {
-    /// What it is and has.
+    /// Its resources include dynamic reservations, volumes and revocable resources.
     pub info: Sealed<AgentInfo>,
-    /// The life that opened its newest session.
+    /// The node generation that opened the latest session.
     pub generation: Generation,
-    /// The number of the hello that did, in that life.
+    /// The number of the hello that opened it, within that generation.
     pub hello: u64,
-    /// Of its newest session.
+    /// The epoch of the latest session.
     pub epoch: Epoch,
-    /// The life of the cluster in which that session was opened.
+    /// The cluster incarnation in which that session opened.
     pub incarnation: Incarnation,
-    /// Whether it has a session.
     pub presence: Presence,
     /// Neither offered nor allocated.
     pub free: Resources,
@@ -47,42 +45,37 @@ pub struct AgentRow {
 /// Whether an agent has a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Presence {
-    /// It has one with this master, the only one that may command it.
-    Connected {
-        /// Which.
-        master: NodeId,
-        /// Since when.
-        since: Timestamp,
-    },
-    /// It had one; its lease goes on and its tasks count as running.
+    /// The agent has a session and accepts new tasks.
+    Connected { master: NodeId, since: Timestamp },
+    /// The session closed. The lease has not expired, so the tasks count as running.
     Disconnected {
         /// In ledger time.
         since: Instant,
-        /// It said that it would come back, and wants that much more time.
+        /// The lease extension that the agent requested for a planned restart.
         restarting: Option<Duration>,
     },
-    /// Its lease ended; its tasks are unreachable.
+    /// The lease expired, and the agent's tasks are unreachable.
     Unreachable {
-        /// By the calendar.
+        /// Wall-clock time.
         since: Timestamp,
     },
-    /// It has one, and its disk is full: what runs goes on, and it takes no new work.
+    /// Connected, with a full disk. Running tasks continue, and no new ones start.
     Full {
-        /// The master that may command it.
+        /// The master that holds the session.
         master: NodeId,
-        /// Since when the session is open.
+        /// When the session opened.
         since: Timestamp,
     },
-    /// It has one, and may not write to its disk, which is as if that were full.
+    /// Connected, with a read-only disk. Treated like `Full`.
     ReadOnly {
-        /// The master that may command it.
+        /// The master that holds the session.
         master: NodeId,
-        /// Since when the session is open.
+        /// When the session opened.
         since: Timestamp,
     },
-    /// It has one, and is stopping its tasks because its machine shuts down. Since level 3.
+    /// Connected, and stopping its tasks because its machine is shutting down. Since level 3.
     ShuttingDown {
-        /// The master that may command it.
+        /// The master that holds the session.
         master: NodeId,
         /// When the session opened.
         since: Timestamp,
@@ -90,7 +83,7 @@ pub enum Presence {
 }
 
 impl Presence {
-    /// The node of the master that holds its session, the only one that may command it.
+    /// The master that holds the session. No other master may command the agent.
     pub fn master(&self) -> Option<NodeId> {
         match self {
             Presence::Connected { master, .. }
@@ -108,12 +101,12 @@ impl AgentRow {
         self.presence.master().is_some()
     }
 
-    /// Whether it could start something: it has a session, and room on its disk.
+    /// Whether the agent can start tasks: it is connected, can write to its disk and is not shutting down.
     pub fn has_room(&self) -> bool {
         matches!(self.presence, Presence::Connected { .. })
     }
 
-    /// Whether its lease ended.
+    /// Whether its lease expired.
     pub fn is_unreachable(&self) -> bool {
         matches!(self.presence, Presence::Unreachable { .. })
     }
@@ -122,33 +115,29 @@ impl AgentRow {
 /// A framework, from its first subscription to its removal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkRow {
-    /// As subscribed last, with its id.
+    /// From the latest subscription or update. The id is always set.
     pub info: Sealed<FrameworkInfo>,
-    /// Its stream, or how long it may stay away.
     pub connection: Connection,
-    /// A subset of its roles that wants no offers.
+    /// The subset of its roles for which it wants no offers.
     pub suppressed: BTreeSet<Role>,
-    /// Of its first subscription.
+    /// When it first subscribed.
     pub registered: Timestamp,
-    /// Of its newest subscription.
+    /// When it last subscribed.
     pub subscribed: Timestamp,
 }
 
 /// Whether a framework has a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Connection {
-    /// It has one.
     Connected {
-        /// Which.
         stream: StreamId,
-        /// The master that holds it.
+        /// The master that holds the stream.
         holder: NodeId,
     },
-    /// It has none.
     Disconnected {
-        /// By the calendar.
+        /// Wall-clock time.
         since: Timestamp,
-        /// In ledger time: when it is removed.
+        /// When the failover timeout expires, in ledger time.
         deadline: Instant,
         /// How its stream ended.
         cause: DisconnectCause,
@@ -170,16 +159,15 @@ impl FrameworkRow {
     }
 }
 
-/// An offer that is out.
+/// An outstanding offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OfferRow {
-    /// What was offered to whom.
     pub offer: Offer,
     /// In ledger time.
     pub made: Instant,
 }
 
-/// A task, from its launch until its end is acknowledged.
+/// A task, from its launch until its terminal update is acknowledged.
 ///
 /// # Invariants
 /// - its resources are allocated exactly while its state is not terminal;
@@ -187,63 +175,57 @@ pub struct OfferRow {
 /// - an unreachable task is not terminal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskRow {
-    /// What runs where, in whose name.
     pub assignment: Sealed<Assignment>,
-    /// What its agent reported last; see [`TaskRow::state_seen`].
+    /// The latest state that the agent reported; see [`TaskRow::state_seen`].
     pub reported: TaskState,
-    /// Of the newest report of its agent; 0 before the first.
+    /// The sequence number of the agent's latest update; 0 before the first.
     pub sequence: u64,
     /// Distinct states in order, the newest last; at most [`crate::limits::STATUSES_PER_TASK`].
     pub statuses: Vec<Report>,
-    /// Reports that its framework did not acknowledge; the first of them is out.
+    /// Updates that the framework has not acknowledged. Only the first has been sent.
     pub pending: Vec<Report>,
-    /// It was told to end; see [`TaskRow::kill_order`]. Most tasks are not, so this is not in the row.
+    /// Boxed to keep the row small, because most tasks have none; see [`TaskRow::kill_order`].
     pub kill: Option<Box<KillOrder>>,
-    /// Since when its agent is unreachable.
+    /// When its agent became unreachable.
     pub unreachable_since: Option<Timestamp>,
-    /// Who answers for it.
     pub standing: Standing,
-    /// When it was launched, or found.
+    /// When it was launched or, for an orphan, first reported.
     pub launched: Timestamp,
 }
 
-/// Who answers for a task.
+/// The ownership of a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Standing {
-    /// Its framework, which launched it.
+    /// Launched by its framework through this ledger.
     Launched,
-    /// Its agent reported it and the ledger did not know it: kept, and shown as an orphan.
+    /// Reported by its agent but unknown to the ledger. It keeps running and is listed as an orphan.
     Orphan,
-    /// Nobody: its framework was removed, and it ends as soon as its agent says so.
+    /// Its framework was removed. It is being killed, and its row remains until the agent confirms.
     Abandoned,
 }
 
-/// A task is to end.
+/// A pending request to kill a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KillOrder {
-    /// Overrides the task's own.
+    /// Overrides the task's kill grace period.
     pub grace: Option<Duration>,
-    /// When it was first ordered.
+    /// When the kill was first requested.
     pub since: Timestamp,
 }
 
 /// One report of a task's state: a [`StatusUpdate`] without its task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
-    /// Of the agent; 0 for the ledger's own.
+    /// The agent's sequence number; 0 if the ledger generated the report.
     pub sequence: u64,
-    /// What the framework acknowledges.
+    /// The id that the framework acknowledges.
     pub id: UpdateId,
-    /// The state.
     pub state: TaskState,
-    /// Who says so.
     pub source: Source,
-    /// Why.
     pub reason: Option<Reason>,
-    /// For people; may be empty.
+    /// Human-readable; may be empty.
     #[serde(deserialize_with = "shoal_api::text::repeated")]
     pub message: Arc<str>,
-    /// When.
     pub timestamp: Timestamp,
     /// How the process ended.
     pub exit: Option<Exit>,
@@ -264,7 +246,6 @@ impl From<&StatusUpdate> for Report {
     }
 }
 
-/// The message within its bound.
 fn cut(message: &Arc<str>) -> Arc<str> {
     if message.len() <= STATUS_MESSAGE_BYTES {
         return Arc::clone(message);
@@ -283,18 +264,17 @@ impl TaskRow {
         }
     }
 
-    /// What it was told, if it was told to end.
     pub fn kill_order(&self) -> Option<KillOrder> {
         self.kill.as_deref().copied()
     }
 
-    /// What its checks found last.
+    /// The latest results of its checks.
     pub fn findings(&self) -> Findings {
         let last = self.statuses.last();
         last.map_or_else(Findings::default, |report| report.source.findings())
     }
 
-    /// The networks that it is in, if it has any of its own.
+    /// The networks that it has joined; empty if it has none of its own.
     pub fn networks(&self) -> &[Joined] {
         let last = self.statuses.last();
         last.map_or(&[][..], |report| report.source.networks())
@@ -306,56 +286,51 @@ impl TaskRow {
     }
 }
 
-/// A task that ended, kept for people.
+/// A terminal task, retained for display.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompletedTask {
-    /// What ran where.
     pub assignment: Sealed<Assignment>,
-    /// Its end.
+    /// The terminal state.
     pub state: TaskState,
     /// Its states in order.
     pub statuses: Vec<Report>,
-    /// When its row went.
+    /// When its [`TaskRow`] was removed.
     pub ended: Timestamp,
 }
 
-/// A framework that was removed: kept for people, its id is refused.
+/// A removed framework, retained for display and to refuse its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompletedFramework {
-    /// As subscribed last.
+    /// From its last subscription or update.
     pub info: Sealed<FrameworkInfo>,
-    /// Ascends with every removal: the oldest makes room.
+    /// Eviction order, lowest first.
     pub order: u64,
     /// Why it was removed.
     pub cause: RemovalCause,
-    /// Of its first subscription.
+    /// When it first subscribed.
     pub registered: Timestamp,
     /// When it was removed.
     pub ended: Timestamp,
 }
 
-/// An operation that is done and whose framework did not acknowledge that.
+/// A finished operation whose status the framework has not acknowledged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationRow {
-    /// Where.
     pub agent: AgentId,
-    /// What the framework acknowledges.
+    /// The id that the framework acknowledges.
     pub update: UpdateId,
-    /// When it was done.
     pub finished: Timestamp,
 }
 
-/// What a done operation changed, for whoever lists it.
+/// The change that a finished operation made, retained for listings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeRow {
-    /// In whose name.
     pub role: Role,
-    /// As the framework wrote it.
+    /// As the framework sent it.
     pub change: Change,
 }
 
 impl OperationRow {
-    /// What its framework is told.
     pub(crate) fn status(&self, id: &Arc<str>) -> OperationStatus {
         OperationStatus {
             operation: Arc::clone(id),
@@ -367,128 +342,118 @@ impl OperationRow {
     }
 }
 
-/// What an operator said of a role's share.
+/// A role's weight in fair sharing, set by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WeightRow {
-    /// How much more than others it may have.
     pub weight: Weight,
 }
 
-/// Of which agents a framework wants offers; one that wants any has no row.
+/// A framework's offer constraints. A framework without any has no row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConstraintsRow {
     /// Never empty.
     pub constraints: OfferConstraints,
 }
 
-/// What operators ordered of an agent that takes no new work.
+/// Marks an agent as deactivated: it receives no new tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OrdersRow {
-    /// It is to become empty, too.
+    /// Set if the agent is also being drained.
     pub drain: Option<Drain>,
 }
 
-/// An agent is to become empty.
+/// The parameters of an agent's drain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Drain {
-    /// At most so much between TERM and KILL.
+    /// The maximum grace period between SIGTERM and SIGKILL.
     pub grace: Option<Duration>,
-    /// It is gone as soon as it is empty.
+    /// Whether the agent is marked gone once it is drained.
     pub mark_gone: bool,
-    /// When it was ordered first, by the calendar; ends that it ordered bear the same time.
+    /// The wall-clock time of the first request. The drain's kill orders carry the same time.
     pub since: Timestamp,
 }
 
-/// What an agent lends out; one that lends nothing has no row.
+/// An agent's oversubscribed resources. An agent without any has no row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LentRow {
-    /// Revocable scalars, never nothing. Tasks may hold more of it than is lent since.
+    /// Revocable scalars; never empty. Tasks may hold more if the estimate has dropped.
     pub resources: Resources,
 }
 
-/// An agent that never comes back: kept for people, its id is refused.
+/// An agent marked gone, retained for display and to refuse its id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GoneAgent {
-    /// The node it ran on.
     pub node: NodeId,
-    /// The node's label.
     pub name: Name,
-    /// Where its API was.
+    /// The last address of its API.
     pub http: HostPort,
     /// When it was marked.
     pub since: Timestamp,
-    /// Ascends with every one: the oldest makes room.
+    /// Eviction order, lowest first.
     pub order: u64,
 }
 
-/// A machine in the schedule of maintenance.
+/// A machine in the maintenance schedule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineRow {
     /// As an operator wrote it.
     pub machine: Machine,
-    /// Of its window in the schedule.
+    /// The position of its window in the schedule.
     pub window: u32,
-    /// Of the machine in its window.
+    /// Its position in that window.
     pub place: u32,
-    /// When it is away.
     pub unavailability: Unavailability,
-    /// Whether it is.
     pub mode: MachineMode,
 }
 
-/// What a framework was asked about an agent whose machine will be away, and what it said.
+/// The inverse offer state of one agent and one framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InverseRow {
-    /// The inverse offer that is out.
+    /// The outstanding inverse offer.
     pub out: Option<OfferId>,
-    /// When the newest was made, in ledger time.
+    /// When the latest one was made, in ledger time.
     pub made: Instant,
-    /// What the framework said last, and when by the calendar.
+    /// The framework's latest response, with its wall-clock time.
     pub answer: Option<(InverseAnswer, Timestamp)>,
-    /// In ledger time: it is not asked again before.
+    /// No new inverse offer is made before this ledger time.
     pub until: Instant,
 }
 
 /// An agent that was removed when its machine was taken down, and has not come back.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DownAgent {
-    /// The node it ran on.
     pub node: NodeId,
-    /// The node's label.
     pub name: Name,
-    /// Where its API was.
+    /// The last address of its API.
     pub http: HostPort,
-    /// Where it is, folded.
+    /// Case-folded.
     pub machine: Machine,
-    /// The life of the cluster in which it was removed.
+    /// The cluster incarnation in which it was removed.
     pub incarnation: Incarnation,
-    /// Of its last session in that life: what it ran by then is lost.
+    /// Its last session in that incarnation. Tasks launched up to this epoch are lost.
     pub epoch: Epoch,
-    /// What it had: reservations and volumes wait for it.
+    /// Retained so that the agent gets its reservations and volumes back.
     pub resources: Resources,
     /// When it was removed.
     pub since: Timestamp,
-    /// Ascends with every one: the oldest makes room.
+    /// Eviction order, lowest first.
     pub order: u64,
 }
 
-/// What an operator said of what a role may have.
+/// A role's quota, set by an operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuotaRow {
-    /// Never one that says nothing.
+    /// Never the default quota.
     pub quota: Quota,
 }
 
 /// The next numbers to assign.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Counters {
-    /// For agents.
     pub agent: u64,
-    /// For frameworks.
     pub framework: u64,
-    /// For offers.
     pub offer: u64,
-    /// For launches.
+    /// Shared by launches and volumes.
     pub launch: u64,
     /// For completed tasks and frameworks, and agents that are gone or down.
     pub completed: u64,
@@ -574,9 +539,9 @@ mod tests {
 
     #[test]
     fn a_task_takes_little_memory() {
-        // Chunks of rows fill their memory at this size and not at the next.
+        // At this size, a chunk of rows exactly fills its allocation.
         assert!(size_of::<(TaskKey, TaskRow, StateHash)>() <= 192);
-        // The counters of an Arc stand before it.
+        // An `Arc` adds 16 bytes of reference counts.
         assert!(size_of::<Assignment>() + 16 <= 160);
         assert!(size_of::<TaskSpec>() + 16 <= 224);
         let read = |spec: &TaskSpec| -> TaskSpec {

@@ -1,7 +1,6 @@
-//! The smallest agent, framework and task, and the commands of their road: what measurements are made
-//! with, here, in `shoal-master`'s example and in `shoal bench`.
+//! Minimal agents, frameworks, tasks and commands for benchmarks, here, in `shoal-master` and in `shoal bench`.
 //!
-//! What deliberately does not live here: ids of requests, and any way into a ledger.
+//! The caller assigns request ids and submits the commands.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,8 +17,7 @@ use shoal_api::{
 use crate::allocator::NewOffer;
 use crate::command::OffersCommand;
 
-/// What one task uses: a kind of resource of which the allocator offers nothing by itself, so that all
-/// offers are the measurement's own.
+/// The resources of one task. The allocator never offers this kind alone, so a benchmark controls all offers.
 pub fn share() -> Resources {
     Resources::parse("slots:1").expect("the text is well formed")
 }
@@ -44,7 +42,7 @@ pub fn hello(node: NodeId, name: &Name) -> Hello {
     }
 }
 
-/// The session of an agent that has what an ordinary machine has; its node and its name are made of the number.
+/// Registers an agent with typical resources. Its node id and name derive from `number`.
 pub fn agent(number: u32) -> OffersCommand {
     let name = Name::new(&format!("node-{number}")).expect("the name is well formed");
     let mut hello = hello(NodeId(u128::from(number) + 1), &name);
@@ -56,7 +54,7 @@ pub fn agent(number: u32) -> OffersCommand {
     }
 }
 
-/// The subscription of a framework without capabilities, in the role of everybody.
+/// Subscribes a framework without capabilities in the default role.
 pub fn subscribe(holder: NodeId, stream: StreamId) -> OffersCommand {
     let info = FrameworkInfo {
         id: None,
@@ -75,7 +73,7 @@ pub fn subscribe(holder: NodeId, stream: StreamId) -> OffersCommand {
     }
 }
 
-/// So many equal offers, spread over the agents in turn. On a fresh ledger their numbers ascend.
+/// Makes `count` equal offers, round-robin over the agents. On a fresh ledger their numbers ascend.
 pub fn offers(
     framework: &FrameworkId,
     agents: &[AgentId],

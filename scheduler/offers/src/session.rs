@@ -1,6 +1,4 @@
-//! Sessions of agents: opened with a hello that is merged into the ledger, closed, given up.
-//!
-//! Source: design sections 5.1 and 5.6; facts 6.4, 6.8 and 6.9 for what frameworks see.
+//! Agent sessions: registration, disconnection and lease expiry. Frameworks see the same events as in Mesos.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,12 +82,12 @@ impl Offers {
         Ok(Outcome::Session { agent, epoch })
     }
 
-    /// What offers and tasks leave of an agent's resources.
+    /// `total` minus the resources of the agent's offers and live tasks.
     fn rest_of(&self, agent: AgentId, total: &Resources) -> Resources {
         let mut rest = total.clone();
         let mut without = |held: &Resources| {
             rest.subtract(held)
-                .expect("a planned merge leaves tasks and offers their resources");
+                .expect("the validated total covers tasks and offers");
         };
         for task in self.held_on(agent).filter(|task| task.row.holds()) {
             without(&task.row.assignment.spec.resources);
@@ -100,7 +98,7 @@ impl Offers {
         rest
     }
 
-    /// The row of an agent that is connected, in this session.
+    /// The agent's row, if it is connected at this epoch.
     pub(crate) fn in_session(&self, agent: AgentId, epoch: Epoch) -> Result<&AgentRow, Refusal> {
         let row = self.agents.get(&agent);
         let row = row.ok_or(Refusal::UnknownAgent(agent))?;
@@ -113,7 +111,7 @@ impl Offers {
         }
     }
 
-    /// A session ended: no new launches there, its offers are taken back, its lease goes on.
+    /// Marks an agent as disconnected and rescinds its offers. Its lease keeps running.
     pub(crate) fn close_session(
         &mut self,
         context: &Context<'_>,
@@ -137,8 +135,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// An agent can write nothing to its disk, so that it takes no new work until it says otherwise. What
-    /// runs there goes on.
+    /// Records whether an agent can start tasks, and rescinds its offers if it cannot. Running tasks continue.
     pub(crate) fn room(
         &mut self,
         agent: AgentId,
@@ -182,8 +179,8 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// A lease ended: the agent's tasks are unreachable, and every framework is told of its loss.
-    /// Where another agent has its place meanwhile, it is removed.
+    /// Marks an agent and its tasks as unreachable, and notifies all frameworks. Removes the agent if another has
+    /// replaced it.
     pub(crate) fn end_lease(
         &mut self,
         context: &Context<'_>,
@@ -235,7 +232,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    /// Tells every framework that an agent is lost.
+    /// Sends every framework a FAILURE event for the agent.
     pub(crate) fn tell_failure(&self, agent: AgentId, effects: &mut Vec<Effect>) {
         for (framework, row) in self.frameworks.iter() {
             notices::tell(framework, Some(row), effects, |_| Notice::Failure { agent });

@@ -1,6 +1,7 @@
-//! The state: tables, what is derived from them, and the few moves that keep both in step.
+//! [`Offers`], its parts, and the changes that span several parts.
 //!
-//! No rule of the offers' life is here; the commands' files have those.
+//! Each part owns its tables and their indices. A part that dereferences to its main table gives read access only.
+//! Indices are neither hashed nor stored: they are rebuilt from a snapshot. Command handlers are in `apply`.
 
 use std::sync::Arc;
 
@@ -44,19 +45,19 @@ const fn section(table: u16) -> SectionId {
     }
 }
 
-/// Agents, frameworks, offers and tasks. A clone is an image: it shares structure.
+/// The replicated state of agents, frameworks, offers and tasks. Clones are cheap, because they share structure.
 ///
 /// # Invariants
-/// - per agent, free + offered + allocated = total, and nothing is negative;
-/// - of what an agent lends just that is free which is neither offered nor allocated;
-/// - an offer is of a connected agent that takes work to a connected framework;
-/// - the agent of a task that holds resources is known; none is known and gone, or known and down;
-/// - no agent is on a machine that is down;
-/// - an inverse offer is about a connected agent whose machine will be away, to a connected framework;
-/// - a role that exceeds a limit has no offer of what is limited;
-/// - a task id lives at most once, orphans apart;
-/// - a task ends once: a row with a terminal state never changes it;
-/// - derived indices and sums equal what the tables say.
+/// - on each agent, free + offered + allocated = total, and no amount is negative;
+/// - an agent's free revocable resources are its oversubscribed resources that are neither offered nor allocated;
+/// - every offer has a connected, active agent and a connected framework;
+/// - the agent of a non-terminal task is registered, and no registered agent is also gone or down;
+/// - no agent is registered on a machine that is down;
+/// - an outstanding inverse offer has a connected framework and a connected agent with scheduled maintenance;
+/// - a role that exceeds a quota limit has no offer of the limited resource;
+/// - a task id has at most one row, not counting orphans;
+/// - a terminal task state never changes;
+/// - indices and sums match the tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offers {
     pub(crate) agents: Table<AgentId, AgentRow>,
@@ -73,7 +74,6 @@ pub struct Offers {
     pub(crate) orders: Table<AgentId, OrdersRow>,
     pub(crate) gone: Table<AgentId, GoneAgent>,
     pub(crate) quotas: Table<Role, QuotaRow>,
-    /// By the machine, folded.
     pub(crate) machines: Table<Machine, MachineRow>,
     pub(crate) down: Table<AgentId, DownAgent>,
     pub(crate) inverse: Table<(AgentId, FrameworkId), InverseRow>,
@@ -110,35 +110,29 @@ impl Default for Offers {
 }
 
 impl Offers {
-    /// Nothing known.
     pub fn new() -> Offers {
         Offers::default()
     }
 
-    /// Takes the next number of a counter.
     pub(crate) fn count(&mut self, which: impl FnOnce(&mut Counters) -> &mut u64) -> u64 {
         self.count_many(which, 1)
     }
 
-    /// How many agents were given an id in this life of the cluster.
     pub(crate) fn agents_named(&self) -> u64 {
         let counters = self.counters.get(&());
         counters.expect("the counters' row is always there").agent
     }
 
-    /// How many offers, inverse ones too, had a number in this life of the cluster.
     pub(crate) fn offers_counted(&self) -> u64 {
         let counters = self.counters.get(&());
         counters.expect("the counters' row is always there").offer
     }
 
-    /// How many launches, and volumes, had a number in this life of the cluster.
     pub(crate) fn launches_counted(&self) -> u64 {
         let counters = self.counters.get(&());
         counters.expect("the counters' row is always there").launch
     }
 
-    /// Takes the next `many` numbers of a counter; the first of them comes back.
     pub(crate) fn count_many(
         &mut self,
         which: impl FnOnce(&mut Counters) -> &mut u64,
@@ -162,7 +156,6 @@ impl Offers {
         self.agents.insert(id, row);
     }
 
-    /// Changes what counts of an agent: whether it is there, and what it has.
     pub(crate) fn change_agent(&mut self, id: AgentId, change: impl FnOnce(&mut AgentRow)) {
         let derived = &mut self.derived;
         self.agents.update(&id, |row| {
@@ -172,7 +165,7 @@ impl Offers {
         });
     }
 
-    /// Removes an agent that has no offer out and whose tasks hold nothing.
+    /// Removes an agent that has no outstanding offers and no live tasks.
     pub(crate) fn take_agent(&mut self, id: AgentId) -> AgentRow {
         let row = self.agents.remove(&id).expect("the caller found the agent");
         self.derived.agent_removed(id, &row);
@@ -182,7 +175,6 @@ impl Offers {
         row
     }
 
-    /// Remembers an agent that is gone.
     pub(crate) fn remember_gone(&mut self, id: AgentId, row: GoneAgent) {
         self.gone.insert(id, row);
         if self.gone.len() > limits::GONE_AGENTS {
@@ -192,7 +184,6 @@ impl Offers {
         }
     }
 
-    /// Remembers an agent that is down with its machine; gives back the one that is forgotten for it, if one is.
     pub(crate) fn remember_down(&mut self, id: AgentId, row: DownAgent) -> Option<AgentId> {
         self.down.insert(id, row);
         if self.down.len() <= limits::DOWN_AGENTS {
@@ -217,13 +208,12 @@ impl Offers {
         Some(row)
     }
 
-    /// Adds an offer whose resources were taken from what is free.
     pub(crate) fn add_offer(&mut self, row: OfferRow) {
         self.derived.offer_added(&row);
         self.offers.insert(row.offer.id, row);
     }
 
-    /// Removes an offer; its resources are the caller's, to allocate or to [`Offers::release`].
+    /// Removes an offer. The caller must allocate or release its resources.
     pub(crate) fn take_offer(&mut self, id: OfferId) -> Option<OfferRow> {
         let row = self.use_offer(id)?;
         let offer = &row.offer;
@@ -232,41 +222,38 @@ impl Offers {
         Some(row)
     }
 
-    /// The same, but they go on to count as what the framework uses, until [`Derived::settle`].
     pub(crate) fn use_offer(&mut self, id: OfferId) -> Option<OfferRow> {
         let row = self.offers.remove(&id)?;
         self.derived.offer_removed(&row);
         Some(row)
     }
 
-    /// Makes resources of an agent free.
+    /// Returns resources to an agent's free pool.
     pub(crate) fn release(&mut self, agent: AgentId, resources: &Resources) {
         if resources.is_empty() {
             return;
         }
         self.agents
             .update_often(&agent, |row| row.free.add(resources))
-            .expect("what holds resources has an agent")
+            .expect("allocated resources have a registered agent")
             .expect("resources were taken from this agent");
         if resources.iter().any(Resource::is_revocable) {
             self.fit_lent(agent);
         }
     }
 
-    /// Takes free resources of an agent; false if they are not all free.
+    /// Takes resources from an agent's free pool. Returns false, and takes nothing, unless all are free.
     #[must_use]
     pub(crate) fn reserve(&mut self, agent: AgentId, resources: &Resources) -> bool {
         let taken = |row: &mut AgentRow| row.free.subtract(resources).is_ok();
         self.agents.update_often(&agent, taken) == Some(true)
     }
 
-    /// Adds a task whose resources were taken from what is free or offered.
     pub(crate) fn add_task(&mut self, key: TaskKey, row: TaskRow) {
         self.derived.task_added(&key, &row);
         self.insert_task(key, row);
     }
 
-    /// The same, if they count as what the framework uses already.
     pub(crate) fn add_counted_task(&mut self, key: TaskKey, row: TaskRow) {
         self.derived.counted_task_added(&key, &row);
         self.insert_task(key, row);
@@ -277,14 +264,12 @@ impl Offers {
         assert!(before.is_none(), "a launch index is used once");
     }
 
-    /// Changes a task; indices and the agent's free resources follow.
-    ///
-    /// Returns false if there is no such task.
+    /// Updates a task, and releases its resources if it becomes terminal.
     pub(crate) fn change_task(&mut self, key: &TaskKey, change: impl FnOnce(&mut TaskRow)) -> bool {
         let changed = self.tasks.update(key, |row| {
             let (held, waited) = (row.holds(), !row.pending.is_empty());
             change(row);
-            assert!(held || !row.holds(), "task {key} rose from its end");
+            assert!(held || !row.holds(), "task {key} left its terminal state");
             let ended = held && !row.holds();
             let assignment = ended.then(|| row.assignment.clone());
             (assignment, waited, !row.pending.is_empty())
@@ -305,7 +290,7 @@ impl Offers {
         true
     }
 
-    /// Moves a task to the completed ones; its resources become free if it still held them.
+    /// Moves a task to the completed tasks, and releases its resources if it still holds them.
     pub(crate) fn complete_task(&mut self, key: &TaskKey, now: Timestamp) -> Option<TaskRow> {
         let row = self.tasks.remove(key)?;
         self.derived.task_removed(key, &row);
@@ -330,7 +315,6 @@ impl Offers {
         Some(row)
     }
 
-    /// Remembers a removed framework.
     pub(crate) fn complete_framework(&mut self, id: &FrameworkId, row: CompletedFramework) {
         self.completed_frameworks.insert(id.clone(), row);
         if self.completed_frameworks.len() > limits::COMPLETED_FRAMEWORKS {

@@ -23,18 +23,18 @@ use crate::outcome::{Outcome, Refusal};
 use crate::row::ChangeRow;
 use crate::state::Offers;
 
-/// What the steps of one accept have come to so far.
+/// The state of an ACCEPT between its steps.
 struct Progress {
     pool: Pool,
-    /// Name and terms of what operations made.
+    /// The name and terms of each resource that an operation produced.
     made: BTreeSet<(Arc<str>, Option<Arc<Terms>>)>,
-    /// What operations made and later steps may not use.
+    /// Converted resources that later steps may not use.
     later: Resources,
     refused: u32,
 }
 
 impl Offers {
-    /// Whatever is about operations.
+    /// Dispatches the commands that concern offer operations.
     pub(crate) fn apply_steps(
         &mut self,
         context: &Context<'_>,
@@ -240,7 +240,7 @@ impl Offers {
                     let later = &mut progress.later;
                     later
                         .add(&converted)
-                        .expect("what was converted was not there before");
+                        .expect("converted resources do not overlap existing ones");
                 }
                 let made = converted
                     .iter()
@@ -268,7 +268,7 @@ impl Offers {
     }
 }
 
-/// A launch that uses volumes, with them as they are had.
+/// Replaces the volumes that a launch names with the matching ones in `have`. `None` if it uses no volume.
 pub(crate) fn with_volumes(launch: &Launch, have: &Resources) -> Option<Launch> {
     let (specs, executor) = match launch {
         Launch::Task { spec, .. } | Launch::TaskIn { spec, .. } => {

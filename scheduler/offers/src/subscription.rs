@@ -1,6 +1,4 @@
-//! Subscriptions of frameworks: opened, taken over, lost.
-//!
-//! Source: facts 2.4 to 2.9, 2.25 and 2.26.
+//! SUBSCRIBE, framework failover and disconnection. Source: Mesos.
 
 use std::sync::Arc;
 
@@ -21,7 +19,7 @@ use crate::state::Offers;
 use crate::update::check_constraints;
 
 impl Offers {
-    /// A framework subscribes; the newest subscription always wins.
+    /// SUBSCRIBE. A new subscription always replaces the previous one.
     pub(crate) fn subscribe(
         &mut self,
         context: &Context<'_>,
@@ -73,7 +71,7 @@ impl Offers {
         Ok(Outcome::Subscribed { framework })
     }
 
-    /// The row of a framework that brings an id along; an id that is not known is taken over.
+    /// The row of a resubscribing framework. An unknown id is adopted, unless it belongs to a removed framework.
     fn find_subscriber(
         &self,
         id: &FrameworkId,
@@ -107,7 +105,7 @@ impl Offers {
         }
     }
 
-    /// Ends what the older subscription had: its stream, and its offers without a word.
+    /// Closes the previous subscription's stream, and removes its offers without RESCIND events.
     fn replace_stream(
         &mut self,
         framework: &FrameworkId,
@@ -134,7 +132,7 @@ impl Offers {
         });
     }
 
-    /// A stream ended: the framework's time to come back starts.
+    /// Marks a framework as disconnected and starts its failover timeout.
     pub(crate) fn disconnect(
         &mut self,
         context: &Context<'_>,
@@ -156,7 +154,7 @@ impl Offers {
         };
         self.withdraw_offers_of(framework, effects);
         self.put_framework(framework, row);
-        // A holder that was given up wrongly must not go on as if it held a subscription.
+        // A holder that was wrongly presumed dead must close the stream too.
         effects.extend(holder.map(|holder| Effect::StreamEnded {
             framework: framework.clone(),
             stream,
@@ -169,7 +167,7 @@ impl Offers {
     }
 }
 
-/// What the border cannot have let through, checked again.
+/// Repeats the API layer's validation of roles.
 pub(crate) fn check_info(info: &FrameworkInfo) -> Result<(), Refusal> {
     let invalid = |why: String| Err(Refusal::InvalidFramework(Arc::from(why)));
     if info.roles.is_empty() && !info.can(Capability::MultiRole) {

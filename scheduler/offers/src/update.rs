@@ -1,7 +1,6 @@
-//! UPDATE_FRAMEWORK: a subscribed framework becomes another without a new stream, all at once or not
-//! at all; and of which agents it wants offers.
+//! UPDATE_FRAMEWORK: atomically replaces a framework's info and offer constraints on its current stream.
 //!
-//! Source: facts 2.22. Constraints decide over new offers only, as in Mesos.
+//! As in Mesos, constraints affect only new offers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +19,6 @@ use crate::state::Offers;
 use crate::subscription::check_info;
 
 impl Offers {
-    /// A framework is what it says from here on.
     pub(crate) fn update_framework(
         &mut self,
         framework: &FrameworkId,
@@ -80,7 +78,6 @@ impl Offers {
         }))
     }
 
-    /// Takes back what is offered in roles that are not the framework's any more.
     fn rescind_roles_given_up(
         &mut self,
         framework: &FrameworkId,
@@ -95,7 +92,6 @@ impl Offers {
         }
     }
 
-    /// Of which agents a framework wants offers from here on.
     pub(crate) fn put_constraints(
         &mut self,
         framework: &FrameworkId,
@@ -109,14 +105,14 @@ impl Offers {
         }
     }
 
-    /// Of which agents a framework wants offers; empty is all.
+    /// A framework's offer constraints. Empty means that it accepts every agent.
     pub fn constraints_of(&self, framework: &FrameworkId) -> &[RoleConstraints] {
         let row = self.constraints.get(framework);
         row.map_or(&[][..], |row| &row.constraints)
     }
 }
 
-/// Each constraint is of a role that the framework has, and no role has two entries.
+/// Checks that the constraints name only the framework's roles, each at most once.
 pub(crate) fn check_constraints(
     roles: &BTreeSet<Role>,
     constraints: &[RoleConstraints],
@@ -131,7 +127,7 @@ pub(crate) fn check_constraints(
     Ok(())
 }
 
-/// What a framework keeps for as long as it lives; what the ledger cannot read the border compares.
+/// Rejects changes to immutable fields. The API layer compares the fields that are opaque to the ledger.
 fn check_unchanged(before: &FrameworkInfo, after: &FrameworkInfo) -> Result<(), Refusal> {
     let invalid = |why: String| {
         let text = format!("FrameworkInfo update is not valid: {why}");

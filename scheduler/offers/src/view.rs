@@ -1,4 +1,4 @@
-//! What the allocator sees of the state.
+//! The allocator's read-only view of the state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

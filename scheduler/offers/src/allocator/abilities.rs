@@ -1,11 +1,11 @@
-//! What clients can take: which of them understand which kinds of resources.
+//! The framework capabilities that restrict which agents and resources a client is offered.
 
 use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{Capability, FrameworkId, FrameworkInfo, Resources, Role};
 
 use super::bitset::Bitset;
 
-/// The clients with each capability that decides over offers. Source: facts 7.6, 7.10.
+/// The clients that have each capability. Source: Mesos.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Abilities {
     gpus: Bitset,
@@ -17,7 +17,7 @@ pub(super) struct Abilities {
 }
 
 impl Abilities {
-    /// What a client can take; nothing while it is not connected.
+    /// Sets a client's capabilities. `info` is `None` while its framework is disconnected.
     pub(super) fn set(&mut self, client: u32, id: &FrameworkId, info: Option<&FrameworkInfo>) {
         match id.as_str() {
             "shoal-services" | "shoal-runs" | shoal_api::job::FRAMEWORK_ID | PINS_FRAMEWORK => {
@@ -41,22 +41,22 @@ impl Abilities {
         }
     }
 
-    /// Those that may be offered agents with GPUs.
+    /// Clients that may be offered agents with GPUs.
     pub(super) fn of_gpus(&self) -> &Bitset {
         &self.gpus
     }
 
-    /// Those that may be offered agents of other regions.
+    /// Clients that may be offered agents in other regions.
     pub(super) fn of_regions(&self) -> &Bitset {
         &self.regions
     }
 
-    /// Those that may be offered confined agents: the built-in frameworks whose work can name a site.
+    /// Clients that may be offered confined agents: the built-in frameworks whose work can name a site.
     pub(super) fn of_sites(&self) -> &Bitset {
         &self.sites
     }
 
-    /// What a client may have of what is free on an agent.
+    /// The part of `free` that the client's role and capabilities allow.
     pub(super) fn part(&self, client: u32, role: &Role, free: &Resources) -> Resources {
         free.filter(|resource| match &resource.terms {
             None => true,

@@ -1,4 +1,4 @@
-//! The agents as the allocator remembers them, each in a slot of its own.
+//! The allocator's cache of agents, indexed by slot.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,42 +9,39 @@ use super::limits::{MIN_CPUS, MIN_MEM};
 use super::share::Scalars;
 use super::view::AgentView;
 
-/// One agent.
 #[derive(Clone, Debug)]
 pub(super) struct Agent {
     pub(super) id: AgentId,
     pub(super) info: Arc<AgentInfo>,
     pub(super) connected: bool,
-    /// What it adds to the totals. It stands elsewhere, as no pass reads it: the less an agent takes, the more
-    /// of them are at hand.
+    /// Its contribution to the cluster totals. Boxed because no pass reads it, so more agents fit in the CPU cache.
     pub(super) counted: Box<Scalars>,
-    /// Empty while a plan has given it away.
+    /// May be empty while an offer is pending.
     pub(super) free: Resources,
     pub(super) free_scalars: Scalars,
-    /// Whether what the ledger says is free is worth an offer by the rule for all.
+    /// Whether the ledger's free resources meet the default minimum for an offer.
     pub(super) is_offerable: bool,
     pub(super) has_gpus: bool,
     /// Whether it is in another region than the leader.
     pub(super) is_remote: bool,
     /// Whether it receives only work that names its site.
     pub(super) is_confined: bool,
-    /// Whether anybody may have all that is free.
+    /// Whether the free resources have no terms, so that any client can use all of them.
     pub(super) is_plain: bool,
-    /// Of what is free neither reserved nor to be taken back, if that is not all.
+    /// The unreserved, non-revocable part of `free_scalars`; `None` if that is all of it.
     pub(super) unreserved_part: Option<Box<Scalars>>,
-    /// Of a plan that is not settled.
     pub(super) promised: Option<Promise>,
 }
 
 impl Agent {
-    /// Of what is free neither reserved nor to be taken back.
+    /// The free resources that are neither reserved nor revocable.
     pub(super) fn unreserved(&self) -> &Scalars {
         self.unreserved_part
             .as_deref()
             .unwrap_or(&self.free_scalars)
     }
 
-    /// What of that counts as free for guarantees: nothing while it cannot be offered, without what is promised.
+    /// Its contribution to the quota headroom: zero unless it can be offered, and excluding a pending offer.
     pub(super) fn headroom(&self) -> Scalars {
         if !self.connected {
             return Scalars::default();
@@ -56,23 +53,23 @@ impl Agent {
     }
 }
 
-/// What a plan gives away that the ledger has not answered to.
+/// An offer that is planned but not yet applied by the ledger.
 #[derive(Clone, Debug)]
 pub(super) struct Promise {
     pub(super) client: u32,
     pub(super) all: Scalars,
-    /// Of that neither reserved nor to be taken back, if that is not all.
+    /// The unreserved, non-revocable part of `all`; `None` if that is all of it.
     pub(super) unreserved_part: Option<Box<Scalars>>,
 }
 
 impl Promise {
-    /// What of it is neither reserved nor to be taken back.
+    /// The part that is neither reserved nor revocable.
     pub(super) fn unreserved(&self) -> &Scalars {
         self.unreserved_part.as_deref().unwrap_or(&self.all)
     }
 }
 
-/// Whether resources are worth an offer. Source: Mesos, `--min_allocatable_resources`.
+/// Whether resources meet the default minimum for an offer. Source: Mesos, `--min_allocatable_resources`.
 pub(super) fn is_offerable(resources: &Resources) -> bool {
     resources.scalar("cpus") >= Amount(MIN_CPUS) || resources.scalar("mem") >= Amount(MIN_MEM)
 }
@@ -109,13 +106,12 @@ impl Agents {
         self.by_id.values().copied()
     }
 
-    /// What each agent is, by slot.
     pub(super) fn infos(&self) -> impl Iterator<Item = (u32, &AgentInfo)> {
         let slots = self.slots.iter().enumerate();
         slots.filter_map(|(slot, agent)| Some((slot as u32, &*agent.as_ref()?.info)))
     }
 
-    /// A slot for an agent that has none.
+    /// Adds a new agent and returns its slot.
     pub(super) fn add(&mut self, id: AgentId, view: &AgentView<'_>) -> u32 {
         let agent = Agent {
             id,

@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_a_set() {
+    fn set_operations_work_across_words() {
         let mut set = Bitset::default();
         for slot in [3, 64, 200, 3] {
             set.insert(slot);

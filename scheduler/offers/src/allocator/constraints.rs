@@ -1,6 +1,4 @@
-//! Which clients want nothing of which agents: offer constraints, tried once per client and agent.
-//!
-//! Soft state, as all of the allocator's: it is made again from the ledger.
+//! Offer constraints, evaluated once for each client and agent. The results are rebuilt from the ledger.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +8,7 @@ use shoal_api::matcher::Matcher;
 
 use super::bitset::Bitset;
 
-/// The constraints of all clients, and what they come to.
+/// The constraints of all clients, and the clients that they exclude from each agent.
 ///
 /// # Invariants
 /// - a client's bit is set for an agent exactly if it has constraints that the agent does not meet.
@@ -27,7 +25,7 @@ struct Client {
 }
 
 impl Constraints {
-    /// What a client wants of agents from here on; true if that changed.
+    /// Sets a client's constraints. Returns whether they changed.
     pub(super) fn set<'a>(
         &mut self,
         client: u32,
@@ -61,7 +59,7 @@ impl Constraints {
         true
     }
 
-    /// An agent came, or is another.
+    /// Evaluates all constraints for a new or changed agent.
     pub(super) fn agent_changed(&mut self, agent: u32, info: &AgentInfo) {
         self.excluded.remove(&agent);
         let mut excluded = Bitset::default();
@@ -75,18 +73,16 @@ impl Constraints {
         }
     }
 
-    /// An agent is gone.
     pub(super) fn forget_agent(&mut self, agent: u32) {
         self.excluded.remove(&agent);
     }
 
-    /// Whether a client wants nothing of an agent.
     pub(super) fn excludes(&self, agent: u32, client: u32) -> bool {
         let excluded = self.excluded.get(&agent);
         excluded.is_some_and(|excluded| excluded.contains(client))
     }
 
-    /// Takes the clients out of `eligible` that want nothing of an agent.
+    /// Removes from `eligible` the clients whose constraints the agent does not meet.
     pub(super) fn apply(&self, agent: u32, eligible: &mut Bitset) {
         if let Some(excluded) = self.excluded.get(&agent) {
             eligible.subtract(excluded);

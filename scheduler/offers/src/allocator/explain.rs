@@ -1,7 +1,6 @@
-//! Why a framework is offered nothing: what decides in a pass, asked about every agent and counted.
+//! Explains why a framework receives no offers, by counting the agents that each rule excludes.
 //!
-//! No second set of rules is here: whether a client may have something of an agent is what
-//! [`Allocator::consider`] says.
+//! It calls [`Allocator::consider`], as an allocation pass does, so the rules are not duplicated.
 
 use std::time::Duration;
 
@@ -13,42 +12,41 @@ use super::quotas::Bound;
 use super::share::SHARE_UNIT;
 use super::{Allocator, Obstacle, View};
 
-/// Why a framework gets what it gets, role by role.
+/// The allocator's view of one framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Explanation {
-    /// How long others still come first where it let offers lie while they waited.
+    /// The remaining penalty for leaving offers unanswered while other frameworks waited.
     pub hoarded_for: Option<Duration>,
-    /// In order of name; those that it subscribed with, and those in which it still has something.
+    /// Its subscribed roles and those in which it still holds resources, in order of name.
     pub roles: Vec<RoleExplanation>,
 }
 
-/// The same in one role.
+/// The allocator's view of a framework in one role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleExplanation {
-    /// Which.
     pub role: Role,
-    /// Whether it has a stream and did not suppress the role; else nobody asks for it.
+    /// Whether it is connected and has not suppressed the role. Otherwise passes skip it.
     pub wants: bool,
     /// Its dominant share of the cluster, offers included, in millionths.
     pub share: u64,
-    /// Clients that want offers and come before it in order, where both may have something.
+    /// The number of active clients that precede it in fair-share order.
     pub ahead: u32,
     /// The agents, each counted once.
     pub agents: Reasons,
-    /// Until the first of its filters ends.
+    /// The time until its first decline filter expires.
     pub filtered_for: Option<Duration>,
 }
 
-/// Agents by what keeps a client from an offer of them, whichever comes first.
+/// Agents, counted by the first reason that prevents an offer to the client.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reasons {
-    /// Nothing does: they are offered to it unless somebody comes first.
+    /// Nothing prevents an offer, but another client may come first.
     pub offerable: u32,
-    /// They have no session, or are not to be used.
+    /// Disconnected or deactivated.
     pub not_connected: u32,
-    /// An offer of them is being made at this moment.
+    /// An offer is pending.
     pub unsettled: u32,
-    /// What tasks and offers leave is less than an offer needs.
+    /// The free resources are below the minimum for an offer.
     pub too_small: u32,
     /// They do not meet the framework's offer constraints, or are confined to their sites.
     pub constraints: u32,
@@ -56,20 +54,20 @@ pub struct Reasons {
     pub gpus: u32,
     /// They are in another region than the masters, and the framework lacks the capability REGION_AWARE.
     pub region: u32,
-    /// What is free is reserved for other roles, or on terms that the framework does not know.
+    /// The free resources are reserved for other roles, or need a capability that the framework lacks.
     pub reserved: u32,
-    /// What it may have is worth an offer to others, and less than the least offer that it asks for.
+    /// The usable resources meet the default minimum, but not the framework's own.
     pub below_own_minimum: u32,
     /// The role's limit leaves less than an offer needs.
     pub limit: u32,
-    /// The rest is held back for what other roles are guaranteed.
+    /// The free resources are headroom for other roles' guarantees.
     pub guarantees: u32,
-    /// It declined as much before, and the filter has not ended.
+    /// A decline filter applies.
     pub filtered: u32,
 }
 
 impl Allocator {
-    /// Why a framework gets what it gets; `None` if the ledger has no such framework.
+    /// Explains a framework's offers; `None` if the ledger has no such framework.
     pub fn explain(
         &mut self,
         framework: &FrameworkId,
@@ -107,7 +105,7 @@ impl Allocator {
         }
     }
 
-    /// The counter of what keeps a client from an offer of an agent.
+    /// The counter for the first reason that prevents offering an agent to a client.
     fn reason<'a>(&self, slot: u32, client: u32, reasons: &'a mut Reasons) -> &'a mut u32 {
         let agent = self.agents.get(slot).expect("a listed slot is in use");
         if self.is_closed(agent, client) {

@@ -1,7 +1,6 @@
-//! Decline filters: what a client refused, on which agent, until when.
+//! Decline filters. Source: Mesos.
 //!
-//! A filter blocks an offer only if what is offered lies within what was refused. Soft state of the
-//! leader: a new leader starts with none. Source: Mesos, facts 3.7 and 3.8.
+//! A filter blocks an offer only if the declined resources contain it. A new leader starts without filters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,7 +19,7 @@ struct Group {
     count: usize,
 }
 
-/// One filter: who, where, which refusal.
+/// Identifies one filter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Key {
     client: u32,
@@ -42,7 +41,7 @@ pub(super) struct Filters {
     dropped: usize,
 }
 
-/// When a filter that begins at `now` ends; `None` if it is none.
+/// The expiry of a filter that starts at `now`; `None` for a zero duration.
 fn end_of(now: Instant, refuse: Duration) -> Option<Instant> {
     if refuse.is_zero() {
         return None;
@@ -53,7 +52,7 @@ fn end_of(now: Instant, refuse: Duration) -> Option<Instant> {
 }
 
 impl Filters {
-    /// A client refused resources of an agent. Returns an agent whose filter was dropped for room.
+    /// Installs a filter. If that evicts another filter, returns the evicted filter's agent.
     pub(super) fn refuse(
         &mut self,
         client: u32,
@@ -111,7 +110,7 @@ impl Filters {
         group.number
     }
 
-    /// Takes the clients out of `eligible` that refused what is `free` on an agent.
+    /// Removes from `eligible` the clients that declined a superset of `free`.
     pub(super) fn apply(&self, agent: u32, free: &Resources, eligible: &mut Bitset) {
         let Some(groups) = self.groups.get(&agent) else {
             return;
@@ -123,14 +122,14 @@ impl Filters {
         }
     }
 
-    /// Whether a client refused what it would be offered of an agent.
+    /// Whether the client declined a superset of `part`.
     pub(super) fn blocks(&self, agent: u32, client: u32, part: &Resources) -> bool {
         let groups = self.groups.get(&agent).map_or(&[][..], Vec::as_slice);
         let blocks = |g: &Group| g.clients.contains(client) && g.refused.contains(part);
         groups.iter().any(blocks)
     }
 
-    /// Ends what is due; the agents concerned are worth a visit.
+    /// Removes expired filters, and calls `visit` with the agent of each.
     pub(super) fn expire(&mut self, now: Instant, mut visit: impl FnMut(u32)) {
         while let Some(&(end, key)) = self.expiries.first() {
             if end > now {
@@ -141,12 +140,12 @@ impl Filters {
         }
     }
 
-    /// When the next filter ends.
+    /// When the next filter expires.
     pub(super) fn next_end(&self) -> Option<Instant> {
         self.expiries.first().map(|(end, _)| *end)
     }
 
-    /// The filters of a client, with their ends.
+    /// A client's filters with their expiry times.
     fn of_client(&self, client: u32) -> impl Iterator<Item = (&Key, &Instant)> {
         let low = Key {
             client,
@@ -161,17 +160,15 @@ impl Filters {
         self.until.range(low..=high)
     }
 
-    /// When the first filter of a client ends.
+    /// When a client's first filter expires.
     pub(super) fn next_end_of(&self, client: u32) -> Option<Instant> {
         self.of_client(client).map(|(_, end)| *end).min()
     }
 
-    /// How many filters a client has.
     pub(super) fn count_of(&self, client: u32) -> usize {
         self.of_client(client).count()
     }
 
-    /// Ends all filters of a client.
     pub(super) fn forget_client(&mut self, client: u32) {
         let keys: Vec<Key> = self.of_client(client).map(|(key, _)| *key).collect();
         for key in keys {
@@ -179,7 +176,6 @@ impl Filters {
         }
     }
 
-    /// Ends all filters on an agent.
     pub(super) fn forget_agent(&mut self, agent: u32) {
         for group in self.groups.remove(&agent).unwrap_or_default() {
             for client in group.clients.iter() {
@@ -195,12 +191,11 @@ impl Filters {
         }
     }
 
-    /// Filters dropped for room since the start.
+    /// The total number of filters evicted at the limit.
     pub(super) fn dropped(&self) -> usize {
         self.dropped
     }
 
-    /// Filters there are.
     pub(super) fn len(&self) -> usize {
         self.until.len()
     }
@@ -247,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_blocks_what_lies_within_the_refusal() {
+    fn a_filter_blocks_subsets_of_the_declined_resources() {
         let mut filters = Filters::default();
         filters.refuse(1, 7, &parse("cpus:2;mem:64"), MINUTE, Instant::ZERO);
         assert_eq!(blocked(&filters, 7, "cpus:2;mem:64"), [1]);
@@ -257,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn zero_is_no_filter_and_a_short_one_lives_an_interval() {
+    fn filter_durations_are_clamped_and_zero_installs_none() {
         let mut filters = Filters::default();
         filters.refuse(1, 7, &parse("cpus:2"), Duration::ZERO, Instant::ZERO);
         assert_eq!(filters.len(), 0);
@@ -274,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn they_end_by_time_by_client_and_by_agent() {
+    fn filters_are_removed_by_expiry_client_and_agent() {
         let mut filters = Filters::default();
         for (client, agent) in [(1, 7), (2, 7), (1, 8), (3, 9)] {
             filters.refuse(client, agent, &parse("cpus:2"), MINUTE, Instant::ZERO);

@@ -1,8 +1,6 @@
-//! Offers that lie unanswered while others wait: which of them somebody could use, and whose framework
-//! sees less for a while.
+//! Offer hoarding: finds unanswered offers that waiting frameworks could use, and penalizes their holders.
 //!
-//! Soft state, as all of the allocator's. How old an offer is and who has none is the caller's to know:
-//! tasks and offers are not seen here. Source: ours; Mesos leaves it to `--offer_timeout`.
+//! The caller tracks the age of offers and which frameworks wait. Ours; Mesos relies on `--offer_timeout`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,26 +13,25 @@ use super::bitset::Bitset;
 use super::limits::HOARDER_PAUSE;
 use super::{Allocator, Obstacle, View, quotas};
 
-/// Frameworks that let offers lie, and until when they see less.
+/// When each hoarding framework's penalty expires.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Hoarders(BTreeMap<FrameworkId, Instant>);
 
 impl Hoarders {
-    /// How long a framework goes on seeing less, if it does.
+    /// The remaining time of a framework's penalty.
     pub(super) fn left(&self, framework: &FrameworkId, now: Instant) -> Option<Duration> {
         let until = self.0.get(framework).filter(|until| **until > now)?;
         Some(until.since(now))
     }
 
-    /// It wants to see everything again.
     pub(super) fn forget(&mut self, framework: &FrameworkId) {
         self.0.remove(framework);
     }
 }
 
 impl Allocator {
-    /// Those of some offers of which one of the waiting frameworks could have something, were they
-    /// taken back. What is offered already does not count against who waits in the same role.
+    /// The offers that a waiting framework could use if they were rescinded. Quota does not exclude a framework that
+    /// waits in the offer's own top-level role.
     pub fn awaited<'a>(
         &mut self,
         offers: impl Iterator<Item = &'a Offer>,
@@ -93,8 +90,8 @@ impl Allocator {
             })
     }
 
-    /// An offer was taken back from a framework that let it lie while others waited: they come first
-    /// there, whatever its share, until it revives its offers or some time has gone by.
+    /// Penalizes a framework whose hoarded offer was rescinded. It is not offered those resources in any role until it
+    /// revives or the penalty expires.
     pub fn hoarded(
         &mut self,
         framework: &FrameworkId,
@@ -134,7 +131,7 @@ mod tests {
         (0..).zip(&plan.offers).map(offer).collect()
     }
 
-    /// One framework has all that there is, another one comes and waits.
+    /// One framework holds offers for the whole cluster, and another waits.
     struct Scene {
         fake: Fake,
         allocator: Allocator,
@@ -156,7 +153,7 @@ mod tests {
             let busy = fake.add_framework("busy", &[busy]);
             allocator.framework_changed(&busy);
             let nothing = pass(&mut allocator, seconds(1), &mut fake);
-            assert!(nothing.offers.is_empty(), "all is taken");
+            assert!(nothing.offers.is_empty(), "all resources are offered");
             Scene {
                 offers: offers(&plan),
                 plan,
@@ -174,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_back_goes_to_who_waits_and_not_back() {
+    fn a_hoarded_offer_goes_to_the_waiting_framework() {
         let mut scene = Scene::new(&["a", "other"], "b", ["cpus:4;mem:100"; 2]);
         assert_eq!(scene.awaited(), 2);
         let idle = scene.offers[0].framework.clone();
@@ -186,7 +183,11 @@ mod tests {
             scene.allocator.touch(offer.agent);
         }
         let plan = pass(&mut scene.allocator, seconds(200), &mut scene.fake);
-        assert_eq!(takers(&plan), ["busy", "busy"], "in none of its roles");
+        assert_eq!(
+            takers(&plan),
+            ["busy", "busy"],
+            "the hoarder is filtered in every role"
+        );
         let explained = |scene: &mut Scene, at: u64| {
             let now = seconds(at);
             let found = scene.allocator.explain(&idle, now, &scene.fake);
@@ -196,7 +197,7 @@ mod tests {
             explained(&mut scene, 210),
             Some(HOARDER_PAUSE - Duration::from_secs(10))
         );
-        // Once it speaks, it sees what there is.
+        // REVIVE ends the penalty.
         scene.fake.give_back(&plan.offers[0]);
         scene.allocator.touch(plan.offers[0].agent);
         scene.allocator.revived(&idle, &BTreeSet::new());
@@ -206,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_awaited_that_nobody_could_have() {
+    fn offers_that_no_waiting_framework_can_use_are_not_awaited() {
         let mut scene = Scene::new(&["a"], "b", ["cpus:4;mem:100", "cpus(a):4;mem(a):100"]);
         assert_eq!(scene.awaited(), 1, "the other is reserved");
         let busy = scene.waiting.first().expect("it waits").clone();
@@ -218,7 +219,11 @@ mod tests {
                 .allocator
                 .declined(&busy, &role("b"), agent, what, day, seconds(2));
         }
-        assert_eq!(scene.awaited(), 0, "it refused as much");
+        assert_eq!(
+            scene.awaited(),
+            0,
+            "the waiting framework declined these resources"
+        );
         scene.allocator.revived(&busy, &BTreeSet::new());
         assert_eq!(scene.awaited(), 1);
         scene.waiting.clear();
@@ -226,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn offers_that_fill_a_role_are_awaited_in_it() {
+    fn offers_that_exhaust_a_quota_are_awaited_within_the_role() {
         let mut scene = Scene::new(&["a/x"], "a/y", ["cpus:4;mem:100"; 2]);
         quota(&mut scene.fake, "a", "", "cpus:8;mem:200");
         scene.allocator.roles_changed();
@@ -235,7 +240,7 @@ mod tests {
         assert_eq!(
             scene.awaited(),
             1,
-            "who waits is at its limit for other reasons"
+            "rescinding another role's offer frees no quota"
         );
     }
 }

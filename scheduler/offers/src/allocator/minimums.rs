@@ -1,18 +1,17 @@
-//! The least that is worth an offer: one rule for all, and what frameworks ask for in its place.
+//! Per-framework minimum allocatable resources, which override the default minimum. Source: Mesos.
 //!
-//! Clients that ask for the same are looked at together, as most that ask at all ask for one of a few things.
-//! Source: Mesos, facts 3.30 and 3.31.
+//! Few distinct minimums occur in practice, so clients with the same one are evaluated together.
 
 use shoal_api::{Amount, Amounts, Resource, Resources, Value};
 
 use super::agents::is_offerable;
 use super::bitset::Bitset;
 
-/// Clients with a least offer of their own.
+/// Clients that set their own minimum.
 ///
 /// # Invariants
-/// - a client in `own` is in exactly one kind, and any other in none;
-/// - no kind is without clients, and no two ask for the same.
+/// - a client in `own` is in exactly one kind, and any other client is in none;
+/// - every kind has clients, and no two kinds have the same minimum.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Minimums {
     kinds: Vec<Kind>,
@@ -36,7 +35,7 @@ impl Kind {
 }
 
 impl Minimums {
-    /// The least that a client wants to be offered from here on, if it says so; true if that changed.
+    /// Sets or clears a client's minimum. Returns whether it changed.
     pub(super) fn set(&mut self, client: u32, any_of: Option<&[Amounts]>) -> bool {
         let before = self.kind_of(client);
         if before.map(|at| self.kinds[at].any_of.as_slice()) == any_of {
@@ -74,12 +73,11 @@ impl Minimums {
         kinds.position(|kind| kind.clients.contains(client))
     }
 
-    /// Whether a client has a least offer of its own.
     pub(super) fn has_own(&self, client: u32) -> bool {
         self.own.contains(client)
     }
 
-    /// Whether so much is worth an offer to a client.
+    /// Whether the resources meet the client's minimum, or the default if it has none.
     pub(super) fn suits(&self, client: u32, resources: &Resources) -> bool {
         match self.kind_of(client) {
             Some(at) => self.kinds[at].is_met(resources),
@@ -87,12 +85,12 @@ impl Minimums {
         }
     }
 
-    /// Whether so much is worth an offer to any of those with a least offer of their own.
+    /// Whether the resources meet any client's own minimum.
     pub(super) fn suits_own(&self, resources: &Resources) -> bool {
         self.kinds.iter().any(|kind| kind.is_met(resources))
     }
 
-    /// Takes those out to whom it is not worth an offer, of what is to somebody.
+    /// Removes the clients whose minimum is not met. The resources must meet at least one minimum.
     pub(super) fn apply(&self, resources: &Resources, eligible: &mut Bitset) {
         if self.kinds.is_empty() {
             return;
@@ -105,7 +103,7 @@ impl Minimums {
         }
     }
 
-    /// Has a rule take out clients that goes by the least offer of all; those with one of their own stay.
+    /// Applies a rule that assumes the default minimum, exempting the clients with their own.
     pub(super) fn spare<T>(&self, eligible: &mut Bitset, rule: impl FnOnce(&mut Bitset) -> T) -> T {
         let mut own = self.own.clone();
         own.intersect(eligible);
@@ -115,7 +113,7 @@ impl Minimums {
     }
 }
 
-/// How much there is of a name; numbers and words count one each.
+/// The quantity of a resource. Each number in a range and each item of a set counts as one.
 fn quantity(resources: &Resources, name: &str) -> Amount {
     let one = |resource: &Resource| match &resource.value {
         Value::Scalar(amount) => amount.0,
@@ -164,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_and_words_are_counted() {
+    fn ranges_and_sets_count_their_items() {
         let some = Resources::parse("cpus:0.5;ports:[1-3,7-7];names:{a,b}").unwrap();
         let quantities = ["cpus", "ports", "names", "mem"].map(|name| quantity(&some, name).0);
         assert_eq!(quantities, [500, 4_000, 2_000, 0]);
@@ -174,7 +172,7 @@ mod tests {
 
     /// Mesos' FrameworkMinAllocatable and FrameworkEmptyMinAllocatable.
     #[test]
-    fn a_framework_may_want_less_or_more_than_others() {
+    fn a_framework_minimum_overrides_the_default() {
         let mut fake = Fake::default();
         let small = fake.add_agent(1, "cpus:0.005;mem:16");
         let id = fake.add_framework("a", &["*"]);
@@ -201,7 +199,7 @@ mod tests {
                 allocator.touch(small);
             }
         }
-        // What is enough for others is not for who wants more.
+        // An agent that meets the default minimum can miss a higher one.
         let large = fake.add_agent(2, "cpus:4;mem:100");
         allocator.touch(large);
         fake.ask(&id, "*", all(&[&[("cpus", 5_000)]]));
@@ -217,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn who_wants_more_than_others_is_told_so() {
+    fn the_explanation_counts_agents_below_the_framework_minimum() {
         let mut fake = Fake::default();
         fake.add_agent(1, "cpus:4;mem:100");
         fake.add_agent(2, "cpus:0.005;mem:16");
@@ -240,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_roles_leave_little_to_those_that_want_little() {
+    fn a_small_quota_is_offered_to_a_framework_with_a_small_minimum() {
         let mut fake = Fake::default();
         fake.add_agent(1, "cpus:4;mem:100");
         fake.add_framework("much", &["a"]);
@@ -260,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_ask_for_the_same_are_one_kind() {
+    fn clients_with_equal_minimums_are_grouped() {
         let mut minimums = Minimums::default();
         let (one, other) = ([amounts(&[("cpus", 1)])], [amounts(&[("mem", 1)])]);
         assert!(minimums.set(1, Some(&one)) && minimums.set(2, Some(&one)));

@@ -1,17 +1,17 @@
-//! The allocator: who is offered what, by weighted dominant resource fairness.
+//! The hierarchical allocator: plans offers by weighted dominant resource fairness (DRF). Source: Mesos.
 //!
-//! Soft state of the leader: decline filters, past allocations and a copy of what shares need. It
-//! reads the ledger through [`View`], only where it was told that something changed, and answers with
-//! a [`Plan`] that is proposed as one entry. What deliberately does not live here: the offers
-//! themselves and their timeouts (ledger facts), suppression, weights and quotas (ledger state).
+//! The allocator is soft state of the leader. It rereads the ledger through [`View`] only where the caller reported a
+//! change, and returns a [`Plan`] that is proposed as one entry. Offers, their timeouts, suppression, weights and
+//! quotas are ledger state.
 //!
-//! A pass visits only touched agents, in random order; on each, roles in the order of their weighted
-//! dominant shares, in each role those below it likewise, at last its frameworks; the first that may have
-//! it gets all that is free there and that its role and capabilities allow; what is reserved for others
-//! waits for the next pass. A share counts all that is held and offered in a role and below it, reserved
-//! or not. Where there are quotas, roles that miss something of what they are guaranteed come first, and
-//! all get only what limits and the guarantees of others leave (see `quotas`); where something was left
-//! for that, the agent is looked at again after a second. Ties: fewer past allocations, then the name. Source: Mesos, facts 7.1 to 7.9, 7.11.
+//! A *client* is a framework in one role. A pass visits the *touched* agents in random order. On each:
+//!
+//! - `eligibility` excludes clients by capabilities, offer constraints, minimums, quotas and decline filters.
+//! - `drf` sorts the role tree by weighted dominant share, then by past allocations, then by name. A share counts
+//!   everything that is allocated or offered to a role and its descendants, reserved or not. Roles with an unmet quota
+//!   guarantee go first.
+//! - The first eligible client is offered all the free resources that it may use. Other roles' reservations wait for
+//!   the next pass. If a quota withheld resources, the agent is visited again after one second.
 
 mod abilities;
 mod agents;
@@ -55,39 +55,39 @@ pub use explain::{Explanation, Reasons, RoleExplanation};
 pub use plan::{NewOffer, Plan, Report};
 pub use view::{AgentView, FrameworkView, QuotaView, Used, View};
 
-/// What a client may be offered of an agent.
+/// The resources of an agent that a client may be offered.
 struct Pick {
     client: u32,
     part: Resources,
     all: Scalars,
-    /// Of that neither reserved nor to be taken back, if that is not all.
+    /// The unreserved, non-revocable part of `all`; `None` if that is all of it.
     unreserved_part: Option<Box<Scalars>>,
 }
 
-/// Why a client is offered nothing of an agent that has something.
+/// Why a client is offered none of an agent's free resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Obstacle {
     /// The agent does not meet the constraints of the framework, or is confined to its site.
     Constraints,
-    /// The agent has GPUs, which the framework does not ask for.
+    /// The agent has GPUs, and the framework lacks GPU_RESOURCES.
     Gpus,
-    /// The agent is in another region than the leader, which the framework does not ask for.
+    /// The agent is in another region than the leader, and the framework lacks REGION_AWARE.
     Region,
-    /// The rest is reserved for others, or on terms that the framework does not know.
+    /// The resources that the client's role and capabilities allow are below its minimum.
     Terms,
-    /// What a quota leaves is too small.
+    /// Quotas leave less than the minimum.
     Quota(Bound),
-    /// It refused as much.
+    /// A decline filter applies.
     Filtered,
 }
 
-/// The leader's allocator. Made when a master becomes leader, dropped when it ceases to be.
+/// The allocator of one leader's term.
 ///
 /// # Invariants
-/// - an agent with an unsettled promise is in no further plan;
-/// - a client's promises are the sum of those of the agents;
-/// - where there are quotas, what counts as free for guarantees is the sum of the agents' headroom;
-/// - a client without a subscription, usage or promise has no slot.
+/// - an agent with a pending offer is in no further plan;
+/// - a client's pending resources are the sum of its pending offers on all agents;
+/// - while quotas exist, the available headroom is the sum of the agents' headroom;
+/// - a client without a subscription, allocation or pending offer has no slot.
 #[derive(Clone, Debug)]
 pub struct Allocator {
     dice: Dice,
@@ -102,9 +102,9 @@ pub struct Allocator {
     minimums: Minimums,
     quotas: Quotas,
     touched: Bitset,
-    /// Agents of which something was left because of a quota.
+    /// Agents on which a quota withheld resources.
     held: Bitset,
-    /// When these are looked at again.
+    /// When those agents are visited again.
     held_until: Option<Instant>,
     dirty_agents: BTreeSet<AgentId>,
     dirty_frameworks: BTreeSet<FrameworkId>,
@@ -112,13 +112,13 @@ pub struct Allocator {
     roles_dirty: bool,
     reservations_dirty: bool,
     eligible: Bitset,
-    /// Where the leader is, if it says so.
+    /// The leader's region, if configured.
     region: Option<Arc<str>>,
     plants: Plants,
 }
 
 impl Allocator {
-    /// An allocator that has read all of the ledger and touched all agents.
+    /// Reads the whole ledger, and touches all agents.
     pub fn new(dice: Dice, view: &impl View) -> Allocator {
         let mut allocator = Allocator {
             dice,
@@ -148,14 +148,14 @@ impl Allocator {
         allocator
     }
 
-    /// The same with a deliberate defect, for the simulator.
+    /// Enables injected bugs, for the simulator.
     #[must_use]
     pub fn with_plants(self, plants: Plants) -> Allocator {
         Allocator { plants, ..self }
     }
 
-    /// The same of a leader in that region: agents of others are for frameworks that know regions. Without
-    /// one, and of an agent without one, nothing is known to be far away. Source: Mesos, facts 7.10.
+    /// Sets the leader's region. Agents in other regions are offered only to REGION_AWARE frameworks. An agent is local
+    /// if either region is unset. Source: Mesos.
     #[must_use]
     pub fn in_region(mut self, region: Option<Arc<str>>) -> Allocator {
         let slots: Vec<u32> = self.agents.slots().collect();
@@ -166,8 +166,7 @@ impl Allocator {
         Allocator { region, ..self }
     }
 
-    /// The same with shares that do not count these names, of which some have much and others need none.
-    /// Source: Mesos, facts 7.4.
+    /// Excludes resources from fair shares, for those that only some frameworks need. Source: Mesos.
     #[must_use]
     pub fn without_shares_of(mut self, names: &[Arc<str>]) -> Allocator {
         self.totals.exclude(names);
@@ -175,8 +174,7 @@ impl Allocator {
         self
     }
 
-    /// The ledger changed an agent: what is free there, its session, its resources. It is visited by
-    /// the next pass.
+    /// Reports a change to an agent's session or resources. The next pass visits it.
     pub fn touch(&mut self, agent: AgentId) {
         self.dirty_agents.insert(agent);
     }
@@ -188,18 +186,18 @@ impl Allocator {
         }
     }
 
-    /// The ledger changed a framework: its stream, roles, suppression, or what it holds. Roles that
-    /// begin to want offers touch all agents.
+    /// Reports a change to a framework's stream, roles, suppression or allocation. A role that becomes active touches
+    /// all agents.
     pub fn framework_changed(&mut self, framework: &FrameworkId) {
         self.dirty_frameworks.insert(framework.clone());
     }
 
-    /// The ledger changed weights or quotas of roles; other quotas touch all agents.
+    /// Reports a change to weights or quotas. Changed quotas touch all agents.
     pub fn roles_changed(&mut self) {
         self.roles_dirty = true;
     }
 
-    /// A framework gave up resources of an agent, and does not want them again for a while.
+    /// Installs a decline filter that lasts for `refuse`.
     pub fn declined(
         &mut self,
         framework: &FrameworkId,
@@ -218,7 +216,7 @@ impl Allocator {
         }
     }
 
-    /// A framework wants to see everything again in some of its roles; none stands for all.
+    /// Clears a framework's decline filters for `roles`, or for all roles if it is empty.
     pub fn revived(&mut self, framework: &FrameworkId, roles: &BTreeSet<Role>) {
         let own = self.frameworks.get(framework).cloned().unwrap_or_default();
         for role in own
@@ -234,7 +232,7 @@ impl Allocator {
         self.touch_all();
     }
 
-    /// The ledger has answered to a plan, or never will: these agents can be planned again.
+    /// Clears the pending offers on these agents, once their plan is applied or has failed.
     pub fn settled(&mut self, agents: impl IntoIterator<Item = AgentId>) {
         for id in agents {
             self.touch(id);
@@ -258,8 +256,7 @@ impl Allocator {
         self.dirty_frameworks.insert(framework);
     }
 
-    /// When a pass is due although nothing happens: the next filters end, or what a quota held back is
-    /// looked at again.
+    /// When a filter expires, or resources that a quota withheld are due for another visit.
     pub fn next_deadline(&self) -> Option<Instant> {
         let filters = self.filters.next_end();
         filters.into_iter().chain(self.held_until).min()
@@ -270,12 +267,12 @@ impl Allocator {
         !self.dirty_agents.is_empty() || !self.dirty_frameworks.is_empty() || self.touched.len() > 0
     }
 
-    /// Decline filters that stand.
+    /// The number of active decline filters.
     pub fn filters(&self) -> usize {
         self.filters.len()
     }
 
-    /// The same of each role in which a framework is subscribed or has something.
+    /// The number of decline filters for each role that has a client.
     pub fn filters_by_role(&self) -> BTreeMap<Role, usize> {
         let mut found: BTreeMap<Role, usize> = BTreeMap::new();
         for (framework, roles) in &self.frameworks {
@@ -290,8 +287,8 @@ impl Allocator {
 
     /// One pass over the touched agents.
     ///
-    /// The caller proposes the plan and says [`Allocator::settled`] of its agents when the ledger
-    /// has answered; until then they are left alone.
+    /// The caller proposes the plan, and calls [`Allocator::settled`] with the result. Until then, passes skip the
+    /// plan's agents.
     pub fn allocate(&mut self, now: Instant, view: &impl View) -> Plan {
         let touched = &mut self.touched;
         self.filters.expire(now, |agent| touched.insert(agent));
@@ -328,7 +325,7 @@ impl Allocator {
         plan
     }
 
-    /// Whether there is something on an agent that could be offered to anybody; if not, it was visited.
+    /// Whether an agent has resources to offer. If not, counts it as visited in the report.
     ///
     /// A pass calls this in slot order, before it shuffles the agents, so that the CPU can prefetch them.
     fn has_something(&self, slot: u32, report: &mut Report) -> bool {
@@ -349,10 +346,7 @@ impl Allocator {
     fn visit(&mut self, slot: u32, plan: &mut Plan) {
         let report = &mut plan.report;
         report.visited += 1;
-        let agent = self
-            .agents
-            .get_mut(slot)
-            .expect("a slot with something is in use");
+        let agent = self.agents.get_mut(slot).expect("a visited slot is in use");
         self.eligible.copy_from(self.ranking.active());
         if agent.has_gpus {
             self.eligible.intersect(self.abilities.of_gpus());
@@ -409,8 +403,8 @@ impl Allocator {
         });
     }
 
-    /// The first in order that may have a part of what is free on an agent and did not refuse it, with
-    /// that part. Who is owed something of what is free there comes before all others.
+    /// The first eligible client in fair-share order, with the resources that it may use. Roles with an unmet guarantee
+    /// for any of the free resources go first.
     fn first_that_may(&mut self, slot: u32) -> Option<Pick> {
         let mut eligible = std::mem::take(&mut self.eligible);
         let mut found = None;
@@ -469,7 +463,7 @@ impl Allocator {
         agent.is_confined && !self.abilities.of_sites().contains(client)
     }
 
-    /// What a client may be offered of an agent, or why that is nothing.
+    /// The resources of an agent that a client may be offered, or the reason for none.
     fn consider(&self, slot: u32, agent: &Agent, client: u32) -> Result<Pick, Obstacle> {
         if self.constraints.excludes(slot, client) || self.is_closed(agent, client) {
             return Err(Obstacle::Constraints);
@@ -517,7 +511,7 @@ impl Allocator {
         })
     }
 
-    /// Reads again what the ledger changed.
+    /// Rereads the agents, frameworks and roles that changed.
     fn refresh(&mut self, view: &impl View) {
         if std::mem::take(&mut self.roles_dirty) {
             self.ranking.set_weights(view.weights());

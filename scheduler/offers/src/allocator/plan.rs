@@ -1,4 +1,4 @@
-//! What a pass decided, and what it chose not to do.
+//! The result of an allocation pass.
 
 use serde::{Deserialize, Serialize};
 use shoal_api::{AgentId, FrameworkId, Resources, Role};
@@ -6,13 +6,10 @@ use shoal_api::{AgentId, FrameworkId, Resources, Role};
 /// An offer to be made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewOffer {
-    /// To whom.
     pub framework: FrameworkId,
-    /// In whose name.
     pub role: Role,
-    /// Of which agent.
     pub agent: AgentId,
-    /// All that was free there.
+    /// The part of the agent's free resources that the framework may use.
     #[serde(deserialize_with = "shoal_api::text::resources")]
     pub resources: Resources,
 }
@@ -22,38 +19,37 @@ pub struct NewOffer {
 pub struct Plan {
     /// At most [`super::limits::OFFERS_PER_PLAN`], no agent twice, in the order decided.
     pub offers: Vec<NewOffer>,
-    /// What was looked at and left.
+    /// Why the other visited agents were not offered.
     pub report: Report,
 }
 
 impl Plan {
-    /// The agents that it makes offers of.
+    /// The agents of the planned offers.
     pub fn agents(&self) -> impl Iterator<Item = AgentId> + '_ {
         self.offers.iter().map(|offer| offer.agent)
     }
 }
 
-/// Agents by why a pass made no offer of them; with the offers they add up to `visited`.
+/// Agents, counted by why a pass did not offer them. With the offers, they add up to `visited`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Agents looked at.
     pub visited: usize,
     /// Gone, or without a session.
     pub not_connected: usize,
-    /// Offered by an earlier plan that is not settled; they are visited again then.
+    /// An earlier plan's offer is pending. The agent is visited again when that plan settles.
     pub unsettled: usize,
     /// Nothing free, or less than an offer needs.
     pub too_small: usize,
-    /// No framework wants offers, or none may see this agent.
+    /// No active framework is eligible for the agent.
     pub no_taker: usize,
-    /// All that may see this agent declined as much before.
+    /// Every eligible framework has a decline filter.
     pub filtered: usize,
-    /// Limits and guarantees of roles leave too little to all that could have something.
+    /// Quotas leave too little for every eligible framework.
     pub held: usize,
-    /// Beyond the size of a plan; they stay touched.
+    /// The plan was full, so the agents stay touched.
     pub postponed: usize,
-    /// Scalars of a kind beyond the bound, which no share counts; since the start.
+    /// Scalars that shares ignore because there are too many kinds. Cumulative.
     pub uncounted_kinds: usize,
-    /// Filters dropped because there were too many; since the start.
+    /// Filters evicted at the limit. Cumulative.
     pub dropped_filters: usize,
 }

@@ -1,4 +1,4 @@
-//! The promises of quotas: limits hold at every moment, what is guaranteed is there for its role.
+//! Tests that quota limits always hold and that guarantees stay available.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use super::limits::HELD_INTERVAL;
 use super::tests::{Fake, framework_id, parse, pass, role, seconds};
 use super::{Allocator, NewOffer, Plan, QuotaView};
 
-/// `cpus:1;mem:10`; zero is an amount.
+/// Parses `cpus:1;mem:10`, keeping zero amounts.
 fn amounts(text: &str) -> Amounts {
     let parts = text.split(';').filter(|part| !part.is_empty());
     let one = |part: &str| {
@@ -31,7 +31,7 @@ pub(super) fn quota(fake: &mut Fake, name: &str, guarantees: &str, limits: &str)
     fake.quotas.insert(role(name), view);
 }
 
-/// Passes until one plans nothing.
+/// Runs passes until one plans no offers.
 fn settle(allocator: &mut Allocator, now: Instant, fake: &mut Fake) -> Vec<NewOffer> {
     let mut all = Vec::new();
     loop {
@@ -67,7 +67,7 @@ fn a_limit_cuts_the_last_offer_and_the_rest_goes_to_others() {
 }
 
 #[test]
-fn a_limit_of_nothing_leaves_what_it_does_not_name() {
+fn a_zero_limit_does_not_affect_other_resources() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:4;mem:100");
     fake.add_framework("a", &["limited"]);
@@ -77,7 +77,7 @@ fn a_limit_of_nothing_leaves_what_it_does_not_name() {
     assert_eq!(
         (plan.offers.len(), plan.report.held),
         (0, 1),
-        "10 MB are no offer"
+        "10 MB is below the minimum"
     );
     quota(&mut fake, "limited", "", "cpus:0");
     allocator.roles_changed();
@@ -87,7 +87,7 @@ fn a_limit_of_nothing_leaves_what_it_does_not_name() {
 }
 
 #[test]
-fn what_is_guaranteed_is_held_back_until_its_role_wants_it() {
+fn headroom_is_withheld_for_an_unmet_guarantee() {
     let mut fake = Fake::default();
     for number in 0..10 {
         fake.add_agent(number, "cpus:1;mem:100");
@@ -104,7 +104,7 @@ fn what_is_guaranteed_is_held_back_until_its_role_wants_it() {
 }
 
 #[test]
-fn who_is_owed_comes_first_though_its_share_is_larger() {
+fn an_unmet_guarantee_outranks_a_smaller_share() {
     let mut fake = Fake::default();
     for number in 0..4 {
         fake.add_agent(number, "cpus:1;mem:100");
@@ -127,7 +127,7 @@ fn who_is_owed_comes_first_though_its_share_is_larger() {
 }
 
 #[test]
-fn what_was_left_for_a_quota_is_looked_at_again() {
+fn agents_withheld_by_a_quota_are_revisited() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:2;mem:100");
     fake.add_agent(2, "cpus:2;mem:100");
@@ -138,7 +138,7 @@ fn what_was_left_for_a_quota_is_looked_at_again() {
     assert_eq!(cpus(&first, "a"), 2_000);
     assert_eq!(allocator.next_deadline(), Some(seconds(0) + HELD_INTERVAL));
     fake.give_back(&first[0]);
-    // It refuses that agent, and so makes room for the other one.
+    // Declining this agent frees quota for the other one.
     let minute = std::time::Duration::from_secs(60);
     let NewOffer {
         role: of,
@@ -156,7 +156,7 @@ fn what_was_left_for_a_quota_is_looked_at_again() {
 }
 
 #[test]
-fn reservations_count_and_unlimited_roles_are_not_looked_at() {
+fn reservations_count_toward_a_limit_until_it_is_removed() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:4;mem:100");
     fake.add_framework("a", &["limited"]);
@@ -176,9 +176,9 @@ fn reservations_count_and_unlimited_roles_are_not_looked_at() {
 #[derive(Clone, Debug)]
 struct Cluster {
     agents: Vec<u64>,
-    /// Guarantee and limit in cpus, if there is one; and how many frameworks.
+    /// Each role's CPU guarantee, CPU limit and number of frameworks.
     roles: Vec<(u64, Option<u64>, usize)>,
-    /// Which offers are given back, in rounds.
+    /// The offers that are declined in each round.
     back: Vec<Vec<usize>>,
     seed: u64,
 }
@@ -216,8 +216,8 @@ fn used(fake: &Fake) -> BTreeMap<Role, i64> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(160))]
 
-    /// Limits are never exceeded; what all guarantees miss stays free for them where there is so much;
-    /// nothing is given twice; and what nobody is kept from having is given to somebody.
+    /// Limits hold, unmet guarantees keep their headroom if capacity allows, no resource is offered twice, and
+    /// everything else is offered.
     #[test]
     fn limits_and_guarantees_hold(cluster in cluster()) {
         let mut fake = Fake::default();
@@ -256,8 +256,8 @@ proptest! {
                 }
             }
             prop_assert!(missed_by_the_active == 0 || free == 0);
-            // Who had something before others gave theirs back keeps it; from the first on, nobody gets
-            // more than what no guarantee misses, and what is left over is held back for one.
+            // Only headroom for unmet guarantees stays free. Later rounds keep earlier allocations, so the bound on
+            // allocations beyond guarantees is checked in the first round only.
             prop_assert!(free <= missing, "{free} is left, {missing} is held back");
             if round == 0 {
                 prop_assert!(beyond <= (total - guaranteed).max(0), "{beyond} was given away");
@@ -273,9 +273,9 @@ proptest! {
         }
     }
 
-    /// What is left of a role's limit is found again after a second, whoever gave it up.
+    /// Quota that any framework releases is offered again within a second.
     #[test]
-    fn nobody_waits_for_ever(sizes in prop::collection::vec(1_u64..5, 2..8), seed in any::<u64>()) {
+    fn no_framework_starves_under_a_shared_limit(sizes in prop::collection::vec(1_u64..5, 2..8), seed in any::<u64>()) {
         let mut fake = Fake::default();
         for (number, size) in sizes.iter().enumerate() {
             fake.add_agent(number as u64, &format!("cpus:{size};mem:10"));

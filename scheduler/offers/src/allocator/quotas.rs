@@ -1,9 +1,7 @@
-//! What quotas leave to clients: limits that must not be exceeded, and what is held back for others.
+//! Quota limits and headroom. Source: Mesos.
 //!
-//! A client may be offered, of what is neither reserved nor can be taken back, what its role's limit leaves;
-//! and of that no more than what its role's guarantee misses and what is free beyond all that guarantees
-//! miss. What deliberately does not live here: the order, and anything about agents but the sum of what is
-//! free on them. Source: Mesos, facts 7.7 to 7.9.
+//! Two bounds apply to the unreserved, non-revocable resources in an offer. One is the rest of the role's limit. The
+//! other is the role's unmet guarantee, plus the free resources that no unmet guarantee needs.
 
 use std::collections::BTreeMap;
 
@@ -16,28 +14,28 @@ use super::share::{Scalars, Totals};
 use super::view::QuotaView;
 use crate::derived::is_apart;
 
-/// Why a client gets less than all that is free, or nothing.
+/// The bound that reduced an offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bound {
     /// Its role's limit.
     Limit,
-    /// The rest is held back for what is guaranteed to others.
+    /// The headroom for other roles' guarantees.
     Guarantees,
 }
 
-/// One role at the top.
+/// The quota and consumption of a top-level role.
 #[derive(Clone, Debug, Default)]
 struct RoleQuota {
     guarantees: Scalars,
-    /// [`Scalars::MOST`] where there is none.
+    /// [`Scalars::MAX`] for an unlimited resource.
     limits: Scalars,
-    /// Reserved for the role and those below it, used or not.
+    /// Reserved for the role and its descendants, used or not.
     reserved: Scalars,
-    /// What its clients hold, were offered and are promised beyond that.
+    /// Its clients' allocated, offered and pending unreserved resources.
     unreserved: Scalars,
-    /// In this role and those below it.
+    /// Includes the clients of descendant roles.
     clients: Bitset,
-    /// It speaks of a kind that is not counted: nothing can be said to be within the limit.
+    /// The quota names an untracked kind of resource, so no offer is known to be within the limit.
     uncounted: bool,
 }
 
@@ -64,7 +62,7 @@ impl RoleQuota {
 ///
 /// # Invariants
 /// - a client with a quota is in exactly one role's `clients`, and `of` says which;
-/// - a role's `unreserved` is the sum of `used` and of the promises of its clients;
+/// - a role's `unreserved` is the sum of its clients' `used` and pending offers;
 /// - `required`, `owed`, `full` and `with_quota` follow the roles whenever `stale` is false.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Quotas {
@@ -73,9 +71,9 @@ pub(super) struct Quotas {
     by_role: BTreeMap<Role, usize>,
     of: BTreeMap<u32, usize>,
     used: BTreeMap<u32, Scalars>,
-    /// On the agents that can be offered; what is promised is not free. It follows them while there are quotas.
+    /// The available headroom, summed over agents. Maintained only while quotas exist.
     free: Scalars,
-    /// What all guarantees miss.
+    /// The required headroom: the sum of all unmet guarantees.
     required: Scalars,
     owed: Bitset,
     full: Bitset,
@@ -88,7 +86,7 @@ impl Quotas {
         self.roles.is_empty()
     }
 
-    /// Reads what is given. True if clients must be said again, with what they hold.
+    /// Loads the quotas. Returns true if the caller must report every client's usage again.
     pub(super) fn read(&mut self, given: Vec<QuotaView>, totals: &mut Totals) -> bool {
         if given == self.given {
             return false;
@@ -128,7 +126,7 @@ impl Quotas {
         true
     }
 
-    /// What a client holds and was offered of what is not reserved.
+    /// Sets a client's allocated and offered unreserved resources.
     pub(super) fn set_used(&mut self, client: u32, role: &Role, used: Scalars) {
         if self.roles.is_empty() {
             return;
@@ -159,7 +157,7 @@ impl Quotas {
         self.stale = true;
     }
 
-    /// A plan gives a client something of what is not reserved.
+    /// Charges the unreserved part of a pending offer.
     pub(super) fn promise(&mut self, client: u32, more: &Scalars) {
         let Some(&at) = self.of.get(&client) else {
             return;
@@ -172,7 +170,7 @@ impl Quotas {
         self.stale = true;
     }
 
-    /// The ledger has answered to what a plan gave.
+    /// Removes the charge for a pending offer.
     pub(super) fn settle(&mut self, client: u32, less: &Scalars) {
         if let Some(&at) = self.of.get(&client) {
             self.roles[at].unreserved.subtract(less);
@@ -180,17 +178,17 @@ impl Quotas {
         }
     }
 
-    /// What is free and not reserved on all agents.
+    /// Sets the available headroom.
     pub(super) fn set_free(&mut self, free: Scalars) {
         self.free = free;
     }
 
-    /// What an agent adds to that, for [`Quotas::free_changed`]; without quotas nobody asks for the sum.
+    /// An agent's headroom before a change, for [`Quotas::free_changed`]; `None` without quotas.
     pub(super) fn counts_free(&self, agent: &Agent) -> Option<Scalars> {
         (!self.is_empty()).then(|| agent.headroom())
     }
 
-    /// An agent adds something else than it did before.
+    /// Updates the available headroom after a change to an agent.
     pub(super) fn free_changed(&mut self, before: Option<Scalars>, agent: &Agent) {
         if let Some(before) = before {
             self.free.subtract(&before);
@@ -220,7 +218,7 @@ impl Quotas {
         }
     }
 
-    /// Clients of roles that miss something of what is free on an agent.
+    /// Finds the clients whose role has an unmet guarantee for any resource in `free`.
     pub(super) fn owed_here(&self, free: &Scalars, owed: &mut Bitset) {
         owed.clear();
         if self.required.is_zero() {
@@ -233,8 +231,7 @@ impl Quotas {
         }
     }
 
-    /// Takes out those that cannot have anything of an agent that has nothing on terms; true if there
-    /// were any.
+    /// Removes the clients that quotas exclude from an agent with only plain resources. Returns whether there were any.
     pub(super) fn exclude(&self, free: &Scalars, totals: &Totals, eligible: &mut Bitset) -> bool {
         let before = eligible.len();
         eligible.subtract(&self.full);
@@ -245,7 +242,7 @@ impl Quotas {
         eligible.len() < before
     }
 
-    /// Takes out those that are bound as this client is, on an agent that has nothing on terms.
+    /// Removes the clients that share this client's bounds, for an agent with only plain resources.
     pub(super) fn exclude_like(&self, client: u32, eligible: &mut Bitset) {
         match self.of.get(&client) {
             Some(&at) => eligible.subtract(&self.roles[at].clients),
@@ -253,7 +250,7 @@ impl Quotas {
         }
     }
 
-    /// How much a client may have of what is free and not reserved, and what bounds it if that is less.
+    /// The part of the unreserved `free` resources that a client may have, and the bound that reduced it.
     pub(super) fn allowed(&self, client: u32, free: &Scalars) -> (Scalars, Option<Bound>) {
         let beyond = self.free.less(&self.required);
         let (room, mut unheld) = match self.of.get(&client) {
@@ -274,18 +271,17 @@ impl Quotas {
     }
 }
 
-/// Whether so much is worth an offer by itself.
+/// Whether the amounts meet the default minimum for an offer.
 fn is_offerable(scalars: &Scalars, totals: &Totals) -> bool {
     totals.amount(scalars, "cpus") >= MIN_CPUS || totals.amount(scalars, "mem") >= MIN_MEM
 }
 
-/// What of resources is neither reserved nor can be taken back.
+/// The resources that are neither reserved nor revocable.
 pub(super) fn unreserved(resources: &Resources) -> Resources {
     resources.filter(|resource| !is_apart(resource))
 }
 
-/// The same resources with no more than so much of what is not reserved. What is taken as a whole or not at
-/// all is left if it is too large.
+/// Shrinks the unreserved scalars to `allowed`. An indivisible resource is omitted if it is too large.
 pub(super) fn cut(resources: &Resources, allowed: &Scalars, totals: &Totals) -> Resources {
     let mut left = *allowed;
     let cut_one = |resource: &Resource| {

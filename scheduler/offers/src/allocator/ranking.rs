@@ -1,8 +1,6 @@
-//! Who is next: in each role those below it by weighted dominant share, in a role its frameworks by
-//! dominant share.
+//! The DRF sorter: orders sibling roles by weighted dominant share, and a role's frameworks by dominant share.
 //!
-//! Order only. Whether the next one may have a given agent is the caller's knowledge, handed in as a
-//! set of eligible clients.
+//! The caller decides which clients are eligible for an agent.
 
 use std::collections::BTreeMap;
 
@@ -18,13 +16,13 @@ use super::tournament::{Key, Tournament};
 pub(super) struct Client {
     pub(super) framework: FrameworkId,
     pub(super) role: Role,
-    /// What the ledger says it holds.
+    /// Allocated and offered, according to the ledger.
     pub(super) used: Scalars,
-    /// What plans promise it that the ledger does not show yet.
+    /// Planned offers that the ledger does not show yet.
     pub(super) promised: Scalars,
-    /// Offers made to it since this master leads.
+    /// The number of offers made to it by this leader.
     pub(super) allocations: u64,
-    /// Where it stands, and all that it is below, from the root on.
+    /// The positions of its ancestors and itself, from the root down.
     path: Vec<Place>,
 }
 
@@ -36,14 +34,14 @@ impl Client {
     }
 }
 
-/// Where a member stands: in which node, as which player of its tree.
+/// A member's parent node, and its player number in that node's tournament.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
     node: u32,
     player: u32,
 }
 
-/// Who plays in a node's tree.
+/// A child of a node.
 #[derive(Clone, Copy, Debug)]
 enum Member {
     /// Another node.
@@ -52,18 +50,18 @@ enum Member {
     Client(u32),
 }
 
-/// A role, or the name of what roles begin with. The frameworks of a role that has roles below it are
-/// in a node of their own, which competes with those roles. Source: Mesos, facts 7.5.
+/// A role, or a prefix of role paths. If a role has child roles, its own frameworks form a virtual child that competes
+/// with them. Source: Mesos.
 #[derive(Clone, Debug, Default)]
 struct Node {
     /// In order of name; a role's own frameworks first.
     members: Vec<Member>,
     tree: Tournament,
-    /// Of all below it.
+    /// Summed over the subtree.
     used: Scalars,
     allocations: u64,
     weight: Weight,
-    /// Where it plays itself; the root nowhere.
+    /// `None` for the root.
     place: Option<Place>,
 }
 
@@ -79,7 +77,6 @@ impl Node {
     }
 }
 
-/// The node that all others are below.
 const ROOT: u32 = 0;
 
 /// All clients in order.
@@ -87,7 +84,7 @@ const ROOT: u32 = 0;
 /// # Invariants
 /// - a client's key in its node's tree is its share while it is active, else [`Key::OUT`];
 /// - a node's key is its weighted share while an active client is below it, else [`Key::OUT`];
-/// - a node stands after the one that it plays in;
+/// - a node's index is greater than its parent's;
 /// - all hold whenever `stale` is false.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Ranking {
@@ -98,12 +95,12 @@ pub(super) struct Ranking {
     weights: BTreeMap<Role, Weight>,
     nodes: Vec<Node>,
     stale: bool,
-    /// What a search took out of the trees and must put back; kept for its memory.
+    /// The keys that a search removed and must restore. A field, to reuse the allocation.
     scratch: Vec<(Place, Key)>,
 }
 
 impl Ranking {
-    /// The slot of a client, made if there is none.
+    /// The slot of a client, which is added if it is new.
     pub(super) fn slot(&mut self, framework: &FrameworkId, role: &Role) -> u32 {
         let name = (role.clone(), framework.clone());
         if let Some(&slot) = self.by_name.get(&name) {
@@ -132,7 +129,6 @@ impl Ranking {
         slot
     }
 
-    /// The slot of a client that is known.
     pub(super) fn find(&self, framework: &FrameworkId, role: &Role) -> Option<u32> {
         self.by_name
             .get(&(role.clone(), framework.clone()))
@@ -145,7 +141,6 @@ impl Ranking {
             .expect("a slot in use has a client")
     }
 
-    /// Forgets a client.
     pub(super) fn remove(&mut self, slot: u32) {
         let client = self.slots[slot as usize]
             .take()
@@ -156,12 +151,12 @@ impl Ranking {
         self.stale = true;
     }
 
-    /// Those that want offers.
+    /// The clients that want offers.
     pub(super) fn active(&self) -> &Bitset {
         &self.active
     }
 
-    /// Says whether a client wants offers; true if that is new.
+    /// Returns true if the client became active.
     pub(super) fn set_active(&mut self, slot: u32, active: bool) -> bool {
         if self.active.contains(slot) == active {
             return false;
@@ -183,7 +178,7 @@ impl Ranking {
         }
     }
 
-    /// What the ledger says a client holds.
+    /// Sets a client's allocated and offered resources.
     pub(super) fn set_used(&mut self, slot: u32, used: Scalars, totals: &Totals) {
         let before = self.client(slot).used;
         if before != used {
@@ -191,7 +186,7 @@ impl Ranking {
         }
     }
 
-    /// A plan gives a client something.
+    /// Charges a pending offer to a client.
     pub(super) fn promise(&mut self, slot: u32, more: &Scalars, totals: &Totals) {
         assert!(!self.stale, "the order is refreshed before a pass");
         let client = self.slots[slot as usize].as_ref();
@@ -204,7 +199,7 @@ impl Ranking {
         });
     }
 
-    /// The ledger has answered to what a plan gave.
+    /// Removes the charge for a pending offer.
     pub(super) fn settle(&mut self, slot: u32, less: &Scalars, totals: &Totals) {
         self.change(slot, less, &Scalars::default(), totals, |client| {
             client.promised.subtract(less);
@@ -290,7 +285,7 @@ impl Ranking {
         self.rank(totals);
     }
 
-    /// Sums up and builds the trees, the lowest nodes first.
+    /// Computes the sums and tournaments, bottom up.
     fn rank(&mut self, totals: &Totals) {
         for at in (0..self.nodes.len()).rev() {
             let (mut used, mut allocations) = (Scalars::default(), 0);
@@ -321,12 +316,11 @@ impl Ranking {
         }
     }
 
-    /// The first in order of those eligible; all of them must be active.
+    /// The first eligible client in fair-share order. All eligible clients must be active.
     ///
-    /// The order is tried from the top for a bounded number of steps; if many of the first are not
-    /// eligible, the eligible ones are compared one by one.
+    /// Walks the order for a bounded number of steps, then falls back to comparing all eligible clients.
     pub(super) fn first(&mut self, eligible: &Bitset) -> Option<u32> {
-        assert!(!self.stale, "the order is refreshed before it is asked");
+        assert!(!self.stale, "the sorter is refreshed before use");
         let count = eligible.len();
         if count == 0 {
             return None;
@@ -344,7 +338,7 @@ impl Ranking {
         loop {
             let node = &self.nodes[at as usize];
             let Some(player) = node.tree.winner() else {
-                // All below it were tried: on with who comes after it, where it plays itself.
+                // This subtree is exhausted, so continue with its next sibling.
                 let Some(place) = node.place else { break };
                 self.take_out(place);
                 at = place.node;
@@ -375,12 +369,12 @@ impl Ranking {
         tree.set(place.player, Key::OUT);
     }
 
-    /// The dominant share of a client, by no weight.
+    /// A client's unweighted dominant share.
     pub(super) fn share(&self, slot: u32, totals: &Totals) -> u64 {
         client_key(self.client(slot), totals).share
     }
 
-    /// How many of those that want offers come before a client.
+    /// The number of active clients that precede this one.
     pub(super) fn ahead(&self, slot: u32) -> u32 {
         let mut active = self.active.clone();
         active.remove(slot);
@@ -395,7 +389,7 @@ impl Ranking {
         first.min_by(|&one, &other| self.order(one).cmp(self.order(other)))
     }
 
-    /// Where a client stands, and all that it is below, from the root on: the least comes first.
+    /// A client's sort key: the keys on its path from the root, compared lexicographically.
     fn order(&self, slot: u32) -> impl Iterator<Item = (Key, u32)> {
         self.client(slot).path.iter().map(|place| {
             let tree = &self.nodes[place.node as usize].tree;
@@ -411,7 +405,6 @@ fn client_key(client: &Client, totals: &Totals) -> Key {
     }
 }
 
-/// A new node below another one.
 fn add_node(nodes: &mut Vec<Node>, above: u32, weight: Weight) -> u32 {
     let node = nodes.len() as u32;
     let place = join(nodes, above, Member::Node(node));
@@ -438,9 +431,9 @@ mod tests {
 
     use super::*;
 
-    /// A search from the top and a comparison of all find the same, and leave the order as it was.
+    /// The tree search and the linear scan agree, and neither changes the order.
     #[test]
-    fn both_ways_to_the_first_agree() {
+    fn tree_search_and_linear_scan_agree() {
         let mut dice = Dice::new(3);
         let mut totals = Totals::default();
         let (all, _) = totals.scalars(&Resources::parse("cpus:1000").unwrap());

@@ -1,4 +1,4 @@
-//! Shares as whole numbers: amounts by kind, the totals, and the dominant share of a user.
+//! Fixed-point arithmetic for dominant shares.
 
 use std::sync::Arc;
 
@@ -6,9 +6,9 @@ use shoal_api::{Amount, Amounts, Resources, Value, Weight};
 
 use super::limits::SCALAR_KINDS;
 
-/// One whole cluster, as a share: shares are fixed point with 40 binary digits.
+/// The share of the whole cluster. Shares have 40 fractional bits.
 pub(super) const SHARE_UNIT: u64 = 1 << 40;
-/// Binary digits of the reciprocals that stand for divisions.
+/// The fractional bits of the reciprocals that replace divisions.
 const RECIPROCAL_BITS: u32 = 80;
 /// Amounts are clamped to this for shares, so that a product fits 128 bits.
 const AMOUNT_MAX: i64 = (1 << 47) - 1;
@@ -30,7 +30,7 @@ impl Scalars {
         }
     }
 
-    /// Takes one amount away and adds another one. Neither has anything but of the first kinds.
+    /// Subtracts `less` and adds `more`. Both must be zero beyond the first `kinds` kinds.
     pub(super) fn exchange(&mut self, less: &Scalars, more: &Scalars, kinds: usize) {
         let changes = less.0.iter().zip(&more.0);
         for (have, (less, more)) in self.0.iter_mut().zip(changes).take(kinds) {
@@ -38,20 +38,20 @@ impl Scalars {
         }
     }
 
-    /// More than there ever is.
+    /// Unlimited.
     pub(super) const MOST: Scalars = Scalars([i64::MAX; SCALAR_KINDS]);
 
-    /// What is left without others; never less than nothing.
+    /// The difference, clamped at zero.
     pub(super) fn less(&self, other: &Scalars) -> Scalars {
         self.with(other, |have, less| have.saturating_sub(less).max(0))
     }
 
-    /// The smaller of each.
+    /// The element-wise minimum.
     pub(super) fn least(&self, other: &Scalars) -> Scalars {
         self.with(other, i64::min)
     }
 
-    /// Whether both have something of one kind.
+    /// Whether some kind is positive in both.
     pub(super) fn meets(&self, other: &Scalars) -> bool {
         let mut both = self.0.iter().zip(&other.0);
         both.any(|(one, other)| *one > 0 && *other > 0)
@@ -74,7 +74,7 @@ impl Scalars {
 ///
 /// # Invariants
 /// - `names` has at most [`SCALAR_KINDS`] items and only ever grows;
-/// - `reciprocals[i]` is 2^80 / `totals[i]`, or 0 where nothing is there to share or the name does not count.
+/// - `reciprocals[i]` is 2^80 / `totals[i]`, or 0 if the total is zero or the name is excluded.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Totals {
     names: Vec<Arc<str>>,
@@ -85,7 +85,7 @@ pub(super) struct Totals {
 }
 
 impl Totals {
-    /// The scalars of some resources, and how many were of a kind beyond the bound.
+    /// Converts resources, and registers new kinds. Also returns how many exceeded the limit on kinds.
     pub(super) fn scalars(&mut self, resources: &Resources) -> (Scalars, usize) {
         let mut scalars = Scalars::default();
         let mut beyond = 0;
@@ -102,7 +102,7 @@ impl Totals {
         (scalars, beyond)
     }
 
-    /// The same of resources whose kinds were seen before.
+    /// Converts resources, and ignores unregistered kinds.
     pub(super) fn seen(&self, resources: &Resources) -> Scalars {
         let mut scalars = Scalars::default();
         for resource in resources {
@@ -115,8 +115,7 @@ impl Totals {
         scalars
     }
 
-    /// Amounts by kind, with what stands for those that are absent; and how many are of a kind beyond
-    /// the bound.
+    /// As [`Totals::scalars`], with `absent` as the amount of every kind that is not listed.
     pub(super) fn amounts(&mut self, amounts: &Amounts, absent: i64) -> (Scalars, usize) {
         let mut scalars = Scalars([absent; SCALAR_KINDS]);
         let mut beyond = 0;
@@ -129,12 +128,12 @@ impl Totals {
         (scalars, beyond)
     }
 
-    /// The amount of a name; nothing if it was never seen.
+    /// Zero for an unregistered name.
     pub(super) fn amount(&self, scalars: &Scalars, name: &str) -> i64 {
         self.known(name).map_or(0, |kind| scalars.0[kind])
     }
 
-    /// Takes as much of a name as is left, or what is asked for; all of that or nothing if it is a whole.
+    /// Takes up to `asked` from `left`. If `whole` is set, takes all of it or nothing.
     pub(super) fn take(
         &self,
         left: &mut Scalars,
@@ -175,7 +174,7 @@ impl Totals {
         self.divide();
     }
 
-    /// Shares do not count these names from here on.
+    /// Excludes these resources from shares.
     pub(super) fn exclude(&mut self, names: &[Arc<str>]) {
         self.excluded = names.to_vec();
         self.divide();
@@ -193,17 +192,17 @@ impl Totals {
         }
     }
 
-    /// How many kinds there are so far: nobody has anything of another one.
+    /// The number of registered kinds. All amounts beyond them are zero.
     pub(super) fn kinds(&self) -> usize {
         self.names.len()
     }
 
-    /// The largest part of any kind that is used, in [`SHARE_UNIT`]s, by weight.
+    /// The dominant share divided by the weight, in [`SHARE_UNIT`]s.
     pub(super) fn share(&self, used: &Scalars, weight: Weight) -> u64 {
         weigh(self.dominant(used.0.iter().copied()), weight)
     }
 
-    /// The same of what two amounts come to together, by no weight.
+    /// The unweighted dominant share of a sum.
     pub(super) fn share_of_both(&self, one: &Scalars, other: &Scalars) -> u64 {
         let both = one.0.iter().zip(&other.0);
         let sums = both.map(|(one, other)| one.saturating_add(*other));
@@ -265,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn kinds_beyond_the_bound_are_counted_and_do_not_matter() {
+    fn kinds_beyond_the_limit_are_reported_and_ignored() {
         let mut totals = Totals::default();
         let text: Vec<String> = (0..SCALAR_KINDS + 3).map(|i| format!("k{i}:1")).collect();
         let (all, beyond) = totals.scalars(&parse(&text.join(";")));

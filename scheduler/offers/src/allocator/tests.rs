@@ -1,4 +1,4 @@
-//! The promises of the allocator, on a ledger made of maps.
+//! Allocator tests against a fake ledger.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -154,7 +154,7 @@ impl Fake {
         id
     }
 
-    /// A framework takes any agent in a role, and nothing that is less than one of these.
+    /// Sets a framework's minimum allocatable resources for a role, without attribute constraints.
     pub(super) fn ask(&mut self, framework: &FrameworkId, name: &str, any_of: Vec<Amounts>) {
         let constraints = RoleConstraints {
             role: role(name),
@@ -165,7 +165,7 @@ impl Fake {
             .insert(framework.clone(), vec![constraints]);
     }
 
-    /// What the ledger does with a plan.
+    /// Applies a plan as the ledger would.
     fn apply(&mut self, plan: &Plan) {
         for offer in &plan.offers {
             let agent = self
@@ -182,7 +182,7 @@ impl Fake {
         }
     }
 
-    /// What the ledger does when an offer is declined.
+    /// Applies a decline as the ledger would.
     pub(super) fn give_back(&mut self, offer: &NewOffer) {
         let agent = self.agents.get_mut(&offer.agent).expect("known");
         agent
@@ -221,7 +221,7 @@ pub(super) fn takers(plan: &Plan) -> Vec<&str> {
         .collect()
 }
 
-/// Constraints of the role `*`: the agent's attribute `rack` is this.
+/// Constrains the role `*` to agents in this rack.
 fn on_rack(rack: &str) -> Vec<RoleConstraints> {
     let constraint = AttributeConstraint {
         selector: Selector::Attribute(Arc::from("rack")),
@@ -254,7 +254,7 @@ fn a_confined_agent_is_offered_only_to_frameworks_that_place_by_site() {
 }
 
 #[test]
-fn agents_of_other_regions_are_for_those_that_know_regions() {
+fn remote_agents_need_the_region_aware_capability() {
     let mut fake = Fake::default();
     let agents = [1, 2, 3].map(|number| fake.add_agent(number, "cpus:4;mem:100"));
     for (agent, region) in [(agents[0], "west"), (agents[1], "east")] {
@@ -276,7 +276,7 @@ fn agents_of_other_regions_are_for_those_that_know_regions() {
     assert_eq!(
         offered,
         [agents[0], agents[2]],
-        "one says nothing of itself"
+        "an agent without a region is local"
     );
     let explained = allocator.explain(&here, seconds(0), &fake).unwrap();
     assert_eq!(explained.roles[0].agents.region, 1);
@@ -287,7 +287,7 @@ fn agents_of_other_regions_are_for_those_that_know_regions() {
     let plan = pass(&mut allocator, seconds(1), &mut fake);
     assert_eq!(plan.agents().collect::<Vec<_>>(), [agents[1]]);
     assert_eq!(takers(&plan), ["everywhere"]);
-    // A leader that does not know where it is takes nothing for far away.
+    // A leader without a region treats every agent as local.
     fake.give_back(&plan.offers[0]);
     fake.frameworks.remove(&everywhere);
     let mut allocator = Allocator::new(Dice::new(1), &fake);
@@ -296,7 +296,7 @@ fn agents_of_other_regions_are_for_those_that_know_regions() {
 }
 
 #[test]
-fn constraints_keep_agents_away_from_those_that_do_not_want_them() {
+fn offer_constraints_exclude_agents() {
     let mut fake = Fake::default();
     let agents = [1, 2].map(|number| fake.add_agent(number, "cpus:4;mem:100"));
     let put_on_rack = |fake: &mut Fake, agent: AgentId, rack: &str| {
@@ -314,7 +314,7 @@ fn constraints_keep_agents_away_from_those_that_do_not_want_them() {
     let mut allocator = Allocator::new(Dice::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     assert_eq!(plan.agents().collect::<Vec<_>>(), [agents[0]]);
-    // Another agent, then the framework itself changes its mind.
+    // First the agent's attributes change, then the framework's constraints.
     put_on_rack(&mut fake, agents[1], "r2");
     allocator.touch(agents[1]);
     assert!(
@@ -327,7 +327,7 @@ fn constraints_keep_agents_away_from_those_that_do_not_want_them() {
     let plan = pass(&mut allocator, seconds(2), &mut fake);
     assert_eq!(plan.agents().collect::<Vec<_>>(), [agents[1]]);
     fake.give_back(&plan.offers[0]);
-    // What is of the other rack from here on is for those that want any.
+    // An agent that moves to another rack goes to an unconstrained framework.
     put_on_rack(&mut fake, agents[1], "r1");
     allocator.touch(agents[1]);
     fake.add_framework("easy", &["*"]);
@@ -335,7 +335,7 @@ fn constraints_keep_agents_away_from_those_that_do_not_want_them() {
     let plan = pass(&mut allocator, seconds(3), &mut fake);
     assert_eq!(takers(&plan), ["easy"]);
     fake.give_back(&plan.offers[0]);
-    // And without constraints it is as before.
+    // Removing the constraints makes every agent eligible again.
     fake.constraints.clear();
     fake.frameworks
         .get_mut(&framework_id("easy"))
@@ -372,7 +372,7 @@ fn one_offer_takes_the_whole_remainder_and_nothing_is_planned_twice() {
 }
 
 #[test]
-fn a_decline_holds_until_it_expires_or_there_is_more_or_it_is_revived() {
+fn a_decline_filter_ends_on_expiry_revive_or_more_resources() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:4;mem:100");
     let id = fake.add_framework("a", &["*"]);
@@ -404,7 +404,7 @@ fn a_decline_holds_until_it_expires_or_there_is_more_or_it_is_revived() {
 }
 
 #[test]
-fn gpus_suppression_and_small_rests_are_respected() {
+fn gpu_capability_suppression_and_minimums_are_respected() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:4;mem:100;gpus:1");
     fake.add_agent(2, "cpus:0.009;mem:31;disk:1000");
@@ -447,7 +447,7 @@ fn weights_divide_between_roles_and_frameworks_share_within() {
 
 /// Mesos' DRFWithFairnessExclusion.
 #[test]
-fn what_is_excluded_does_not_count_for_shares() {
+fn excluded_resources_do_not_affect_shares() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:10;mem:100;slots:10");
     fake.agents.get_mut(&agent).unwrap().free = parse("cpus:4;mem:100");
@@ -464,7 +464,7 @@ fn what_is_excluded_does_not_count_for_shares() {
     }
 }
 
-/// How often each framework was served.
+/// The number of offers to each framework.
 fn counts<'a>(plan: &Plan, names: &[&'a str]) -> Vec<(&'a str, usize)> {
     let takers = takers(plan);
     let count = |name: &&'a str| (*name, takers.iter().filter(|taker| *taker == name).count());
@@ -472,7 +472,7 @@ fn counts<'a>(plan: &Plan, names: &[&'a str]) -> Vec<(&'a str, usize)> {
 }
 
 #[test]
-fn roles_below_a_role_share_what_that_role_gets() {
+fn child_roles_divide_the_share_of_their_parent() {
     let mut fake = Fake::default();
     for number in 0..240 {
         fake.add_agent(number, "cpus:1;mem:100");
@@ -497,7 +497,7 @@ fn roles_below_a_role_share_what_that_role_gets() {
         served[1..4].iter().all(|count| (26..=27).contains(count)),
         "{served:?}"
     );
-    // A weight holds among those that stand beside each other; one of a role in between counts, too.
+    // Weights apply among siblings, at every level of the tree.
     fake.weights.insert(role("b"), weight(2.0));
     fake.weights.insert(role("b/left"), weight(3.0));
     allocator.roles_changed();
@@ -513,7 +513,7 @@ fn roles_below_a_role_share_what_that_role_gets() {
 }
 
 #[test]
-fn what_is_held_counts_for_the_share_of_a_role() {
+fn allocated_resources_count_toward_a_share() {
     let mut fake = Fake::default();
     for number in 0..20 {
         fake.add_agent(number, "cpus:1;mem:100");
@@ -537,7 +537,7 @@ fn what_is_held_counts_for_the_share_of_a_role() {
 }
 
 #[test]
-fn what_is_reserved_counts_for_the_share_of_its_role() {
+fn reserved_resources_count_toward_a_share() {
     let mut fake = Fake::default();
     fake.add_agent(100, "cpus(a):10;mem(a):1000");
     fake.add_framework("has", &["a"]);
@@ -555,7 +555,7 @@ fn what_is_reserved_counts_for_the_share_of_its_role() {
 }
 
 #[test]
-fn a_role_that_gets_one_below_it_shares_with_that() {
+fn a_leaf_role_shares_with_a_new_child() {
     let mut fake = Fake::default();
     fake.add_agent(100, "cpus:1;mem:100");
     fake.add_framework("own", &["a"]);
@@ -592,7 +592,7 @@ fn ties_go_to_fewer_allocations_then_to_the_name() {
 }
 
 #[test]
-fn what_is_gone_is_forgotten() {
+fn removed_agents_and_frameworks_free_their_slots() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:1;mem:100");
     let id = fake.add_framework("a", &["*"]);
@@ -661,7 +661,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
     proptest::collection::vec(step, 1..60)
 }
 
-/// Filters as the facts tell them, one by one.
+/// A naive reference model of decline filters.
 #[derive(Default)]
 struct Refusals(Vec<(FrameworkId, Role, AgentId, Resources, Instant)>);
 
@@ -724,7 +724,7 @@ fn check(plan: &Plan, fake: &Fake, refusals: &Refusals, now: Instant) {
     for offer in &plan.offers {
         assert!(
             agents.insert(offer.agent),
-            "an agent stands twice in a plan"
+            "an agent appears twice in a plan"
         );
         let agent = &fake.agents[&offer.agent];
         assert!(agent.connected, "offered without a session");
@@ -808,7 +808,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
 
     #[test]
-    fn never_too_much_never_what_was_declined_and_always_the_same(
+    fn plans_are_valid_and_deterministic(
         seed in any::<u64>(),
         steps in steps(),
     ) {
@@ -883,7 +883,7 @@ fn decline(
     }
 }
 
-/// Everything is connected and wants offers.
+/// Connects all agents and frameworks, and clears suppression.
 fn act_all_up(fake: &mut Fake, ids: &[FrameworkId], allocator: &mut Allocator) -> &'static str {
     for (id, agent) in &mut fake.agents {
         agent.connected = true;
@@ -895,10 +895,10 @@ fn act_all_up(fake: &mut Fake, ids: &[FrameworkId], allocator: &mut Allocator) -
         framework.suppressed.clear();
         allocator.framework_changed(id);
     }
-    "free resources that nobody was offered"
+    "free resources were never offered"
 }
 
-/// All that is offered of the agents, pass by pass, as `framework: resources`.
+/// The offers of ten passes, as `framework: resources`.
 fn rounds(allocator: &mut Allocator, fake: &mut Fake) -> Vec<String> {
     let mut all = Vec::new();
     for second in 0..10 {
@@ -916,7 +916,7 @@ fn rounds(allocator: &mut Allocator, fake: &mut Fake) -> Vec<String> {
 }
 
 #[test]
-fn reserved_resources_go_to_their_role_and_below_it_only() {
+fn reservations_go_only_to_their_role_and_its_descendants() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus(web):2;mem(web):64;cpus(db):1;mem(db):32");
     fake.add_framework("other", &["webs"]);
@@ -929,7 +929,7 @@ fn reserved_resources_go_to_their_role_and_below_it_only() {
 }
 
 #[test]
-fn what_one_may_not_have_is_offered_to_the_next() {
+fn resources_that_one_client_cannot_use_go_to_the_next() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:1;mem:32;cpus(web):2;mem(web):64");
     fake.add_framework("a", &["*"]);
@@ -964,7 +964,7 @@ fn a_declined_part_is_filtered_as_it_was_offered() {
 }
 
 #[test]
-fn shared_resources_are_for_those_who_can_share() {
+fn shared_resources_need_the_capability() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:1;mem:64");
     let shared = |_: &_| Terms {
@@ -987,7 +987,7 @@ fn shared_resources_are_for_those_who_can_share() {
 }
 
 #[test]
-fn stacks_of_reservations_are_for_those_who_understand_them() {
+fn refined_reservations_need_the_capability() {
     let stack = |role: Role| Terms {
         reservations: vec![
             Reservation::fixed(Role::new("web").unwrap()),

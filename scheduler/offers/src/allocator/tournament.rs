@@ -1,9 +1,9 @@
-//! A tournament tree: the smallest of many keys, each changed in place in a logarithm of steps.
+//! A tournament tree: tracks the minimum of many keys, with O(log n) updates.
 
-/// What players are compared by: the share first, then how often they were served.
+/// Orders players by share, then by past allocations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Key {
-    /// Dominant share by weight, in [`super::share::SHARE_UNIT`]s.
+    /// The weighted dominant share, in [`super::share::SHARE_UNIT`]s.
     pub(super) share: u64,
     /// Past allocations.
     pub(super) allocations: u64,
@@ -30,7 +30,6 @@ pub(super) struct Tournament {
 }
 
 impl Tournament {
-    /// A tournament of these players.
     pub(super) fn new(mut keys: Vec<Key>) -> Tournament {
         let leaves = keys.len().next_power_of_two();
         keys.resize(leaves, Key::OUT);
@@ -59,7 +58,7 @@ impl Tournament {
         std::hint::select_unpredictable(rank(right) < rank(left), right, left)
     }
 
-    /// The best player still in.
+    /// The player with the smallest key, unless all are out.
     pub(super) fn winner(&self) -> Option<u32> {
         let winner = *self.winners.get(1)?;
         (self.keys[winner as usize] != Key::OUT).then_some(winner)
@@ -69,7 +68,6 @@ impl Tournament {
         self.keys[player as usize]
     }
 
-    /// Gives a player another key.
     pub(super) fn set(&mut self, player: u32, key: Key) {
         if self.keys[player as usize] == key {
             return;
@@ -102,14 +100,14 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_one_has_no_winner() {
+    fn an_empty_tournament_has_no_winner() {
         assert_eq!(Tournament::default().winner(), None);
         assert_eq!(Tournament::new(Vec::new()).winner(), None);
         assert_eq!(Tournament::new(vec![Key::OUT; 3]).winner(), None);
     }
 
     #[test]
-    fn it_always_knows_the_smallest() {
+    fn the_winner_has_the_smallest_key() {
         let mut dice = Dice::new(5);
         for size in [1_usize, 2, 3, 7, 64, 100] {
             let mut keys: Vec<Key> = (0..size).map(|_| key(dice.below(20))).collect();

@@ -1,4 +1,4 @@
-//! Tasks that are launched as one: all of them, or none.
+//! Task groups, which launch atomically.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use shoal_offers::Effect;
 use crate::operations::Stage;
 use crate::world;
 
-/// A group of tasks that take next to nothing.
+/// A group of tasks with negligible resources.
 fn group(stage: &Stage, name: &str, tasks: usize) -> Step {
     let task = |number: usize| world::spec(&format!("{name}{number}"), "mem:0.001");
     Step::Launch(Box::new(Launch::Hosted(Box::new(Hosted {
@@ -27,9 +27,9 @@ fn group(stage: &Stage, name: &str, tasks: usize) -> Step {
     }))))
 }
 
-/// The outcome of an accept names all its tasks, and has a bound.
+/// The outcome of an ACCEPT lists all its tasks, and its size is bounded.
 #[test]
-fn an_accept_launches_no_group_that_makes_it_too_many_tasks() {
+fn a_group_that_exceeds_the_tasks_per_accept_is_rejected() {
     let mut stage = Stage::new(None);
     let offer = stage.offer();
     let most = TASKS_PER_ACCEPT - 1;
@@ -47,9 +47,9 @@ fn an_accept_launches_no_group_that_makes_it_too_many_tasks() {
     assert_eq!(launched, [most, 0, 1]);
 }
 
-/// Source: Mesos, which looks at what the executor has already.
+/// Source: Mesos, which compares with the executor's existing tasks.
 #[test]
-fn all_tasks_of_an_executor_are_held_together_or_apart() {
+fn all_tasks_of_an_executor_agree_on_share_cgroups() {
     let mut stage = Stage::new(None);
     for (name, apart, fits) in [("a", true, true), ("b", false, false), ("c", true, true)] {
         let mut spec = TaskSpec::clone(&world::spec(name, "mem:1"));
@@ -77,9 +77,9 @@ fn all_tasks_of_an_executor_are_held_together_or_apart() {
     }
 }
 
-/// Source: Mesos, as far as it has words for it.
+/// The messages follow Mesos where it has them.
 #[test]
-fn what_an_executor_cannot_run_is_told_in_the_words_of_mesos() {
+fn invalid_executor_launches_get_mesos_messages() {
     let mut stage = Stage::new(None);
     let agent = AgentName::Id(stage.agent());
     let ports = "ports(allocated: web):[5-6]";

@@ -1,4 +1,4 @@
-//! What agents lend: offered, held, wanted back.
+//! Oversubscription: offering, allocating and rescinding revocable resources.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use shoal_api::{
 use shoal_ledger::Module;
 use shoal_offers::{Lent, OffersCommand, Outcome, Refusal};
 
-/// The same, revocable.
+/// Parses resources and marks them revocable.
 fn borrowed(text: &str) -> Resources {
     let revocable = |_: &_| Terms {
         revocable: true,
@@ -23,7 +23,7 @@ fn borrowed(text: &str) -> Resources {
     plain.on_terms(revocable).expect(text)
 }
 
-/// The launch of a task that borrows.
+/// Launches a task on revocable resources.
 pub fn launch(agent: AgentId, id: &str, resources: &str) -> Launch {
     let mut spec = (*world::spec(id, "mem:32")).clone();
     spec.resources.add(&borrowed(resources)).expect(resources);
@@ -33,7 +33,7 @@ pub fn launch(agent: AgentId, id: &str, resources: &str) -> Launch {
     }
 }
 
-/// Anything that an agent may say.
+/// A random estimate of oversubscribed resources.
 pub fn random(dice: &mut Dice, agent: AgentId, epoch: Epoch) -> OffersCommand {
     let mut resources = Resources::scalar_of("cpus", Amount(dice.below(8) as i64 * 300));
     let mem = Resources::scalar_of("mem", Amount(dice.below(3) as i64 * 64_000));
@@ -45,7 +45,7 @@ pub fn random(dice: &mut Dice, agent: AgentId, epoch: Epoch) -> OffersCommand {
     })
 }
 
-/// The agent lends that from here on; gives back how many offers are taken back for it.
+/// Reports an estimate, and returns the number of offers that it rescinds.
 fn lend(stage: &mut Stage, resources: &str) -> usize {
     let resources = match resources {
         "" => Resources::new(),
@@ -67,7 +67,7 @@ fn lend(stage: &mut Stage, resources: &str) -> usize {
     rescinded.count()
 }
 
-/// Accepts an offer for a task that borrows.
+/// Accepts an offer with a revocable task.
 fn borrow(stage: &mut Stage, offer: OfferId, resources: &str) -> TaskKey {
     let command = OffersCommand::Accepted {
         framework: stage.framework.clone(),
@@ -85,7 +85,7 @@ fn borrow(stage: &mut Stage, offer: OfferId, resources: &str) -> TaskKey {
 }
 
 #[test]
-fn it_is_had_offered_and_wanted_back() {
+fn revocable_resources_follow_the_estimate() {
     let mut stage = Stage::new(None);
     let own = "cpus:4; disk:100; mem:1024";
     assert_eq!(lend(&mut stage, "cpus:2;mem:64"), 0);
@@ -93,16 +93,28 @@ fn it_is_had_offered_and_wanted_back() {
     assert_eq!((&*stage.total(), &*stage.free()), (all, all));
 
     stage.offer();
-    assert_eq!(lend(&mut stage, "cpus:3;mem:64"), 0, "more hurts nobody");
+    assert_eq!(
+        lend(&mut stage, "cpus:3;mem:64"),
+        0,
+        "a higher estimate rescinds nothing"
+    );
     assert_eq!(stage.free(), "cpus{REV}:1");
-    assert_eq!(lend(&mut stage, "cpus:3"), 1, "less is taken back");
+    assert_eq!(
+        lend(&mut stage, "cpus:3"),
+        1,
+        "a lower estimate rescinds the offer"
+    );
     assert_eq!(stage.free(), "cpus:4; cpus{REV}:3; disk:100; mem:1024");
 
     let offer = stage.offer();
     let task = borrow(&mut stage, offer, "cpus:2");
     assert_eq!(lend(&mut stage, "cpus:0.5"), 0);
     let total = "cpus:4; cpus{REV}:2; disk:100; mem:1024";
-    assert_eq!(stage.total(), total, "what is held is there");
+    assert_eq!(
+        stage.total(),
+        total,
+        "allocated resources stay in the total"
+    );
     assert_eq!(stage.free(), "cpus:4; disk:100; mem:992");
 
     stage.world.progress("a", &task, TaskState::Gone);
@@ -115,7 +127,7 @@ fn it_is_had_offered_and_wanted_back() {
 }
 
 #[test]
-fn a_life_keeps_it_and_the_next_begins_with_nothing() {
+fn the_estimate_survives_a_reconnect_but_not_a_restart() {
     let mut stage = Stage::new(None);
     lend(&mut stage, "cpus:2");
     let offer = stage.offer();
@@ -139,7 +151,7 @@ fn a_life_keeps_it_and_the_next_begins_with_nothing() {
 }
 
 #[test]
-fn nobody_lends_what_he_does_not_have_or_out_of_an_older_session() {
+fn estimates_are_capped_and_stale_ones_refused() {
     let mut stage = Stage::new(None);
     lend(&mut stage, "cpus:9;gpus:1;ports:[1-9]");
     let all = "cpus:4; cpus{REV}:4; disk:100; mem:1024";

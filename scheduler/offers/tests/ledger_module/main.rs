@@ -1,4 +1,4 @@
-//! The module from outside: random commands with promises, and transcripts.
+//! Tests of the public interface: scenarios, randomized properties and transcripts.
 
 mod groups;
 mod lending;

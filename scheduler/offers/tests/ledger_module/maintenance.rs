@@ -1,4 +1,4 @@
-//! Maintenance: the schedule, machines that go down and come back, and what becomes of their agents.
+//! Maintenance schedules, machine modes and inverse offers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,12 +38,11 @@ fn window(start: i64, ips: &[&str]) -> Window {
     }
 }
 
-/// The command of an order.
 pub fn ordered(order: MaintenanceOrder) -> OffersCommand {
     OffersCommand::Maintenance(MaintenanceCommand::Ordered(order))
 }
 
-/// Anything that an operator may order of the machines `10.0.0.1` and `10.0.0.2`.
+/// A random maintenance request for the machines `10.0.0.1` and `10.0.0.2`.
 pub fn random(dice: &mut Dice) -> MaintenanceOrder {
     let ips = ["10.0.0.1", "10.0.0.2"];
     let ip = ips[dice.below(2) as usize];
@@ -58,7 +57,7 @@ pub fn random(dice: &mut Dice) -> MaintenanceOrder {
     }
 }
 
-/// What ends every maintenance.
+/// The requests that end all maintenance.
 pub fn end(offers: &Offers) -> Vec<MaintenanceOrder> {
     let down = offers
         .machines()
@@ -89,7 +88,7 @@ impl Stage {
             holder: NodeId(1),
         };
         let Ok(Outcome::Subscribed { framework }) = world.apply(command).0 else {
-            panic!("it may subscribe");
+            panic!("the subscription failed");
         };
         Stage { world, framework }
     }
@@ -115,7 +114,7 @@ impl Stage {
         result.unwrap_err().to_string()
     }
 
-    /// Everything that is free on an agent, offered; also what was said of its machine.
+    /// Offers all of an agent's free resources. Returns the offer's id and unavailability.
     fn offer(&mut self, name: &str) -> (OfferId, Option<Unavailability>) {
         let agent = self.agent(name);
         let resources = self.world.offers.agent(agent).unwrap().free.clone();
@@ -132,7 +131,7 @@ impl Stage {
         }
     }
 
-    /// A task that runs on an agent.
+    /// Launches a task and acknowledges its RUNNING update.
     fn run(&mut self, name: &str, task: &str) {
         let agent = self.agent(name);
         let (offer, _) = self.offer(name);
@@ -145,12 +144,12 @@ impl Stage {
             claim: None,
         };
         let Ok(Outcome::Accepted { launched, .. }) = self.apply(command).0 else {
-            panic!("it may accept");
+            panic!("the accept failed");
         };
         self.world.progress(name, &launched[0], TaskState::Running);
         let (_, effects) = self.world.send(name);
         let [(_, Notice::Update(status))] = world::notices(&effects)[..] else {
-            panic!("it is told to run");
+            panic!("expected a RUNNING update");
         };
         self.acknowledge(agent, status);
     }
@@ -168,7 +167,7 @@ impl Stage {
 }
 
 #[test]
-fn offers_are_made_again_with_the_time_at_which_their_machine_is_away() {
+fn a_schedule_change_rescinds_offers_and_new_ones_carry_it() {
     let mut stage = Stage::new();
     let (first, unavailability) = stage.offer("a");
     assert_eq!(unavailability, None);
@@ -180,7 +179,7 @@ fn offers_are_made_again_with_the_time_at_which_their_machine_is_away() {
         [(STREAM, &Notice::Rescind(first))]
     );
     assert_eq!(stage.offer("a").1, Some(planned.unavailability));
-    // What stays as it was takes no offer back, and what is over does.
+    // An unchanged schedule rescinds nothing. A cancellation rescinds the offer.
     let same = MaintenanceOrder::Schedule(vec![planned.clone()]);
     assert_eq!(world::notices(&stage.order(same)), []);
     let effects = stage.order(MaintenanceOrder::Cancel(planned.machines));
@@ -215,7 +214,7 @@ fn the_schedule_is_kept_in_order_and_in_snapshots() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_as_by_mesos() {
+fn invalid_maintenance_requests_get_mesos_messages() {
     let mut stage = Stage::new();
     let at = |ips: &[&str]| MaintenanceOrder::Schedule(vec![window(1, ips)]);
     let a = r#"{"hostname":"10.0.0.1","ip":"10.0.0.1"}"#;
@@ -282,7 +281,7 @@ fn a_machine_that_is_down_has_no_agent_until_it_is_up_again() {
     assert!(lost, "{notices:?}");
     assert_eq!(notices.last().unwrap().1, &Notice::Failure { agent });
     assert!(stage.world.offers.agent(agent).is_none());
-    // It is told to end what it runs, and is refused all the same.
+    // The agent is refused even after it has killed its tasks.
     let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
     for _ in 0..2 {
         assert_eq!(stage.world.open("a", NodeId(1)).0, refused);
@@ -321,7 +320,7 @@ fn from_level_3_a_lost_task_does_not_end_again_after_a_restore() {
 }
 
 impl Stage {
-    /// An agent says hello from another address.
+    /// Registers an agent from another address.
     fn open_at(&mut self, name: &str, ip: &str) -> Result<Outcome, Refusal> {
         self.world.agents.get_mut(name).unwrap().host = ip.to_owned();
         let (result, _) = self.world.open(name, NodeId(1));
@@ -391,7 +390,7 @@ fn an_agent_may_be_gone_while_its_machine_is_down() {
 }
 
 #[test]
-fn who_lost_its_disk_while_its_machine_was_down_is_waited_for_no_more() {
+fn an_agent_wiped_during_maintenance_replaces_its_down_record() {
     let mut stage = Stage::new();
     let agent = stage.agent("a");
     stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
@@ -405,13 +404,13 @@ fn who_lost_its_disk_while_its_machine_was_down_is_waited_for_no_more() {
 }
 
 #[test]
-fn what_ran_before_a_maintenance_never_runs_on_after_it() {
+fn an_agent_must_kill_lost_tasks_before_it_returns_from_maintenance() {
     let mut stage = Stage::new();
     stage.run("a", "t");
     stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
     stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
     stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
-    // The agent did not notice anything: its task runs, though it was told to be lost.
+    // The agent missed the maintenance, and still runs the task that was reported lost.
     let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
     assert_eq!(stage.world.open("a", NodeId(1)).0, refused);
     assert!(stage.world.open("a", NodeId(1)).0.is_ok());
@@ -423,7 +422,7 @@ fn what_ran_before_a_maintenance_never_runs_on_after_it() {
 }
 
 impl Stage {
-    /// Asks whoever is to be asked; what is said of that.
+    /// Makes all due inverse offers.
     fn ask(&mut self) -> Vec<Effect> {
         let now = Instant::from_nanos(self.world.time);
         let to = self.world.offers.unasked(now);
@@ -431,7 +430,7 @@ impl Stage {
         self.apply(command).1
     }
 
-    /// The inverse offer among what was said.
+    /// Makes all due inverse offers, and returns the first.
     fn asked(&mut self) -> OfferId {
         let effects = self.ask();
         match world::notices(&effects)[..] {
@@ -440,7 +439,7 @@ impl Stage {
         }
     }
 
-    /// About which agents somebody was asked, with the inverse offers.
+    /// Makes all due inverse offers, and returns them with their agents.
     fn asked_about(&mut self) -> Vec<(AgentId, OfferId)> {
         let effects = self.ask();
         match world::notices(&effects)[..] {
@@ -473,21 +472,17 @@ impl Stage {
 }
 
 #[test]
-fn who_has_something_there_is_asked_until_the_maintenance_is_over() {
+fn inverse_offers_repeat_until_the_maintenance_is_cancelled() {
     let mut stage = Stage::new();
     stage.run("a", "t");
     assert_eq!(world::notices(&stage.ask()), []);
     stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
     let first = stage.asked();
-    assert_eq!(world::notices(&stage.ask()), [], "one is out at a time");
+    assert_eq!(world::notices(&stage.ask()), [], "only one is outstanding");
     stage.answer(first, InverseAnswer::Decline);
     assert_eq!(stage.answers(), [InverseAnswer::Decline]);
     stage.world.wait(Duration::from_secs(4));
-    assert_eq!(
-        world::notices(&stage.ask()),
-        [],
-        "it does not want to be asked for 5 s"
-    );
+    assert_eq!(world::notices(&stage.ask()), [], "the filter lasts 5 s");
     stage.world.wait(Duration::from_secs(1));
     let second = stage.asked();
     stage.answer(first, InverseAnswer::Accept);
@@ -498,7 +493,7 @@ fn who_has_something_there_is_asked_until_the_maintenance_is_over() {
     );
     stage.answer(second, InverseAnswer::Accept);
     assert_eq!(stage.answers(), [InverseAnswer::Accept]);
-    // Whoever wants to see everything again is asked again, too.
+    // REVIVE also clears the filters on inverse offers.
     let revive = OffersCommand::Revived {
         framework: stage.framework.clone(),
         stream: STREAM,
@@ -515,20 +510,20 @@ fn who_has_something_there_is_asked_until_the_maintenance_is_over() {
 }
 
 #[test]
-fn an_answer_says_how_long_not_to_be_asked_about_its_own_agent() {
+fn inverse_offer_filters_apply_per_agent() {
     let mut stage = Stage::new();
     stage.run("a", "t");
     stage.run("b", "u");
     stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
     let [(a, first), (b, second)] = stage.asked_about()[..] else {
-        panic!("it has something on both");
+        panic!("expected inverse offers for both agents");
     };
     assert_eq!([a, b], [stage.agent("a"), stage.agent("b")]);
     stage.answer_for(second, InverseAnswer::Decline, Duration::from_secs(101));
     stage.answer_for(first, InverseAnswer::Accept, Duration::ZERO);
     for answer in [InverseAnswer::Decline, InverseAnswer::Accept] {
         let [(agent, again)] = stage.asked_about()[..] else {
-            panic!("it does not want to be asked about the other");
+            panic!("the other agent is filtered");
         };
         assert_eq!(agent, a);
         stage.answer_for(again, answer, Duration::ZERO);
@@ -555,7 +550,11 @@ fn inverse_offers_end_with_the_session_and_with_the_stream() {
         world::notices(&effects),
         [(STREAM, &Notice::RescindInverse(second))]
     );
-    assert_eq!(world::notices(&stage.ask()), [], "it is not there");
+    assert_eq!(
+        world::notices(&stage.ask()),
+        [],
+        "the agent is disconnected"
+    );
     stage.world.open("a", NodeId(1)).0.unwrap();
     stage.asked();
     let (_, effects) = stage.apply(OffersCommand::Disconnected {
@@ -564,6 +563,10 @@ fn inverse_offers_end_with_the_session_and_with_the_stream() {
         cause: shoal_offers::DisconnectCause::StreamClosed,
     });
     assert_eq!(world::notices(&effects), []);
-    assert_eq!(stage.answers(), [InverseAnswer::Accept], "its word stays");
+    assert_eq!(
+        stage.answers(),
+        [InverseAnswer::Accept],
+        "the response is retained"
+    );
     assert_eq!(world::notices(&stage.ask()), []);
 }

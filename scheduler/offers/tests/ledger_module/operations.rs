@@ -1,4 +1,4 @@
-//! Operations: what becomes of an agent's resources, and what is said of it.
+//! Reservations and operation feedback.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +60,7 @@ impl Stage {
             holder: NodeId(1),
         };
         let Ok(Outcome::Subscribed { framework }) = world.apply(command).0 else {
-            panic!("it may subscribe");
+            panic!("the subscription failed");
         };
         Stage { world, framework }
     }
@@ -121,7 +121,7 @@ impl Stage {
         effects
     }
 
-    /// Does one operation with an id on an offer of all that is free.
+    /// Applies one operation with an id to an offer of all free resources.
     pub fn operate(&mut self, change: Change) -> OperationStatus {
         let offer = self.offer();
         let effects = self.operated(offer, vec![operation(Some("o"), change)]);
@@ -171,12 +171,12 @@ pub fn statuses(effects: &[Effect]) -> Vec<OperationStatus> {
 const WEB: &str = "cpus:3; cpus(reservations: [(DYNAMIC,web)]):1; mem:1024";
 
 #[test]
-fn a_reservation_is_made_told_kept_and_undone() {
+fn a_reservation_is_applied_acknowledged_and_unreserved() {
     let mut stage = Stage::bare(None);
     let done = stage.operate(Change::Reserve(reserved("cpus:1", "web")));
     assert_eq!((done.state, &*done.message), (OperationState::Finished, ""));
     assert_eq!((stage.total(), stage.free()), (WEB.into(), WEB.into()));
-    let update = done.update.expect("what is done is acknowledged");
+    let update = done.update.expect("a finished operation has an update id");
     let twice = stage.operate(Change::Reserve(reserved("cpus:1", "web")));
     assert!(
         twice.message.contains("not acknowledged"),
@@ -216,21 +216,21 @@ fn a_task_runs_on_what_the_same_accept_reserved() {
     );
     assert!(
         statuses(&effects).is_empty(),
-        "without an id nothing is told"
+        "an operation without an id gets no feedback"
     );
     let refused = effects.iter().find_map(|effect| match effect {
         Effect::Refused { resources, .. } => Some(resources.to_string()),
         _ => None,
     });
-    // What was made is offered again at once.
+    // Converted resources get no decline filter.
     assert_eq!(refused.as_deref(), Some("cpus:3; mem:1024"));
     let left = "cpus:3; cpus(reservations: [(DYNAMIC,web)]):0.5; mem:1024";
     assert_eq!((stage.total(), stage.free()), (WEB.into(), left.into()));
-    // What a task holds cannot be unreserved.
+    // Allocated resources cannot be unreserved.
     let refusal = stage.operator(Change::Unreserve(reserved("cpus:1", "web")));
     let text = format!("{left} does not contain cpus(reservations: [(DYNAMIC,web)]):1");
     assert_eq!(refusal, Err(Refusal::Conflict(Arc::from(text))));
-    // The agent knows nothing of reservations and comes back with what it was configured with.
+    // The agent reregisters with its configured resources, without dynamic reservations.
     stage.world.open("a", NodeId(2)).0.unwrap();
     stage.world.offers.check().unwrap();
     assert_eq!((stage.total(), stage.free()), (WEB.into(), left.into()));
@@ -317,7 +317,7 @@ fn after_a_restore_a_running_task_outranks_an_idle_reservation() {
 }
 
 #[test]
-fn what_makes_no_sense_changes_nothing_and_is_told() {
+fn invalid_operations_change_nothing_and_are_reported() {
     let mut stage = Stage::bare(Some("me"));
     let plain = |text: &str| Resources::parse(text).unwrap();
     let by = |all: Resources, name: &str| {
@@ -385,9 +385,9 @@ fn what_makes_no_sense_changes_nothing_and_is_told() {
     }
 }
 
-/// Source: Mesos' test of reservations that are updated, and its texts.
+/// Source: Mesos's test of reservation updates, and its messages.
 #[test]
-fn an_operator_puts_reservations_in_the_place_of_others() {
+fn an_operator_updates_reservations() {
     let mut stage = Stage::bare(None);
     let exchange = |source: &Resources, target: &Resources| Change::Exchange {
         source: source.clone(),
@@ -418,7 +418,7 @@ fn an_operator_puts_reservations_in_the_place_of_others() {
         let total = format!("cpus:3; cpus(reservations: [{stack}]):1; mem:1024");
         assert_eq!((stage.total(), stage.free()), (total.clone(), total));
         let is_out = offer.is_some_and(|offer| stage.world.offers.offer(offer).is_some());
-        assert!(!is_out, "an offer of what changes is taken back");
+        assert!(!is_out, "the affected offer is rescinded");
     }
     let both = Resources::from_list(web.iter().chain(&db).cloned()).unwrap();
     let fixed = Resources::parse("cpus(web):1").unwrap();
@@ -456,7 +456,7 @@ fn an_operator_puts_reservations_in_the_place_of_others() {
 }
 
 #[test]
-fn an_operation_on_a_spent_offer_is_told() {
+fn an_operation_on_a_used_offer_fails() {
     let mut stage = Stage::bare(None);
     let gone = stage.offer();
     stage.operated(gone, Vec::new());
@@ -472,7 +472,7 @@ fn an_operation_on_a_spent_offer_is_told() {
 }
 
 #[test]
-fn an_operator_takes_back_what_is_offered_and_no_more() {
+fn only_a_valid_operator_reservation_rescinds_offers() {
     let mut stage = Stage::bare(None);
     let offer = stage.offer();
     let too_much = stage.operator(Change::Reserve(reserved("cpus:5", "web")));
@@ -514,7 +514,7 @@ fn an_operator_takes_back_what_is_offered_and_no_more() {
 }
 
 #[test]
-fn reconciliation_says_what_is_known() {
+fn reconciliation_reports_known_and_unknown_operations() {
     let mut stage = Stage::bare(None);
     stage.operate(Change::Reserve(reserved("cpus:1", "web")));
     let agent = AgentName::Id(stage.agent());

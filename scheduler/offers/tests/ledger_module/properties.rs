@@ -1,4 +1,4 @@
-//! Random commands: what never happens, and what eventually does.
+//! Safety and liveness under random commands.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,7 +32,7 @@ const STATES: [TaskState; 7] = [
     TaskState::Killed,
 ];
 
-/// A world with dice, and what its frameworks were told.
+/// A world with a seeded RNG, and the history that the properties need.
 struct Run {
     dice: Dice,
     world: World,
@@ -89,11 +89,11 @@ impl Run {
         result
     }
 
-    /// A volume is there until it is destroyed, whatever becomes of agents and frameworks.
+    /// Checks that only DESTROY removes a volume.
     fn see_volumes(&mut self, effects: &[Effect]) {
         for effect in effects {
             if let Effect::VolumeDestroyed { agent, terms } = effect {
-                let number = terms.volume().expect("it is one").created;
+                let number = terms.volume().expect("the resource is a volume").created;
                 self.volumes.remove(&(*agent, number));
             }
         }
@@ -111,7 +111,7 @@ impl Run {
         self.volumes = found;
     }
 
-    /// What no framework may ever be told.
+    /// Checks the safety properties of a command's effects.
     fn see(&mut self, effects: &[Effect]) {
         self.see_volumes(effects);
         let mut live = BTreeSet::new();
@@ -162,7 +162,7 @@ impl Run {
             99 if self.dice.chance(250) => self.order(),
             99 if self.dice.chance(400) => {
                 let order = maintenance::random(&mut self.dice);
-                // What makes no sense at the moment is refused.
+                // A request that is invalid in this state is refused.
                 let _ = self.apply(maintenance::ordered(order));
                 self.ask_inverse();
             }
@@ -217,8 +217,8 @@ impl Run {
         }
     }
 
-    /// An agent's machine dies, perhaps with tasks that it had not begun to start, and with some
-    /// that the ledger knows to have run; what it started it never forgets before that.
+    /// Crashes an agent. It may lose unstarted tasks, and tasks that the ledger knows have run. It never loses a
+    /// started task before the ledger has an update for it.
     fn crash(&mut self) {
         let name = self.agent();
         let lose = self.dice.chance(300);
@@ -300,7 +300,7 @@ impl Run {
         }
     }
 
-    /// A plan that may be of an older state.
+    /// Applies a plan that may be stale.
     fn offer(&mut self) {
         let mut offers = Vec::new();
         for _ in 0..3 {
@@ -371,7 +371,7 @@ impl Run {
         .expect("a connected framework may accept");
     }
 
-    /// A change of disk: reserved in pieces that are the sizes of volumes.
+    /// A random disk operation. Reservations have the same sizes as volumes.
     fn change_disk(&mut self, role: &str) -> Change {
         let size = format!("disk:{}", 4 * (1 + self.dice.below(2)));
         let id = format!("v{}", self.dice.below(3));
@@ -412,9 +412,7 @@ impl Run {
             return;
         };
         let row = self.world.offers.framework(&offer.framework).unwrap();
-        let (stream, _) = row
-            .stream()
-            .expect("offers are out to connected frameworks");
+        let (stream, _) = row.stream().expect("only connected frameworks have offers");
         let mut steps = Vec::new();
         for _ in 0..self.dice.below(5) {
             if self.dice.chance(300) {
@@ -456,7 +454,9 @@ impl Run {
                 framework: offer.framework,
                 stream,
                 operation: status.operation,
-                update: status.update.expect("what is done is acknowledged"),
+                update: status
+                    .update
+                    .expect("a finished operation has an update id"),
             })
             .expect("a connected framework may acknowledge");
         }
@@ -465,7 +465,7 @@ impl Run {
     fn operate_agent(&mut self) {
         if let Some((agent, _)) = self.session() {
             let change = self.change("x");
-            // What is not there is refused.
+            // The operation is refused if the resources are missing.
             let _ = self.apply(OffersCommand::AgentOperated {
                 agent,
                 change,
@@ -487,7 +487,7 @@ impl Run {
         }
     }
 
-    /// An operator drains, deactivates and reactivates agents, and now and then one is gone.
+    /// Drains, deactivates or reactivates an agent, or occasionally marks it gone.
     fn order(&mut self) {
         let Some((agent, _)) = self.session() else {
             return;
@@ -507,7 +507,7 @@ impl Run {
         self.volumes.retain(|(on, _)| *on != agent);
         let _ = self.apply(OffersCommand::AgentOrdered(order));
         if !self.world.offers.is_gone(agent) {
-            assert_eq!(volumes, self.volumes, "only what is gone loses its volumes");
+            assert_eq!(volumes, self.volumes, "only a gone agent loses its volumes");
             return;
         }
         let own = |(_, own): &(&String, &world::Agent)| own.id == Some(agent);
@@ -516,18 +516,18 @@ impl Run {
             .agents
             .iter()
             .find(own)
-            .expect("it is of this world");
+            .expect("the agent is simulated");
         let name = name.clone();
         let (told, _) = self.world.open(&name, NodeId(1));
         let refusal = SessionRefusal::Gone(agent);
         assert_eq!(told, Err(shoal_offers::Refusal::Session(refusal)));
-        // Its operator wipes it, and it comes back as another one.
+        // The operator wipes the agent, and it returns under a new id.
         let own = self.world.agents.get_mut(&name).expect("it was found");
         (own.id, own.connected) = (None, false);
         own.tasks.clear();
     }
 
-    /// Frameworks are asked about maintenances; one of them answers, perhaps on an older stream.
+    /// Makes the due inverse offers. A random framework responds to one, which may not be its own.
     fn ask_inverse(&mut self) {
         let to = self
             .world
@@ -561,7 +561,7 @@ impl Run {
             return;
         };
         let stream = self.world.offers.framework(&framework).unwrap().stream();
-        let (stream, _) = stream.expect("offers are out to connected frameworks");
+        let (stream, _) = stream.expect("only connected frameworks have offers");
         let offers = vec![offer];
         let command = if self.dice.chance(500) {
             OffersCommand::Declined {
@@ -574,7 +574,8 @@ impl Run {
             let cause = RescindCause::Timeout;
             OffersCommand::Rescinded { offers, cause }
         };
-        self.apply(command).expect("offers can go back");
+        self.apply(command)
+            .expect("an offer can be declined or rescinded");
         assert!(self.world.offers.offer(offer).is_none());
     }
 
@@ -672,7 +673,7 @@ impl Run {
                 .expect("a maintenance can end");
         }
         for name in AGENTS {
-            // Who was down ends what it ran, and comes again.
+            // An agent that was down kills its tasks and retries.
             let (result, _) = match self.world.open(name, NodeId(1)) {
                 (Err(_), _) => self.world.open(name, NodeId(1)),
                 opened => opened,
@@ -736,7 +737,7 @@ fn round_trip(offers: &Offers) -> Offers {
 }
 
 #[test]
-fn never_and_eventually_under_random_commands() {
+fn safety_and_liveness_hold_under_random_commands() {
     let mut ended = 0;
     let seeds = shoal_testkit::scaled(5, 20);
     for seed in 0..seeds {
@@ -756,9 +757,9 @@ fn never_and_eventually_under_random_commands() {
         assert_eq!(round_trip(offers), *offers, "seed {seed}");
         assert_eq!(run.world.replay(), *offers, "seed {seed}");
         assert_eq!(run.world.replay().hash(), offers.rehash(), "seed {seed}");
-        let (hash, image) = image.expect("an image was taken");
-        assert_eq!(image.rehash(), hash, "an image does not change");
-        image.check().expect("an image is a whole state");
+        let (hash, image) = image.expect("a clone was taken");
+        assert_eq!(image.rehash(), hash, "a clone does not change");
+        image.check().expect("a clone is consistent");
 
         run.settle();
         run.world.offers.check().expect("a settled state is sound");
@@ -778,7 +779,7 @@ fn never_and_eventually_under_random_commands() {
 }
 
 #[test]
-fn a_restored_state_goes_on_as_the_other_one() {
+fn a_state_read_from_a_snapshot_matches_a_replay() {
     for seed in 100..shoal_testkit::scaled(103, 110) {
         let mut run = Run::new(seed);
         for _ in 0..400 {
@@ -792,7 +793,7 @@ fn a_restored_state_goes_on_as_the_other_one() {
     }
 }
 
-/// A backup is restored: what happened since is forgotten by the ledger, not by agents.
+/// After a restore, agents know of events that the ledger has lost.
 #[test]
 fn a_restore_from_backup_starts_nothing_twice_and_settles() {
     for seed in 200..shoal_testkit::scaled(204, 215) {
@@ -806,7 +807,7 @@ fn a_restore_from_backup_starts_nothing_twice_and_settles() {
         }
         run.world.offers = backup;
         run.world.incarnation += 1;
-        // A volume that was made since is forgotten, and its folder stays.
+        // The ledger forgets volumes created after the backup. Their directories remain.
         run.volumes.clear();
         run.ended.clear();
         for agent in run.world.agents.values_mut() {

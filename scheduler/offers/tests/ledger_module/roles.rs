@@ -1,4 +1,4 @@
-//! Roles: what operators say of them, and what becomes of offers.
+//! Weights and quotas, and their effect on offers.
 
 use std::sync::Arc;
 
@@ -24,12 +24,12 @@ fn weights(stage: &mut Stage, given: &[(&str, f64)]) -> Vec<Effect> {
 }
 
 #[test]
-fn a_weight_of_a_role_in_use_takes_all_offers_back() {
+fn changing_the_weight_of_an_active_role_rescinds_all_offers() {
     let mut stage = Stage::new(None);
     stage.offer();
     let offers = |stage: &Stage| stage.world.offers.offers().count();
     weights(&mut stage, &[("nobody", 3.0), ("web", 1.0)]);
-    assert_eq!(offers(&stage), 1, "nothing moves for those who are there");
+    assert_eq!(offers(&stage), 1, "no active role changed its weight");
     let effects = weights(&mut stage, &[("web", 2.5)]);
     assert!(effects.contains(&Effect::RolesChanged));
     assert_eq!(offers(&stage), 0);
@@ -87,7 +87,7 @@ fn offered(stage: &Stage) -> Vec<OfferId> {
 
 /// The stage's agent has 4 cpus, 1024 MB and 100 MB of disk; its framework has the roles web and db.
 #[test]
-fn quotas_are_refused_in_the_words_of_mesos() {
+fn invalid_quotas_get_mesos_messages() {
     let mut stage = Stage::new(None);
     let capacity = "'cpus:4; disk:100; mem:1024'";
     let much = quota(&[("cpus", 5)], &[]);
@@ -144,23 +144,19 @@ fn quotas_are_refused_in_the_words_of_mesos() {
 }
 
 #[test]
-fn offers_beyond_a_limit_are_taken_back_and_not_made() {
+fn offers_beyond_a_limit_are_rescinded_or_skipped() {
     let mut stage = Stage::new(None);
     let offer = stage.offer();
     assert_eq!(
         update(&mut stage, "web", quota(&[], &[("cpus", 4)]), false),
         Ok(())
     );
-    assert_eq!(offered(&stage), [offer], "it has no more than that");
+    assert_eq!(offered(&stage), [offer], "the offer is within the limit");
     assert_eq!(
         update(&mut stage, "web", quota(&[], &[("cpus", 3)]), false),
         Ok(())
     );
-    assert_eq!(
-        offered(&stage),
-        [],
-        "what is only offered is no reason to refuse"
-    );
+    assert_eq!(offered(&stage), [], "offers do not block a lower limit");
     let agent = stage.agent();
     let resources = stage.world.offers.agent(agent).unwrap().free.clone();
     let framework = stage.world.offers.frameworks().next().unwrap().0.clone();
@@ -178,7 +174,7 @@ fn offers_beyond_a_limit_are_taken_back_and_not_made() {
 }
 
 #[test]
-fn offers_of_others_make_room_for_a_guarantee() {
+fn a_guarantee_rescinds_the_offers_of_other_roles() {
     let mut stage = Stage::new(None);
     let offer = stage.offer();
     assert_eq!(
@@ -199,12 +195,12 @@ fn offers_of_others_make_room_for_a_guarantee() {
     assert_eq!(
         offered(&stage),
         [offer],
-        "one that is guaranteed something keeps it"
+        "a role with a guarantee keeps its offer"
     );
 }
 
 #[test]
-fn a_reservation_takes_offers_back_from_a_role_at_its_limit() {
+fn a_reservation_rescinds_offers_from_a_role_at_its_limit() {
     let mut stage = Stage::new(None);
     assert_eq!(
         update(&mut stage, "web", quota(&[], &[("cpus", 4)]), false),

@@ -1,7 +1,7 @@
-//! Transcripts: each file of `testscripts/` is commands, and below each, indented, what it led to.
+//! Runs the transcripts in `testscripts/`. Each command is followed by its expected output, indented.
 //!
-//! `SHOAL_WRITE_TRANSCRIPTS=1 cargo test -p shoal-offers --test ledger_module` writes what comes out
-//! in place of what is expected; the difference is then for a reader of the commit to judge.
+//! `SHOAL_WRITE_TRANSCRIPTS=1 cargo test -p shoal-offers --test ledger_module` rewrites the expected output. Review the
+//! diff before you commit it.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -150,7 +150,7 @@ impl Script {
             if !self.world.agents.contains_key(name) {
                 self.world.add_agent(name, node, line.word(2));
             }
-            let agent = self.world.agents.get_mut(name).expect("it is there");
+            let agent = self.world.agents.get_mut(name).expect("the agent exists");
             agent.resources = Resources::parse(line.word(2)).expect("resources");
             if let Some(generation) = line.number("generation") {
                 agent.generation = Generation(generation);
@@ -164,7 +164,7 @@ impl Script {
             }
             let master = NodeId(line.number("master").unwrap_or(1).into());
             let told = self.world.open(name, master);
-            let agent = self.world.agents.get_mut(name).expect("it is there");
+            let agent = self.world.agents.get_mut(name).expect("the agent exists");
             agent.hellos = agent.hellos.max(hellos);
             return told;
         }
@@ -173,10 +173,14 @@ impl Script {
         let epoch = line.number("epoch").map_or(current, Epoch);
         match line.word(0) {
             "send" => {
-                let own = self.world.agents.get_mut(name).expect("it is there");
+                let own = self.world.agents.get_mut(name).expect("the agent exists");
                 let before = std::mem::replace(&mut own.epoch, epoch);
                 let result = self.world.send(name);
-                self.world.agents.get_mut(name).expect("it is there").epoch = before;
+                self.world
+                    .agents
+                    .get_mut(name)
+                    .expect("the agent exists")
+                    .epoch = before;
                 result
             }
             "close" => {
@@ -186,7 +190,7 @@ impl Script {
                     epoch,
                     restarting,
                 });
-                let own = self.world.agents.get_mut(name).expect("it is there");
+                let own = self.world.agents.get_mut(name).expect("the agent exists");
                 own.connected &= result.0.is_err();
                 result
             }
@@ -364,9 +368,11 @@ impl Script {
         }
     }
 
-    /// `ID:AGENT:RESOURCES`, with `@ROLE` behind it if the resources name a role; `!` before the id is a task that the border could not read, `?` one
-    /// without a command, `+` one that asks for what does not exist yet, `-` one that the framework may not run.
-    /// `EXECUTOR>`, or `EXECUTOR/VERSION>`, before it has an executor run it that takes `cpus:0.5`; with `&` between ids they are a group.
+    /// Parses `ID:AGENT:RESOURCES[@ROLE]`.
+    ///
+    /// A prefix on the id makes the task malformed (`!`), commandless (`?`), unsupported (`+`) or unauthorized (`-`). A
+    /// leading `EXECUTOR>` or `EXECUTOR/VERSION>` runs it under an executor that uses `cpus:0.5`. Ids joined by `&`
+    /// form a task group.
     fn launch(&self, text: &str) -> Launch {
         if let Some((executor, tasks)) = text.split_once('>') {
             return self.launch_hosted(executor, tasks);
@@ -544,7 +550,7 @@ impl Script {
         self.plain(out)
     }
 
-    /// Ids without the part that is the same everywhere.
+    /// Strips the origin from ids.
     fn plain(&self, text: String) -> String {
         let mut text = text;
         for incarnation in 1..4 {
@@ -798,7 +804,7 @@ fn short_effect(effect: &Effect) -> Option<String> {
 fn transcripts_are_as_written() {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testscripts");
     let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
-        .expect("the folder of transcripts")
+        .expect("the transcript directory")
         .map(|entry| entry.expect("an entry").path())
         .collect();
     files.sort();

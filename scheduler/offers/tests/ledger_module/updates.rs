@@ -1,4 +1,4 @@
-//! UPDATE_FRAMEWORK: what changes, what stays, and what becomes of offers.
+//! UPDATE_FRAMEWORK: mutable and immutable fields, and the effect on offers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ fn stage() -> (World, FrameworkId, FrameworkInfo) {
         holder: NodeId(1),
     };
     let Ok(Outcome::Subscribed { framework }) = world.apply(command).0 else {
-        panic!("it may subscribe");
+        panic!("the subscription failed");
     };
     info.id = Some(framework.clone());
     (world, framework, info)
@@ -69,7 +69,7 @@ fn offer(world: &mut World, framework: &FrameworkId, name: &str) {
 }
 
 #[test]
-fn all_of_it_changes_at_once_and_is_told() {
+fn an_update_is_atomic_and_notifies_the_framework() {
     let (mut world, framework, before) = stage();
     offer(&mut world, &framework, "a");
     let info = FrameworkInfo {
@@ -110,7 +110,7 @@ fn all_of_it_changes_at_once_and_is_told() {
         _ => false,
     };
     assert!(effects.iter().any(revived), "filters of b are cleared");
-    // It is in the snapshot, and gone with the framework.
+    // Constraints survive a snapshot, and are removed with the framework.
     let mut writer = shoal_ledger::Writer::new();
     world.offers.write(&mut writer);
     let mut snapshot = shoal_ledger::Snapshot::open(&writer.finish(world.offers.hash())).unwrap();
@@ -127,14 +127,14 @@ fn all_of_it_changes_at_once_and_is_told() {
 }
 
 #[test]
-fn what_is_the_same_is_told_to_be() {
+fn an_identical_update_reports_no_change() {
     let (mut world, framework, info) = stage();
     offer(&mut world, &framework, "a");
     let (result, effects) = update(&mut world, &framework, info.clone(), Vec::new());
     assert_eq!(result, Ok(Outcome::Updated(Updated::default())));
     assert_eq!(world.offers.offers().count(), 1);
     assert!(!effects.iter().any(|e| matches!(e, Effect::Revived { .. })));
-    // Suppression by a call counts as what was before, not what was said at the subscription.
+    // The update is compared with the current suppression, including SUPPRESS calls.
     let roles = BTreeSet::from([role("a")]);
     let suppress = OffersCommand::Suppressed {
         framework: framework.clone(),
@@ -151,7 +151,7 @@ fn what_is_the_same_is_told_to_be() {
 }
 
 #[test]
-fn what_stays_cannot_be_changed_and_what_makes_no_sense_is_refused() {
+fn invalid_updates_and_changes_to_immutable_fields_are_refused() {
     let (mut world, framework, info) = stage();
     let mut refused = |change: &dyn Fn(&mut FrameworkInfo)| {
         let mut changed = info.clone();
@@ -201,7 +201,7 @@ fn what_stays_cannot_be_changed_and_what_makes_no_sense_is_refused() {
     assert_eq!(result, Err(Refusal::OtherStream(framework)));
 }
 
-/// Source: Mesos, where a framework with MULTI_ROLE may subscribe before it knows in which roles.
+/// As in Mesos, a MULTI_ROLE framework may subscribe without roles.
 #[test]
 fn a_framework_without_roles_gets_offers_once_it_has_some() {
     let (mut world, framework, before) = stage();
@@ -242,7 +242,7 @@ fn a_framework_without_roles_gets_offers_once_it_has_some() {
 }
 
 #[test]
-fn a_subscription_brings_constraints_and_the_next_one_its_own() {
+fn each_subscription_replaces_the_offer_constraints() {
     let (mut world, framework, info) = stage();
     let constraints = vec![RoleConstraints {
         role: role("a"),

@@ -1,4 +1,4 @@
-//! Volumes: made, used, resized and destroyed by operations.
+//! Creating, using, resizing and destroying persistent volumes.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ fn volume(disk: &str, id: &str, shared: bool) -> Resources {
     volume_of(disk, "web", id, shared)
 }
 
-/// The same for any role.
+/// A volume on disk that is reserved for `role`.
 pub fn volume_of(disk: &str, role: &str, id: &str, shared: bool) -> Resources {
     let bare = reserved(disk, role);
     let of = |terms: &Terms| Terms {
@@ -51,7 +51,7 @@ fn with_disk() -> Stage {
     stage
 }
 
-/// Which volumes an agent has, by their numbers.
+/// The numbers of the agent's volumes.
 fn numbers(stage: &Stage) -> Vec<u64> {
     let row = stage.world.offers.agent(stage.agent()).unwrap();
     let terms = row.info.resources.iter().filter_map(|r| r.terms.as_ref());
@@ -144,7 +144,7 @@ fn a_volume_outlives_its_task_and_goes_when_it_is_destroyed() {
 }
 
 #[test]
-fn volumes_of_one_entry_have_numbers_of_their_own() {
+fn volumes_created_in_one_entry_have_distinct_numbers() {
     let mut stage = with_disk();
     let offer = stage.offer();
     let make = |id: &str| operation(None, Change::Create(volume("disk:8", id, false)));
@@ -156,7 +156,7 @@ fn volumes_of_one_entry_have_numbers_of_their_own() {
 }
 
 #[test]
-fn the_data_of_an_agent_that_is_away_cannot_be_destroyed() {
+fn a_volume_on_a_disconnected_agent_cannot_be_destroyed() {
     let mut stage = with_disk();
     let own = volume("disk:8", "v", false);
     does(&mut stage, Change::Create(own.clone()));
@@ -207,7 +207,7 @@ fn a_shared_volume_is_used_by_many_and_destroyed_when_none_does() {
     stage.operator(Change::Destroy(shared)).unwrap();
     assert!(
         stage.world.offers.offer(offer).is_none(),
-        "who was offered it is told"
+        "the volume's offer is rescinded"
     );
     assert!(!stage.total().contains("SHARED"), "{}", stage.total());
     assert_eq!(stage.total(), stage.free());
@@ -262,7 +262,7 @@ fn volumes_grow_and_shrink_within_what_is_reserved() {
         let told = refused(&mut stage, change);
         assert!(told.contains(why), "{told}");
     }
-    // What changed its size is not there for the rest of the accept.
+    // Later steps of the same ACCEPT cannot use a resized volume.
     let offer = stage.offer();
     let steps = vec![
         operation(Some("grow"), grow("disk:50", "disk:14")),
@@ -277,9 +277,9 @@ fn volumes_grow_and_shrink_within_what_is_reserved() {
     );
 }
 
-/// As a framework with several roles launches it: with the offer's resources as they were sent.
+/// A MULTI_ROLE framework copies the offer's resources, including their allocation role.
 #[test]
-fn a_task_that_says_its_role_is_given_its_volume() {
+fn a_task_with_an_allocation_role_is_given_its_volume() {
     let mut stage = with_disk();
     does(&mut stage, Change::Create(volume("disk:64", "v", false)));
     let Step::Launch(plain) = launch(&stage, "t", &volume("disk:64", "v", false)) else {
@@ -298,7 +298,7 @@ fn a_task_that_says_its_role_is_given_its_volume() {
     assert_eq!(volume.map(|v| v.created), numbers(&stage).first().copied());
 }
 
-/// As pods are launched: what their containers share is their executor's.
+/// In a pod, the executor holds the volumes that the containers share.
 #[test]
 fn an_executor_is_given_its_volume() {
     let mut stage = with_disk();
@@ -323,9 +323,8 @@ fn an_executor_is_given_its_volume() {
     assert_eq!(volume.map(|v| v.created), numbers(&stage).first().copied());
 }
 
-/// What is not acknowledged is listed with what it did.
 #[test]
-fn a_done_operation_is_listed_until_it_is_acknowledged() {
+fn a_finished_operation_is_listed_until_it_is_acknowledged() {
     let mut stage = Stage::new(None);
     let change = Change::Reserve(reserved("disk:64", "web"));
     let done = stage.operate(change.clone());

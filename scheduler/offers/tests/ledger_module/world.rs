@@ -1,4 +1,4 @@
-//! A small world around the state: agents that obey it, clocks, and every effect carried out.
+//! The test harness: the state, clocks, and simulated agents that execute its effects.
 //!
 //! Masters, streams and the network are not in here; commands are applied one by one.
 
@@ -42,13 +42,13 @@ pub struct Agent {
     pub resources: Resources,
     pub id: Option<AgentId>,
     pub epoch: Epoch,
-    /// The life of the cluster that it obeyed last.
+    /// The cluster incarnation in its fence.
     pub incarnation: Incarnation,
     pub connected: bool,
     pub tasks: BTreeMap<TaskKey, Known>,
 }
 
-/// The state, its clocks, its agents and what was said.
+/// The state, its clocks and agents, and the command log.
 #[derive(Debug, Default)]
 pub struct World {
     pub offers: Offers,
@@ -63,7 +63,7 @@ pub struct World {
     updates: u128,
 }
 
-/// What a context is made of, to apply the same command again.
+/// An owned `Context`, for replaying a command.
 #[derive(Clone, Debug)]
 pub struct Position {
     pub header: Header,
@@ -179,7 +179,7 @@ impl World {
             .expect("the ledger knows agents of this world only")
     }
 
-    /// What an agent does with a message of its session; without one it hears nothing.
+    /// Delivers a desired state to an agent, if it is connected.
     fn obey(&mut self, agent: AgentId, desired: Desired) {
         let mut own = self.agents.values();
         if !own.any(|own| own.id == Some(agent) && own.connected) {
@@ -218,13 +218,13 @@ impl World {
                 let known = self.agent_of(agent).tasks.remove(&task);
                 assert!(
                     known.is_none_or(|known| known.state.is_terminal()),
-                    "only what has ended is forgotten"
+                    "only terminal tasks are forgotten"
                 );
             }
         }
     }
 
-    /// A session of an agent is opened with what it knows.
+    /// Registers an agent with its current tasks.
     pub fn open(&mut self, name: &str, master: NodeId) -> (Result<Outcome, Refusal>, Vec<Effect>) {
         let agent = self.agents.get_mut(name).expect(name);
         agent.connected = false;
@@ -237,7 +237,7 @@ impl World {
         let hello = Hello {
             info: AgentInfo {
                 node: agent.node,
-                // `a-2` is another node in the place of `a`.
+                // `a-2` is a new node that replaces `a`.
                 name: Name::new(name.split('-').next().unwrap()).unwrap(),
                 http: HostPort::new(&agent.host, 5051),
                 resources: agent.resources.clone(),
@@ -266,7 +266,7 @@ impl World {
     ) -> (Result<Outcome, Refusal>, Vec<Effect>) {
         let hello = Box::new(hello);
         let command = OffersCommand::SessionOpened { hello, master };
-        // The welcome is heard before anything that follows from the session.
+        // The agent must learn its id and epoch before it receives the session's effects.
         let mut trial = self.offers.clone();
         let context = self.position();
         let welcome = trial.apply(&context.context(), command.clone(), &mut Vec::new());
@@ -293,7 +293,7 @@ impl World {
         (result, effects)
     }
 
-    /// An agent's task changes its state; the update waits at the agent.
+    /// Changes a task's state, and queues the update on the agent.
     pub fn progress(&mut self, name: &str, key: &TaskKey, state: TaskState) {
         self.updates += 1;
         let id = UpdateId(self.updates);
@@ -320,7 +320,7 @@ impl World {
         });
     }
 
-    /// An agent sends all that waits.
+    /// Sends all of an agent's queued updates.
     pub fn send(&mut self, name: &str) -> (Result<Outcome, Refusal>, Vec<Effect>) {
         let agent = &self.agents[name];
         let updates = agent
@@ -352,7 +352,7 @@ impl World {
         self.agents.insert(name.to_owned(), agent);
     }
 
-    /// The state that the same commands from the start give.
+    /// Replays the command log on an empty state.
     pub fn replay(&self) -> Offers {
         let mut offers = Offers::new();
         for (context, command) in &self.log {
