@@ -15,7 +15,7 @@ use shoal_api::{
 };
 
 use crate::allocator::NewOffer;
-use crate::command::OffersCommand;
+use crate::model::OffersCommand;
 
 /// The resources of one task. The allocator never offers this kind alone, so a benchmark controls all offers.
 pub fn share() -> Resources {

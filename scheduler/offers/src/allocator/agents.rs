@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use shoal_api::{AgentId, AgentInfo, Amount, Resources};
 
+use super::drf::share::Scalars;
 use super::limits::{MIN_CPUS, MIN_MEM};
-use super::share::Scalars;
 use super::view::AgentView;
 
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use shoal_api::{FrameworkId, Instant, Role};
 
 use super::agents::is_offerable;
-use super::quotas::Bound;
-use super::share::SHARE_UNIT;
+use super::drf::share::SHARE_UNIT;
+use super::eligibility::quotas::Bound;
 use super::{Allocator, Obstacle, View};
 
 /// The allocator's view of one framework.

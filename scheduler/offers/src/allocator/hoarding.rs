@@ -10,8 +10,9 @@ use shoal_api::{AgentId, FrameworkId, Instant, OfferId, Resources};
 
 use super::agents::Agent;
 use super::bitset::Bitset;
+use super::eligibility::quotas;
 use super::limits::HOARDER_PAUSE;
-use super::{Allocator, Obstacle, View, quotas};
+use super::{Allocator, Obstacle, View};
 
 /// When each hoarding framework's penalty expires.
 #[derive(Clone, Debug, Default)]

@@ -13,24 +13,18 @@
 //! - The first eligible client is offered all the free resources that it may use. Other roles' reservations wait for
 //!   the next pass. If a quota withheld resources, the agent is visited again after one second.
 
-mod abilities;
 mod agents;
 mod bitset;
-mod constraints;
+mod drf;
+mod eligibility;
 mod explain;
-mod filters;
 mod hoarding;
 pub mod limits;
-mod minimums;
 mod plan;
 #[cfg(test)]
 mod quota_tests;
-mod quotas;
-mod ranking;
-mod share;
 #[cfg(test)]
 mod tests;
-mod tournament;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,17 +33,17 @@ use std::time::Duration;
 
 use shoal_api::{AgentId, Dice, FrameworkId, Instant, Plant, Plants, Resources, Role};
 
-use abilities::Abilities;
 use agents::{Agent, Agents, Promise, is_offerable, is_remote};
 use bitset::Bitset;
-use constraints::Constraints;
-use filters::Filters;
+use drf::share::{Scalars, Totals};
+use drf::sorter::Ranking;
+use eligibility::capabilities::Abilities;
+use eligibility::constraints::Constraints;
+use eligibility::filters::Filters;
+use eligibility::minimums::Minimums;
+use eligibility::quotas::{self, Bound, Quotas};
 use hoarding::Hoarders;
 use limits::{HELD_INTERVAL, OFFERS_PER_PLAN};
-use minimums::Minimums;
-use quotas::{Bound, Quotas};
-use ranking::Ranking;
-use share::{Scalars, Totals};
 
 pub use explain::{Explanation, Reasons, RoleExplanation};
 pub use plan::{NewOffer, Plan, Report};

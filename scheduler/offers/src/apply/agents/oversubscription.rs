@@ -1,0 +1,172 @@
+//! Oversubscription: resources that are allocated but unused are offered again as revocable. Source: Mesos.
+//!
+//! The agent's estimate becomes part of its total, so offers and tasks use it like any other resource. If the estimate
+//! drops below what tasks hold, none of it is free. The agent measures usage and evicts revocable tasks by itself, with
+//! or without a master.
+
+use std::sync::Arc;
+
+use shoal_api::session::{Hello, TaskReport};
+use shoal_api::{AgentId, OfferId, Resource, Resources, Terms, Value};
+use shoal_ledger::Sealed;
+
+use crate::apply::agents::registration::Merge;
+use crate::model::{AgentRow, Effect, Lent, LentRow, Outcome, Refusal};
+use crate::resources::beyond;
+use crate::state::Offers;
+
+impl Offers {
+    /// An agent's oversubscribed resources. Its tasks may hold more.
+    pub fn lent_by(&self, agent: AgentId) -> Option<&Resources> {
+        self.lent.get(&agent).map(|row| &row.resources)
+    }
+
+    /// Whether the ledger already has this estimate for the agent.
+    pub fn lends(&self, agent: AgentId, said: &Resources) -> bool {
+        let known = self.lent_by(agent);
+        self.agents.get(&agent).is_some_and(|row| {
+            let lent = lendable(said, row);
+            known.map_or(lent.is_empty(), |known| *known == lent)
+        })
+    }
+
+    /// Records an agent's estimate. A lower one rescinds the offers of revocable resources.
+    pub(crate) fn lend(
+        &mut self,
+        lent: &Lent,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let (agent, said) = (lent.agent, &lent.resources);
+        let row = self.in_session(agent, lent.epoch)?;
+        if self.lends(agent, said) {
+            return Ok(Outcome::Done);
+        }
+        let resources = lendable(said, row);
+        let is_less = |before: &Resources| !resources.contains(before);
+        let less = self.lent_by(agent).is_some_and(is_less);
+        if resources.is_empty() {
+            self.lent.remove(&agent);
+        } else {
+            self.lent.insert(agent, LentRow { resources });
+        }
+        if less {
+            self.rescind_lent(agent, effects);
+        }
+        self.fit_lent(agent);
+        effects.push(Effect::AgentChanged { agent });
+        Ok(Outcome::Done)
+    }
+
+    fn rescind_lent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+        let lent = self.offers_on(agent).filter(|row| {
+            let mut resources = row.offer.resources.iter();
+            resources.any(Resource::is_revocable)
+        });
+        let ids: Vec<OfferId> = lent.map(|row| row.offer.id).collect();
+        for id in ids {
+            self.rescind_one(id, effects);
+        }
+    }
+
+    /// Adjusts the agent's free and total revocable resources to its estimate.
+    pub(crate) fn fit_lent(&mut self, agent: AgentId) {
+        let Some(row) = self.agents.get(&agent) else {
+            return;
+        };
+        let (free, fits) = (row.free.revocable(), self.unborrowed(agent, row));
+        if free == fits {
+            return;
+        }
+        let exchange = |resources: &mut Resources| {
+            resources
+                .subtract(&free)
+                .expect("free resources are part of the total");
+            resources
+                .add(&fits)
+                .expect("the estimate was capped at the total");
+        };
+        let mut info = (**row.info.content()).clone();
+        exchange(&mut info.resources);
+        let info = Sealed::new(Arc::new(info));
+        self.change_agent(agent, |row| {
+            row.info = info;
+            exchange(&mut row.free);
+        });
+    }
+
+    /// The oversubscribed resources that are neither offered nor allocated.
+    pub(crate) fn unborrowed(&self, agent: AgentId, row: &AgentRow) -> Resources {
+        let Some(lent) = self.lent_by(agent) else {
+            return Resources::new();
+        };
+        let free = row.free.revocable();
+        let mut out = Resources::new();
+        for resource in &row.info.resources.revocable() {
+            out.add(&beyond(resource, &free))
+                .expect("resource names are distinct");
+        }
+        let mut rest = Resources::new();
+        for resource in lent {
+            rest.add(&beyond(resource, &out))
+                .expect("resource names are distinct");
+        }
+        rest
+    }
+
+    /// Drops a registering agent's estimate if it has restarted or its resources have changed.
+    pub(crate) fn keep_lending(
+        &mut self,
+        agent: AgentId,
+        hello: &Hello,
+        merge: &Merge,
+        effects: &mut Vec<Effect>,
+    ) {
+        let same = |row: &AgentRow| {
+            row.generation == hello.generation && row.info.resources.lasting() == merge.total
+        };
+        let goes_on = self.agents.get(&agent).is_some_and(same);
+        if !goes_on && self.lent.remove(&agent).is_some() {
+            self.rescind_lent(agent, effects);
+        }
+    }
+
+    /// Adds to `total` the revocable resources of the agent's offers, known tasks and newly reported tasks.
+    pub(crate) fn with_borrowed<'a>(
+        &self,
+        agent: AgentId,
+        mut total: Resources,
+        newcomers: impl Iterator<Item = &'a TaskReport>,
+    ) -> Resources {
+        let tasks = self.held_on(agent).filter(|task| task.row.holds());
+        let tasks = tasks.map(|task| &task.row.assignment.spec.resources);
+        let newcomers = newcomers.filter(|report| !report.state.is_terminal());
+        let newcomers = newcomers.map(|report| &report.assignment.spec.resources);
+        let offers = self.offers_on(agent).map(|row| &row.offer.resources);
+        for held in tasks.chain(newcomers).chain(offers) {
+            if !held.is_plain() {
+                total
+                    .add(&held.revocable())
+                    .expect("revocable resources were validated");
+            }
+        }
+        total
+    }
+}
+
+/// The plain scalars of an estimate as revocable resources, capped at the agent's total.
+fn lendable(said: &Resources, row: &AgentRow) -> Resources {
+    let own = row.info.resources.lasting();
+    let terms = Terms {
+        revocable: true,
+        ..Terms::default()
+    };
+    let lent = said.iter().filter_map(|resource| match resource.value {
+        Value::Scalar(amount) if resource.terms.is_none() => {
+            let amount = amount.min(own.scalar(&resource.name));
+            let name = Arc::clone(&resource.name);
+            Some(Resource::on(name, Value::Scalar(amount), terms.clone()))
+        }
+        Value::Scalar(_) | Value::Ranges(_) | Value::Set(_) => None,
+    });
+    Resources::from_list(lent).expect("names are distinct and amounts are not negative")
+}

@@ -1,0 +1,530 @@
+//! Agent registration: reconciles the tasks and resources in a hello with the ledger.
+//!
+//! The whole hello is validated first, so a refused one changes nothing. Frameworks see the same updates as when a
+//! Mesos agent reregisters.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use shoal_api::notice::Notice;
+use shoal_api::session::{Hello, SessionRefusal, TaskReport};
+use shoal_api::task::Assignment;
+use shoal_api::{
+    AgentId, Amount, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, Plants, Reason,
+    RequestId, Resources, TaskKey, TaskState, Timestamp, Value,
+};
+use shoal_ledger::{Header, Sealed};
+
+use crate::apply::tasks::status_updates::ending;
+use crate::compat::{level1, level2};
+use crate::limits;
+use crate::model::{
+    AgentRow, Context, Effect, KillOrder, Report, Standing, TaskRow, Word, notices,
+};
+use crate::resources::{carried_over, fitted, without_resized};
+use crate::state::Offers;
+
+/// The validated plan for a hello.
+pub(crate) struct Merge {
+    /// `None` if the agent needs a new id.
+    pub(crate) agent: Option<AgentId>,
+    pub(crate) epoch: Epoch,
+    pub(crate) registered: Timestamp,
+    /// The configured resources with dynamic reservations and volumes applied, without revocable ones.
+    pub(crate) total: Resources,
+    /// Whether its outstanding offers stay valid.
+    pub(crate) keeps_offers: bool,
+    /// The positions in the hello of the tasks that need a new row, in ascending order.
+    pub(crate) strangers: Vec<usize>,
+    /// Whether launches that never reached the agent are dropped.
+    drops_launches: bool,
+    /// Whether this is the agent's first session since a restore or a recovery.
+    restored: bool,
+}
+
+/// What must fit in a registering agent's resources.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    /// All reservations and all launches must fit.
+    Strict,
+    /// Only running tasks must fit.
+    Shrink,
+}
+
+impl Offers {
+    /// Whether a restored ledger would refuse an agent's resources at `level`, but accept them at the newest level.
+    pub fn needs_newest_level(
+        &self,
+        hello: &Hello,
+        level: FormatLevel,
+        incarnation: Incarnation,
+        origin: Origin,
+    ) -> bool {
+        let plan = |level: FormatLevel| {
+            let header = Header {
+                version: level.0,
+                time: Instant::ZERO,
+                wall: Timestamp::from_nanos(0),
+                principal: None,
+                request: RequestId::default(),
+                lowest: 0,
+            };
+            let context = Context {
+                index: Index(0),
+                position: 0,
+                header: &header,
+                incarnation,
+                origin,
+                plants: Plants::NONE,
+            };
+            self.plan_merge(&context, hello)
+        };
+        level < FormatLevel::NEWEST
+            && matches!(plan(level), Err(SessionRefusal::ResourcesShrunk(_)))
+            && plan(FormatLevel::NEWEST).is_ok_and(|merge| merge.restored)
+    }
+
+    /// Checks a hello against the ledger.
+    pub(crate) fn plan_merge(
+        &self,
+        context: &Context<'_>,
+        hello: &Hello,
+    ) -> Result<Merge, SessionRefusal> {
+        match self.plan_fit(context, hello, Fit::Strict) {
+            Err(SessionRefusal::ResourcesShrunk(_))
+                if !level1::refuses_shrunk_agents(context.header.level()) =>
+            {
+                self.plan_fit(context, hello, Fit::Shrink)
+            }
+            planned => planned,
+        }
+    }
+
+    fn plan_fit(
+        &self,
+        context: &Context<'_>,
+        hello: &Hello,
+        fit: Fit,
+    ) -> Result<Merge, SessionRefusal> {
+        if let Some(id) = hello.agent.filter(|id| self.gone.contains(id)) {
+            return Err(SessionRefusal::Gone(id));
+        }
+        check_amounts(&hello.info.resources)?;
+        if self.must_wait(hello, context.header.level()) {
+            return Err(SessionRefusal::MachineDown);
+        }
+        let (agent, row) = self.find_agent(context, hello)?;
+        if let Some(row) = row
+            && (row.generation, row.hello) >= (hello.generation, hello.number)
+        {
+            return Err(SessionRefusal::Superseded(row.epoch));
+        }
+        let down = hello.agent.and_then(|id| self.down.get(&id));
+        let restored = match (row, down) {
+            (Some(row), _) => row.incarnation < context.incarnation,
+            (None, Some(down)) => down.incarnation < context.incarnation,
+            (None, None) => hello.agent.is_some_and(|id| id.origin != context.origin),
+        };
+        let strangers = self.find_strangers(agent, hello, restored, context.header.level())?;
+        let drops_launches = restored || fit == Fit::Shrink;
+        let mut held = Resources::new();
+        if let Some(agent) = agent {
+            self.hold_after(agent, hello, drops_launches, &mut held)?;
+        }
+        let new = strangers.iter().map(|at| &hello.tasks[*at]);
+        for report in new.filter(|report| !report.state.is_terminal()) {
+            hold(&mut held, &report.assignment.spec.resources)?;
+        }
+        let configured = &hello.info.resources.lasting();
+        let before = down.map_or(configured, |row| &row.resources);
+        let before = row.map_or(before, |row| &row.info.resources);
+        let (lasting, borrowed) = (held.lasting(), held.revocable());
+        check_amounts(&borrowed)?;
+        let before = &without_resized(before, &lasting, context.header.level());
+        let total = match fit {
+            Fit::Strict => carried_over(configured, before, &lasting),
+            Fit::Shrink => fitted(configured, before, &lasting, context.header.level()),
+        };
+        let total = total.and_then(|total| {
+            total.clone().subtract(&lasting)?;
+            total.clone().add(&borrowed)?;
+            Ok(total)
+        });
+        let total =
+            total.map_err(|why| SessionRefusal::ResourcesShrunk(Arc::from(why.to_string())))?;
+        let same = |row: &AgentRow| {
+            let (before, after) = (&*row.info, &hello.info);
+            before.resources.lasting() == total
+                && before.attributes == after.attributes
+                && before.http == after.http
+        };
+        Ok(Merge {
+            agent,
+            epoch: self.last_epoch(context, hello, row).next(),
+            registered: row.map_or(context.wall(), |row| row.registered),
+            // Unknown tasks may hold offered resources, which invalidates the offers.
+            keeps_offers: row.is_some_and(same) && strangers.is_empty(),
+            total,
+            strangers,
+            drops_launches,
+            restored,
+        })
+    }
+
+    /// The highest epoch that the sender of a hello may have had in this incarnation.
+    fn last_epoch(&self, context: &Context<'_>, hello: &Hello, row: Option<&AgentRow>) -> Epoch {
+        let same_life = hello.fence.incarnation == context.incarnation;
+        let obeyed = same_life.then_some(hello.fence.epoch);
+        // An agent that lost its disk during maintenance has neither its id nor its fence.
+        let machine = hello.info.machine().folded();
+        let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
+        let same_place = self.down.iter().filter(|(_, row)| {
+            (row.machine == machine || (by_node && row.node == hello.info.node))
+                && row.incarnation == context.incarnation
+        });
+        let left = same_place.map(|(_, row)| row.epoch).max();
+        let known = row.map(|row| row.epoch);
+        [obeyed, left, known]
+            .into_iter()
+            .flatten()
+            .max()
+            .unwrap_or_default()
+    }
+
+    /// Adds to `held` the resources of the known tasks that stay live after the registration.
+    fn hold_after(
+        &self,
+        agent: AgentId,
+        hello: &Hello,
+        drops_launches: bool,
+        held: &mut Resources,
+    ) -> Result<(), SessionRefusal> {
+        let reports = by_key(&hello.tasks);
+        for task in self.held_on(agent).filter(|task| task.row.holds()) {
+            let ends = match reports.get(task.key) {
+                Some(report) => report.state.is_terminal(),
+                None => end_of_missing(task.row, drops_launches).is_some(),
+            };
+            if !ends {
+                hold(held, &task.row.assignment.spec.resources)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The id that the sender of a hello keeps, and its row if it is registered. `next` is the next id to assign.
+    fn find_agent(
+        &self,
+        context: &Context<'_>,
+        hello: &Hello,
+    ) -> Result<(Option<AgentId>, Option<&AgentRow>), SessionRefusal> {
+        if let Some(id) = self.agent_of(hello.info.node) {
+            return Ok((Some(id), self.agents.get(&id)));
+        }
+        match hello.agent {
+            Some(id) if self.agents.contains(&id) => {
+                let why = format!("agent {id} is of another node");
+                Err(SessionRefusal::Invalid(Arc::from(why)))
+            }
+            // The id is from an incarnation that this ledger does not know, or the agent was removed.
+            Some(id) if id.origin != context.origin || id.number < self.agents_named() => {
+                Ok((Some(id), None))
+            }
+            Some(_) | None => Ok((None, None)),
+        }
+    }
+
+    /// The positions of the reported tasks that need a new row.
+    ///
+    /// A terminal task without a row was already acknowledged, and the agent should forget it. After a restore the
+    /// framework may not have seen its update, so it gets a row unless the ledger lists it as completed.
+    fn find_strangers(
+        &self,
+        agent: Option<AgentId>,
+        hello: &Hello,
+        restored: bool,
+        level: FormatLevel,
+    ) -> Result<Vec<usize>, SessionRefusal> {
+        let invalid = |why: String| Err(SessionRefusal::Invalid(Arc::from(why)));
+        let mut keys: Vec<&TaskKey> = hello.tasks.iter().map(|t| &t.assignment.key).collect();
+        keys.sort_unstable();
+        if let Some(twice) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
+            return invalid(format!("task {} is reported twice", twice[0]));
+        }
+        let mut strangers = Vec::new();
+        for (at, report) in hello.tasks.iter().enumerate() {
+            let key = &report.assignment.key;
+            let row = self.tasks.get(key);
+            if report.updates.iter().any(|update| update.task != *key) {
+                return invalid(format!("task {key} is reported with another task's update"));
+            }
+            if row.is_some_and(|row| Some(row.assignment.agent) != agent) {
+                return invalid(format!("task {key} is of another agent"));
+            }
+            let ended = report.state.is_terminal();
+            // The exit of an unknown executor is not reported.
+            let news = restored
+                && !key.task.is_executor()
+                && !self.completed_frameworks.contains(&key.framework);
+            let is_completed = || {
+                !level2::ends_completed_tasks_again(level)
+                    && (self.completed_tasks.iter()).any(|(_, task)| task.assignment.key == *key)
+            };
+            if row.is_none() && (!ended || (news && !is_completed())) {
+                strangers.push(at);
+            }
+        }
+        // The agent can retry after other tasks have completed.
+        if self.tasks.len() + strangers.len() > limits::TASKS {
+            return Err(SessionRefusal::Unavailable);
+        }
+        Ok(strangers)
+    }
+
+    /// Reconciles all tasks except those that need a new row.
+    pub(crate) fn merge_known(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        hello: &Hello,
+        merge: &Merge,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.merge_missing(context, agent, hello, merge.drops_launches, effects);
+        for (at, report) in hello.tasks.iter().enumerate() {
+            if merge.strangers.binary_search(&at).is_err() {
+                self.merge_report(context, agent, report, effects);
+            }
+        }
+    }
+
+    /// Adds the unknown tasks. Their resources must be free.
+    pub(crate) fn merge_strangers(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        tasks: &[TaskReport],
+        strangers: &[usize],
+        effects: &mut Vec<Effect>,
+    ) {
+        for report in strangers.iter().map(|at| &tasks[*at]) {
+            if !report.state.is_terminal() {
+                let fits = self.reserve(agent, &report.assignment.spec.resources);
+                assert!(fits, "the validated total covers unknown tasks");
+            }
+            self.add_stranger(context, agent, report, effects);
+            self.merge_report(context, agent, report, effects);
+        }
+    }
+
+    /// Adds a reported task as an orphan, or as abandoned if its framework was removed.
+    ///
+    /// The caller then applies a live task's updates as usual. A terminal task gets a row only to deliver its last
+    /// update.
+    fn add_stranger(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        report: &TaskReport,
+        effects: &mut Vec<Effect>,
+    ) {
+        let key = report.assignment.key.clone();
+        let removed = self.completed_frameworks.contains(&key.framework);
+        let assignment = Assignment {
+            agent,
+            ..(*report.assignment).clone()
+        };
+        let since = context.wall();
+        let mut row = TaskRow {
+            assignment: Sealed::new(Arc::new(assignment)),
+            reported: report.state,
+            sequence: 0,
+            statuses: Vec::new(),
+            pending: Vec::new(),
+            kill: removed.then(|| Box::new(KillOrder { grace: None, since })),
+            unreachable_since: None,
+            standing: if removed {
+                Standing::Abandoned
+            } else {
+                Standing::Orphan
+            },
+            launched: since,
+        };
+        let first = report.updates.first().map(|update| update.sequence);
+        if row.holds() {
+            // A sequence of 0 would mean that it may never have been launched.
+            let confirmed = first.map_or(1, |first| first.saturating_sub(1));
+            row.sequence = if report.state == TaskState::Staging {
+                0
+            } else {
+                confirmed
+            };
+        } else {
+            queue_end(context, report, &mut row);
+        }
+        let (state, over) = (row.reported, !row.holds());
+        self.add_task(key.clone(), row);
+        if over {
+            self.tell_head(&key, effects);
+        }
+        notices::task_changed(agent, &key, state, None, effects);
+    }
+
+    /// Terminates the ledger's tasks that the agent does not report, except for pending launches.
+    fn merge_missing(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        hello: &Hello,
+        drops_launches: bool,
+        effects: &mut Vec<Effect>,
+    ) {
+        let reports = by_key(&hello.tasks);
+        let mut ends = Vec::new();
+        for task in self.held_on(agent).filter(|task| task.row.holds()) {
+            if !reports.contains_key(task.key)
+                && let Some(state) = end_of_missing(task.row, drops_launches)
+            {
+                ends.push((task.key.clone(), state));
+            }
+        }
+        for (key, state) in ends {
+            self.change_task(&key, |row| row.unreachable_since = None);
+            let end = ending(context, &key, state);
+            self.advance(context, &key, end, effects);
+        }
+    }
+
+    /// Applies a reported task's new updates, and marks it as reachable again.
+    fn merge_report(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        report: &TaskReport,
+        effects: &mut Vec<Effect>,
+    ) {
+        let key = &report.assignment.key;
+        let Some(row) = self.tasks.get(key) else {
+            notices::runs_changed(agent, key.clone(), effects);
+            return;
+        };
+        let was_unreachable = row.unreachable_since.is_some();
+        if was_unreachable {
+            self.change_task(key, |row| row.unreachable_since = None);
+        }
+        for update in &report.updates {
+            self.take_update(context, agent, update, effects);
+        }
+        self.believe(context, report, effects);
+        let Some(row) = self.tasks.get(key) else {
+            return;
+        };
+        if was_unreachable && row.holds() && !key.task.is_executor() {
+            let word = Word {
+                message: Arc::from("Agent is back"),
+                reason: Reason::AgentReregistered,
+                ..notices::word(context, key, row, row.reported)
+            };
+            let framework = self.frameworks.get(&key.framework);
+            notices::tell(&key.framework, framework, effects, |info| {
+                Notice::Update(word.status(info))
+            });
+            effects.push(Effect::TaskChanged {
+                task: key.clone(),
+                agent,
+                state: row.reported,
+                running: None,
+            });
+        }
+    }
+
+    /// Adopts the agent's state of a task. After a restore, the row may lack updates that were already confirmed.
+    fn believe(&mut self, context: &Context<'_>, report: &TaskReport, effects: &mut Vec<Effect>) {
+        let key = &report.assignment.key;
+        let Some(row) = self.tasks.get(key).filter(|row| row.holds()) else {
+            return;
+        };
+        if report.state.is_terminal() {
+            let end = confirmed_end(context, report);
+            self.advance(context, key, end, effects);
+        } else if row.sequence == 0 && report.state != TaskState::Staging {
+            self.change_task(key, |row| {
+                row.sequence = 1;
+                row.reported = report.state;
+            });
+        } else if (row.reported, report.state) == (TaskState::Starting, TaskState::Running)
+            && !level1::keeps_stale_starting_state(context.header.level())
+        {
+            self.change_task(key, |row| row.reported = report.state);
+        } else if (row.reported, report.state) == (TaskState::Running, TaskState::Starting)
+            && report.assignment.spec.is_standby()
+        {
+            // Only a standby goes back to STARTING, when it returns to idle.
+            self.change_task(key, |row| row.reported = TaskState::Starting);
+        }
+    }
+}
+
+fn by_key(tasks: &[TaskReport]) -> BTreeMap<&TaskKey, &TaskReport> {
+    tasks.iter().map(|t| (&t.assignment.key, t)).collect()
+}
+
+/// The terminal state of a task that its agent does not report, or `None` if it should still be launched.
+///
+/// A task that has run, or was killed or unreachable meanwhile, must never be launched again. After a restore it is
+/// unknown whether a task ran, and after a shrink it may not fit: both set `drops_launches`.
+fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
+    let never_ran = row.sequence == 0;
+    if !never_ran {
+        Some(TaskState::Gone)
+    } else if row.kill.is_some() {
+        Some(TaskState::Killed)
+    } else if drops_launches || row.unreachable_since.is_some() {
+        Some(TaskState::Dropped)
+    } else {
+        None
+    }
+}
+
+/// Queues the terminal update of a task that ended before the ledger knew it.
+fn queue_end(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
+    let end = report.updates.last().filter(|u| u.state.is_terminal());
+    let end = end.map_or_else(|| confirmed_end(context, report), Report::from);
+    row.reported = end.state;
+    row.sequence = end.sequence;
+    row.statuses.push(end.clone());
+    row.pending.push(end);
+}
+
+/// A terminal report for a task whose own update an earlier incarnation confirmed.
+fn confirmed_end(context: &Context<'_>, report: &TaskReport) -> Report {
+    Report {
+        reason: None,
+        message: Arc::from("Found after its end was confirmed"),
+        ..ending(context, &report.assignment.key, report.state)
+    }
+}
+
+/// Bounds an agent's scalars, so that sums over all agents cannot overflow.
+fn check_amounts(resources: &Resources) -> Result<(), SessionRefusal> {
+    let mut sums: BTreeMap<&str, i128> = BTreeMap::new();
+    for resource in resources {
+        if let Value::Scalar(amount) = resource.value {
+            *sums.entry(&resource.name).or_default() += i128::from(amount.0);
+        }
+    }
+    let most = limits::AMOUNT_PER_AGENT;
+    match sums.iter().find(|(_, sum)| **sum > i128::from(most)) {
+        Some((name, _)) => {
+            let most = Amount(most);
+            let why = format!("the agent offers more {name} than {most}, which is the most");
+            Err(SessionRefusal::Invalid(Arc::from(why)))
+        }
+        None => Ok(()),
+    }
+}
+
+fn hold(held: &mut Resources, more: &Resources) -> Result<(), SessionRefusal> {
+    held.add(more)
+        .map_err(|why| SessionRefusal::Invalid(Arc::from(why.to_string())))
+}

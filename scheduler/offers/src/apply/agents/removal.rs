@@ -1,0 +1,231 @@
+//! Agent removal: MARK_AGENT_GONE, and eviction from a full registry.
+//!
+//! As in Mesos, the tasks of a gone agent get one update that needs no acknowledgement, and frameworks that miss it
+//! must reconcile. Unlike in Mesos, tasks that were already terminal still wait for their acknowledgement.
+
+use std::sync::Arc;
+
+use shoal_api::notice::Notice;
+use shoal_api::{AgentId, Reason, Source, TaskKey, TaskState, UpdateId};
+
+use crate::apply::tasks::status_updates::keep_status;
+use crate::limits;
+use crate::model::{
+    AgentRow, Context, Effect, GoneAgent, Outcome, Presence, Refusal, Report, Standing, Word,
+    notices,
+};
+use crate::state::Offers;
+
+/// Source: Mesos.
+const MARKED_GONE: &str = "Agent has been marked gone";
+
+impl Offers {
+    /// Removes an agent permanently. Idempotent.
+    pub(crate) fn mark_gone(
+        &mut self,
+        context: &Context<'_>,
+        agent: AgentId,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        if self.gone.contains(&agent) {
+            return Ok(Outcome::Done);
+        }
+        if let Some(down) = self.down.remove(&agent) {
+            // Its tasks were marked lost when its machine was taken down.
+            let gone = GoneAgent {
+                node: down.node,
+                name: down.name,
+                http: down.http,
+                since: context.wall(),
+                order: self.count(|counters| &mut counters.completed),
+            };
+            self.remember_gone(agent, gone);
+            effects.push(Effect::AgentChanged { agent });
+            return Ok(Outcome::Done);
+        }
+        if !self.agents.contains(&agent) {
+            return Err(Refusal::UnknownAgent(agent));
+        }
+        self.rescind_offers_on(agent, effects);
+        let running: Vec<TaskKey> = self
+            .held_on(agent)
+            .filter(|task| task.row.holds())
+            .map(|task| task.key.clone())
+            .collect();
+        for key in running {
+            self.end_with_agent(context, &key, effects);
+        }
+        let row = self.forget_agent(agent, effects);
+        self.tell_failure(agent, effects);
+        let gone = GoneAgent {
+            node: row.info.node,
+            name: row.info.name.clone(),
+            http: row.info.http.clone(),
+            since: context.wall(),
+            order: self.count(|counters| &mut counters.completed),
+        };
+        self.remember_gone(agent, gone);
+        Ok(Outcome::Done)
+    }
+
+    /// Completes a task as GONE_BY_OPERATOR.
+    fn end_with_agent(&mut self, context: &Context<'_>, key: &TaskKey, effects: &mut Vec<Effect>) {
+        let state = TaskState::GoneByOperator;
+        let report = Report {
+            sequence: 0,
+            id: UpdateId(0),
+            state,
+            source: Source::Master,
+            reason: Some(Reason::AgentRemovedByOperator),
+            message: Arc::from(MARKED_GONE),
+            timestamp: context.wall(),
+            exit: None,
+        };
+        self.change_task(key, |row| {
+            row.unreachable_since = None;
+            row.reported = state;
+            row.pending.clear();
+            keep_status(row, &report);
+        });
+        let row = self.tasks.get(key).expect("the caller found the task");
+        let (agent, abandoned) = (row.assignment.agent, row.standing == Standing::Abandoned);
+        let word = Word {
+            message: Arc::from(MARKED_GONE),
+            reason: Reason::AgentRemovedByOperator,
+            ..notices::word(context, key, row, state)
+        };
+        if !abandoned && !key.task.is_executor() {
+            let framework = self.frameworks.get(&key.framework);
+            notices::tell(&key.framework, framework, effects, |info| {
+                Notice::Update(word.status(info))
+            });
+        }
+        notices::task_changed(agent, key, state, None, effects);
+        effects.push(Effect::FrameworkChanged {
+            framework: key.framework.clone(),
+        });
+        self.complete_task(key, context.wall())
+            .expect("the caller found the task");
+        effects.push(Effect::TaskGone {
+            task: key.clone(),
+            agent,
+        });
+    }
+
+    /// Removes an agent that has no offers or live tasks, and emits the effects.
+    pub(crate) fn forget_agent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) -> AgentRow {
+        let row = self.take_agent(agent);
+        effects.push(Effect::SessionChanged { agent });
+        effects.push(Effect::AgentChanged { agent });
+        row
+    }
+
+    /// If the registry has `most` agents, evicts the longest-unreachable one without tasks. That agent keeps its id if
+    /// it returns.
+    pub(crate) fn make_room_for_agent(&mut self, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+        self.make_room_among(limits::AGENTS, effects)
+    }
+
+    fn make_room_among(&mut self, most: usize, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+        if self.agents.len() < most {
+            return Ok(());
+        }
+        let idle = |id: AgentId| self.held_on(id).next().is_none();
+        let away = self.agents.iter().filter_map(|(id, row)| {
+            let Presence::Unreachable { since } = row.presence else {
+                return None;
+            };
+            idle(*id).then_some((since, *id))
+        });
+        let Some((_, agent)) = away.min() else {
+            return Err(Refusal::TooMany {
+                what: Arc::from("agents"),
+                limit: most as u64,
+            });
+        };
+        self.forget_agent(agent, effects);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::{
+        Epoch, Generation, Incarnation, Index, Instant, Name, NodeId, Origin, Plants, RequestId,
+        Timestamp,
+    };
+    use shoal_ledger::Header;
+
+    use super::*;
+    use crate::{OffersCommand, sample};
+
+    fn apply(offers: &mut Offers, index: u64, command: OffersCommand) -> Outcome {
+        let header = Header {
+            version: 1,
+            time: Instant::from_nanos(index),
+            wall: Timestamp::from_nanos(index as i64),
+            principal: None,
+            request: RequestId {
+                node: NodeId(1),
+                generation: Generation(1),
+                counter: index,
+            },
+            lowest: 0,
+        };
+        let context = Context {
+            index: Index(index),
+            position: 0,
+            header: &header,
+            incarnation: Incarnation(1),
+            origin: Origin(1),
+            plants: Plants::NONE,
+        };
+        let result = offers.apply(&context, command, &mut Vec::new());
+        result.expect("the command is valid")
+    }
+
+    /// Mesos' RegistryGcByCount.
+    #[test]
+    fn a_full_registry_evicts_the_longest_unreachable_agent() {
+        let mut offers = Offers::new();
+        let agents = [1, 2, 3].map(|number: u64| {
+            let name = Name::new(&format!("n{number}")).expect("a name");
+            let hello = sample::hello(NodeId(number.into()), &name);
+            let opened = OffersCommand::SessionOpened {
+                hello: Box::new(hello),
+                master: NodeId(1),
+            };
+            match apply(&mut offers, number, opened) {
+                Outcome::Session { agent, epoch } => (agent, epoch),
+                other => panic!("{other:?}"),
+            }
+        });
+        for (index, (agent, epoch)) in [(10, agents[1]), (20, agents[0])] {
+            lose(&mut offers, index, agent, epoch);
+        }
+        let mut left = |most| {
+            let made = offers.make_room_among(most, &mut Vec::new());
+            let agents: Vec<AgentId> = offers.agents().map(|(id, _)| id).collect();
+            (made.is_ok(), agents)
+        };
+        let [first, _, third] = agents.map(|(agent, _)| agent);
+        assert_eq!(left(4).1.len(), 3);
+        assert_eq!(left(3), (true, vec![first, third]));
+        assert_eq!(left(2), (true, vec![third]));
+        assert_eq!(left(1), (false, vec![third]), "it has a session");
+    }
+
+    fn lose(offers: &mut Offers, index: u64, agent: AgentId, epoch: Epoch) {
+        let closed = OffersCommand::SessionClosed {
+            agent,
+            epoch,
+            restarting: None,
+        };
+        apply(offers, index, closed);
+        apply(
+            offers,
+            index + 1,
+            OffersCommand::LeaseEnded { agent, epoch },
+        );
+    }
+}

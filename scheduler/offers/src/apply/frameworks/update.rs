@@ -1,0 +1,143 @@
+//! UPDATE_FRAMEWORK: atomically replaces a framework's info and offer constraints on its current stream.
+//!
+//! As in Mesos, constraints affect only new offers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::call::FrameworkUpdate;
+use shoal_api::constraint::{OfferConstraints, RoleConstraints};
+use shoal_api::notice::Notice;
+use shoal_api::{FrameworkId, FrameworkInfo, OfferId, Role, StreamId};
+use shoal_ledger::Sealed;
+
+use crate::apply::frameworks::subscription::check_info;
+use crate::model::{ConstraintsRow, Effect, FrameworkRow, Outcome, Refusal, Updated, notices};
+use crate::state::Offers;
+
+impl Offers {
+    pub(crate) fn update_framework(
+        &mut self,
+        framework: &FrameworkId,
+        stream: StreamId,
+        update: FrameworkUpdate,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let before = self.check_stream(framework, stream)?.clone();
+        let FrameworkUpdate {
+            mut info,
+            constraints,
+        } = update;
+        info.id = Some(framework.clone());
+        check_info(&info)?;
+        check_unchanged(&before.info, &info)?;
+        check_constraints(&info.roles, &constraints)?;
+        let revived: BTreeSet<Role> = before
+            .suppressed
+            .difference(&info.suppressed)
+            .cloned()
+            .collect();
+        let suppressed = info
+            .suppressed
+            .difference(&before.suppressed)
+            .cloned()
+            .collect();
+        let changed = FrameworkInfo {
+            suppressed: before.info.suppressed.clone(),
+            ..info.clone()
+        } != **before.info.content();
+        let row = FrameworkRow {
+            suppressed: info.suppressed.clone(),
+            info: Sealed::new(Arc::new(info)),
+            ..before
+        };
+        let told = Arc::clone(row.info.content());
+        self.put_framework(framework, row);
+        self.put_constraints(framework, constraints);
+        notices::tell(framework, self.frameworks.get(framework), effects, |_| {
+            Notice::Changed(Arc::clone(&told))
+        });
+        self.rescind_roles_given_up(framework, &told.roles, effects);
+        let revived: BTreeSet<Role> = revived.intersection(&told.roles).cloned().collect();
+        if !revived.is_empty() {
+            effects.push(Effect::Revived {
+                framework: framework.clone(),
+                roles: revived.clone(),
+            });
+        }
+        effects.push(Effect::FrameworkChanged {
+            framework: framework.clone(),
+        });
+        Ok(Outcome::Updated(Updated {
+            info: changed,
+            suppressed,
+            revived: revived.into_iter().collect(),
+        }))
+    }
+
+    fn rescind_roles_given_up(
+        &mut self,
+        framework: &FrameworkId,
+        roles: &BTreeSet<Role>,
+        effects: &mut Vec<Effect>,
+    ) {
+        let gone = self.offers_of(framework);
+        let gone = gone.filter(|row| !roles.contains(&row.offer.role));
+        let gone: Vec<OfferId> = gone.map(|row| row.offer.id).collect();
+        for id in gone {
+            self.rescind_one(id, effects);
+        }
+    }
+
+    pub(crate) fn put_constraints(
+        &mut self,
+        framework: &FrameworkId,
+        constraints: OfferConstraints,
+    ) {
+        if constraints.is_empty() {
+            self.constraints.remove(framework);
+        } else {
+            let row = ConstraintsRow { constraints };
+            self.constraints.insert(framework.clone(), row);
+        }
+    }
+
+    /// A framework's offer constraints. Empty means that it accepts every agent.
+    pub fn constraints_of(&self, framework: &FrameworkId) -> &[RoleConstraints] {
+        let row = self.constraints.get(framework);
+        row.map_or(&[][..], |row| &row.constraints)
+    }
+}
+
+/// Checks that the constraints name only the framework's roles, each at most once.
+pub(crate) fn check_constraints(
+    roles: &BTreeSet<Role>,
+    constraints: &[RoleConstraints],
+) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    for RoleConstraints { role, .. } in constraints {
+        if !roles.contains(role) || !seen.insert(role) {
+            let why = format!("offer constraints of role {role}, which the framework has not once");
+            return Err(Refusal::InvalidFramework(Arc::from(why)));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects changes to immutable fields. The API layer compares the fields that are opaque to the ledger.
+fn check_unchanged(before: &FrameworkInfo, after: &FrameworkInfo) -> Result<(), Refusal> {
+    let invalid = |why: String| {
+        let text = format!("FrameworkInfo update is not valid: {why}");
+        Err(Refusal::InvalidUpdate(Arc::from(text)))
+    };
+    if before.principal != after.principal {
+        return invalid("Changing framework's principal is not allowed.".to_owned());
+    }
+    if before.user != after.user {
+        return invalid(format!(
+            "Updating 'FrameworkInfo.user' is unsupported; attempted to update from '{}' to '{}'",
+            before.user, after.user
+        ));
+    }
+    Ok(())
+}

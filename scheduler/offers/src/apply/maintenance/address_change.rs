@@ -1,0 +1,121 @@
+//! Keeps an entry of the maintenance schedule with its agent when addresses change.
+//!
+//! The schedule names machines by address. If another agent takes that address, the entry is *parked*: it has the id
+//! of its agent as its hostname, until that agent returns or the maintenance ends.
+
+use std::sync::Arc;
+
+use shoal_api::session::Hello;
+use shoal_api::{AgentId, HostPort, Machine};
+
+use crate::model::Effect;
+use crate::state::Offers;
+
+/// The key of an agent's parked entry.
+fn parked(agent: AgentId) -> Machine {
+    let (hostname, ip) = (Arc::from(agent.to_string()), Arc::from(""));
+    Machine { hostname, ip }.folded()
+}
+
+/// Where the ledger last saw the sender of a hello.
+struct Previous {
+    agent: AgentId,
+    machine: Machine,
+    http: HostPort,
+}
+
+impl Offers {
+    fn previous(&self, hello: &Hello) -> Option<Previous> {
+        let node = hello.info.node;
+        let (agent, machine, http) = match self.agent_of(node) {
+            Some(agent) => {
+                let info = &self.agents.get(&agent)?.info;
+                (agent, info.machine().folded(), info.http.clone())
+            }
+            None => {
+                let (agent, row) = self.down_agents().find(|(_, row)| row.node == node)?;
+                (agent, row.machine.clone(), row.http.clone())
+            }
+        };
+        Some(Previous {
+            agent,
+            machine,
+            http,
+        })
+    }
+
+    /// The agent whose address the sender of a hello has taken.
+    fn displaced(&self, hello: &Hello, previous: &Previous) -> Option<AgentId> {
+        let machine = Some(hello.info.machine().folded()).filter(|it| *it != previous.machine)?;
+        let has_address = |id: &AgentId| {
+            self.agents
+                .get(id)
+                .is_some_and(|row| row.info.http == hello.info.http)
+        };
+        let down = self.down_agents().filter(|(_, row)| row.machine == machine);
+        let mut all = self
+            .agents_at(&machine)
+            .filter(has_address)
+            .chain(down.map(|(id, _)| id));
+        all.next()
+    }
+
+    /// The keys under which the schedule may have an entry for the sender of a hello.
+    pub(crate) fn schedule_keys(&self, hello: &Hello) -> Vec<Machine> {
+        let current = hello.info.machine().folded();
+        let Some(previous) = self.previous(hello) else {
+            return vec![current];
+        };
+        let current = self
+            .displaced(hello, &previous)
+            .is_none()
+            .then_some(current);
+        [parked(previous.agent), previous.machine]
+            .into_iter()
+            .chain(current)
+            .collect()
+    }
+
+    /// Updates the schedule for an accepted hello. The agent's row must still have its previous address.
+    pub(crate) fn move_maintenance(&mut self, hello: &Hello, effects: &mut Vec<Effect>) {
+        let Some(previous) = self.previous(hello).filter(|_| !self.machines.is_empty()) else {
+            return;
+        };
+        let current = hello.info.machine();
+        if let Some(other) = self.displaced(hello, &previous) {
+            self.rename_machine(&current.folded(), &parked(other), effects);
+        }
+        let is_successor = |id: AgentId| {
+            let row = self.agents.get(&id).filter(|_| id != previous.agent);
+            row.is_some_and(|row| row.info.http == previous.http && !row.is_unreachable())
+        };
+        // An entry at an address that another agent has taken belongs to that agent.
+        let is_taken = self.agents_at(&previous.machine).any(is_successor);
+        for from in [parked(previous.agent)]
+            .into_iter()
+            .chain((!is_taken).then_some(previous.machine))
+        {
+            if !self.machines.contains(&current.folded()) {
+                self.rename_machine(&from, &current, effects);
+            }
+        }
+    }
+
+    fn rename_machine(&mut self, from: &Machine, to: &Machine, effects: &mut Vec<Effect>) {
+        let Some(mut row) = self.machines.remove(from) else {
+            return;
+        };
+        row.machine = to.clone();
+        self.machines.insert(to.folded(), row);
+        let down = self.down_agents().filter(|(_, row)| row.machine == *from);
+        let down: Vec<AgentId> = down.map(|(id, _)| id).collect();
+        for agent in down {
+            self.down.update(&agent, |row| row.machine = to.folded());
+        }
+        let agents: Vec<AgentId> = self.agents_at(from).chain(self.agents_at(to)).collect();
+        for agent in agents {
+            self.rescind_offers_on(agent, effects);
+            self.forget_answers_on(agent);
+        }
+    }
+}

@@ -1,0 +1,287 @@
+//! Making, declining and rescinding offers; SUPPRESS and REVIVE.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::call::Filters;
+use shoal_api::notice::Notice;
+use shoal_api::offer::{Offer, Offered};
+use shoal_api::{AgentId, AgentInfo, FrameworkId, OfferId, Plant, Resources, Role, StreamId};
+
+use crate::allocator::NewOffer;
+use crate::limits;
+use crate::model::{Context, Dropped, Effect, OfferRow, Outcome, Refusal, RescindCause, notices};
+use crate::resources::is_for;
+use crate::state::Offers;
+
+/// The new offers of one framework.
+type Batch = (FrameworkId, Vec<Offered>);
+
+impl Offers {
+    /// An offer as its framework receives it. `None` if its agent is unknown.
+    pub fn offered(&self, offer: Offer) -> Option<Offered> {
+        let agent = Arc::clone(self.agent(offer.agent)?.info.content());
+        Some(self.describe(offer, agent))
+    }
+
+    fn describe(&self, offer: Offer, agent: Arc<shoal_api::AgentInfo>) -> Offered {
+        Offered {
+            unavailability: self.unavailability(offer.agent),
+            executors: self.executors_on(offer.agent, &offer.framework),
+            agent,
+            offer: Arc::new(offer),
+        }
+    }
+
+    /// Makes the planned offers that are still valid. The allocator planned them from an older state.
+    pub(crate) fn make_offers(
+        &mut self,
+        context: &Context<'_>,
+        plan: Vec<NewOffer>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let planned = plan.len();
+        // One for each offer, and two for their framework.
+        effects.reserve(planned.min(limits::OFFERS_PER_COMMAND) + 2);
+        let mut batches: Vec<Batch> = Vec::new();
+        let (first, mut made) = (self.offers_counted(), 0_u32);
+        let mut ceilings = self.ceilings();
+        for new in plan.into_iter().take(limits::OFFERS_PER_COMMAND) {
+            let Some((framework, info)) = self.still_fits(&new) else {
+                continue;
+            };
+            let admitted = ceilings.admit(&new.role, &new.resources);
+            if !admitted || !self.reserve(new.agent, &new.resources) {
+                continue;
+            }
+            ceilings.add(&new.role, &new.resources);
+            let offer = Offer {
+                id: OfferId {
+                    origin: context.origin,
+                    number: first + u64::from(made),
+                },
+                framework,
+                agent: new.agent,
+                role: new.role,
+                resources: new.resources,
+            };
+            made += 1;
+            if context.plants.has(Plant::OfferWithoutReserving) {
+                self.release(offer.agent, &offer.resources);
+            }
+            self.add_offer(OfferRow {
+                offer: offer.clone(),
+                made: context.now(),
+            });
+            effects.push(Effect::AgentChanged { agent: offer.agent });
+            let offered = self.describe(offer, info);
+            let framework = &offered.offer.framework;
+            match batches.iter_mut().find(|(to, _)| to == framework) {
+                Some((_, batch)) => batch.push(offered),
+                None => batches.push((framework.clone(), vec![offered])),
+            }
+        }
+        self.count_many(|counters| &mut counters.offer, u64::from(made));
+        for (framework, batch) in batches {
+            let row = self.frameworks.get(&framework);
+            notices::tell(&framework, row, effects, |_| Notice::Offers(batch));
+            effects.push(Effect::FrameworkChanged { framework });
+        }
+        Ok(Outcome::OffersMade {
+            made,
+            skipped: (planned - made as usize) as u32,
+        })
+    }
+
+    /// Revalidates a planned offer. Returns the framework id from the row, so that all rows share one string.
+    fn still_fits(&self, new: &NewOffer) -> Option<(FrameworkId, Arc<AgentInfo>)> {
+        let framework = self.frameworks.get(&new.framework)?;
+        let wanted = framework.stream().is_some()
+            && framework.info.roles.contains(&new.role)
+            && !framework.suppressed.contains(&new.role);
+        let agent = self.agents.get(&new.agent)?;
+        let fits = wanted
+            && agent.has_room()
+            && !self.orders.contains(&new.agent)
+            && !new.resources.is_empty()
+            && is_for(&new.resources, &new.role);
+        let id = framework.info.id.clone()?;
+        fits.then(|| (id, Arc::clone(agent.info.content())))
+    }
+
+    /// DECLINE. Ignores unknown offers and those of other frameworks.
+    pub(crate) fn decline(
+        &mut self,
+        context: &Context<'_>,
+        framework: &FrameworkId,
+        stream: StreamId,
+        offers: &[OfferId],
+        filters: Filters,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        self.check_stream(framework, stream)?;
+        for id in offers.iter().take(limits::OFFERS_PER_CALL) {
+            let own = |row: &OfferRow| row.offer.framework == *framework;
+            if !self.offers.get(id).is_some_and(own) {
+                continue;
+            }
+            let offer = self.take_offer(*id).expect("the offer was found").offer;
+            if context.plants.has(Plant::DeclineTwice) {
+                self.release(offer.agent, &offer.resources);
+            }
+            self.give_back(
+                framework,
+                offer.agent,
+                &offer.role,
+                &offer.resources,
+                filters,
+                effects,
+            );
+        }
+        Ok(Outcome::Done)
+    }
+
+    /// Frees the unused resources of removed offers, and installs a decline filter for them.
+    pub(crate) fn give_back(
+        &mut self,
+        framework: &FrameworkId,
+        agent: AgentId,
+        role: &Role,
+        resources: &Resources,
+        filters: Filters,
+        effects: &mut Vec<Effect>,
+    ) {
+        if resources.is_empty() {
+            return;
+        }
+        self.release(agent, resources);
+        if !filters.refuse.is_zero() {
+            effects.push(Effect::Refused {
+                framework: framework.clone(),
+                role: role.clone(),
+                agent,
+                resources: resources.clone(),
+                refuse: filters.refuse.min(limits::REFUSE_MOST),
+            });
+        }
+        effects.push(Effect::AgentChanged { agent });
+        effects.push(Effect::FrameworkChanged {
+            framework: framework.clone(),
+        });
+    }
+
+    /// Rescinds offers and notifies their frameworks.
+    pub(crate) fn rescind(
+        &mut self,
+        offers: &[OfferId],
+        cause: RescindCause,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        for id in offers.iter().take(limits::OFFERS_PER_COMMAND) {
+            let row = self
+                .offers
+                .get(id)
+                .filter(|_| cause == RescindCause::Hoarded);
+            effects.extend(row.map(|row| Effect::Hoarded {
+                framework: row.offer.framework.clone(),
+                agent: row.offer.agent,
+                resources: row.offer.resources.clone(),
+            }));
+            self.rescind_one(*id, effects);
+        }
+        Ok(Outcome::Done)
+    }
+
+    pub(crate) fn rescind_one(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
+        let Some(OfferRow { offer, .. }) = self.take_offer(id) else {
+            self.recall_inverse_offer(id, effects);
+            return;
+        };
+        self.release(offer.agent, &offer.resources);
+        let row = self.frameworks.get(&offer.framework);
+        notices::tell(&offer.framework, row, effects, |_| Notice::Rescind(id));
+        effects.push(Effect::AgentChanged { agent: offer.agent });
+        effects.push(Effect::FrameworkChanged {
+            framework: offer.framework,
+        });
+    }
+
+    /// Rescinds all of an agent's offers and inverse offers.
+    pub(crate) fn rescind_offers_on(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+        let ids: Vec<OfferId> = self.offers_on(agent).map(|row| row.offer.id).collect();
+        for id in ids {
+            self.rescind_one(id, effects);
+        }
+        self.recall_inverse_offers_on(agent, effects);
+    }
+
+    /// Removes a framework's offers without RESCIND events, because the stream that received them is gone.
+    pub(crate) fn withdraw_offers_of(
+        &mut self,
+        framework: &FrameworkId,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.withdraw_inverse_offers_of(framework);
+        let ids: Vec<OfferId> = self.offers_of(framework).map(|row| row.offer.id).collect();
+        for id in ids {
+            let offer = self.take_offer(id).expect("indexed offers exist").offer;
+            self.release(offer.agent, &offer.resources);
+            effects.push(Effect::AgentChanged { agent: offer.agent });
+        }
+    }
+
+    /// SUPPRESS. Outstanding offers stay valid.
+    pub(crate) fn suppress(
+        &mut self,
+        framework: &FrameworkId,
+        stream: StreamId,
+        roles: BTreeSet<Role>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let row = self.check_stream(framework, stream)?;
+        if !roles.is_subset(&row.info.roles) {
+            return Ok(Outcome::Dropped(Dropped::ForeignRole));
+        }
+        self.frameworks.update(framework, |row| {
+            if roles.is_empty() {
+                row.suppressed = row.info.roles.clone();
+            } else {
+                row.suppressed.extend(roles);
+            }
+        });
+        effects.push(Effect::FrameworkChanged {
+            framework: framework.clone(),
+        });
+        Ok(Outcome::Done)
+    }
+
+    /// REVIVE. Also clears the filters on inverse offers.
+    pub(crate) fn revive(
+        &mut self,
+        framework: &FrameworkId,
+        stream: StreamId,
+        roles: BTreeSet<Role>,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let row = self.check_stream(framework, stream)?;
+        if !roles.is_subset(&row.info.roles) {
+            return Ok(Outcome::Dropped(Dropped::ForeignRole));
+        }
+        self.frameworks.update(framework, |row| {
+            if roles.is_empty() {
+                row.suppressed.clear();
+            } else {
+                row.suppressed.retain(|role| !roles.contains(role));
+            }
+        });
+        self.ask_again(framework);
+        effects.push(Effect::Revived {
+            framework: framework.clone(),
+            roles,
+        });
+        effects.push(Effect::FrameworkChanged {
+            framework: framework.clone(),
+        });
+        Ok(Outcome::Done)
+    }
+}

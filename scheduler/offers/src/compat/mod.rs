@@ -1,0 +1,4 @@
+//! Apply rules of earlier format levels.
+
+pub(crate) mod level1;
+pub(crate) mod level2;

@@ -1,0 +1,90 @@
+//! The allocator's read-only view of the state.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_api::constraint::RoleConstraints;
+use shoal_api::{AgentId, FrameworkId, FrameworkInfo, Quota, Role, Weight};
+
+use crate::allocator::{AgentView, FrameworkView, QuotaView, Used, View};
+use crate::state::Offers;
+use crate::state::query::least_role;
+
+static NO_ROLES: BTreeSet<Role> = BTreeSet::new();
+
+impl View for Offers {
+    fn agent_ids(&self) -> Vec<AgentId> {
+        self.agents.iter().map(|(id, _)| *id).collect()
+    }
+
+    fn framework_ids(&self) -> Vec<FrameworkId> {
+        let known = self.frameworks.iter().map(|(id, _)| id);
+        let using = self.derived.used.iter().map(|((id, _), _)| id);
+        let all: BTreeSet<&FrameworkId> = known.chain(using).collect();
+        all.into_iter().cloned().collect()
+    }
+
+    fn agent(&self, id: AgentId) -> Option<AgentView<'_>> {
+        let row = self.agents.get(&id)?;
+        Some(AgentView {
+            info: row.info.content(),
+            counted: !row.is_unreachable(),
+            connected: row.has_room() && !self.orders.contains(&id),
+            free: row.free.clone(),
+        })
+    }
+
+    fn framework(&self, id: &FrameworkId) -> Option<FrameworkView<'_>> {
+        let used: Vec<_> = self
+            .derived
+            .used
+            .range((id.clone(), least_role())..)
+            .take_while(|((framework, _), _)| framework == id)
+            .map(|((_, role), usage)| Used {
+                role: role.clone(),
+                all: usage.quantities.to_resources(),
+                apart: usage.apart.to_resources(),
+            })
+            .collect();
+        if let Some(row) = self.frameworks.get(id) {
+            return Some(FrameworkView {
+                info: &row.info,
+                suppressed: &row.suppressed,
+                connected: row.stream().is_some(),
+                used,
+            });
+        }
+        if used.is_empty() {
+            return None;
+        }
+        let info: &FrameworkInfo = match self.completed_frameworks.get(id) {
+            Some(row) => &row.info,
+            None => return None,
+        };
+        Some(FrameworkView {
+            info,
+            suppressed: &NO_ROLES,
+            connected: false,
+            used,
+        })
+    }
+
+    fn constraints(&self, framework: &FrameworkId) -> &[RoleConstraints] {
+        self.constraints_of(framework)
+    }
+
+    fn quotas(&self) -> Vec<QuotaView> {
+        let quotas = self.quotas();
+        let view = |(role, quota): (&Role, &Quota)| QuotaView {
+            role: role.clone(),
+            guarantees: quota.guarantees.clone(),
+            limits: quota.limits.clone(),
+            reserved: self.reserved_for(role),
+        };
+        quotas.map(view).collect()
+    }
+
+    fn weights(&self) -> BTreeMap<Role, Weight> {
+        let rows = self.weights.iter();
+        rows.map(|(role, row)| (role.clone(), row.weight)).collect()
+    }
+}
