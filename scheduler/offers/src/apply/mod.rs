@@ -10,6 +10,7 @@ pub(crate) mod roles;
 mod tasks;
 
 use shoal_api::notice::Notice;
+use shoal_api::operation::Step;
 use shoal_api::{FrameworkId, StreamId};
 
 use crate::model::{Context, Effect, OffersCommand, Outcome, Refusal, notices};
@@ -109,7 +110,12 @@ impl Offers {
                 ..
             } => {
                 let info = self.check_stream(&framework, stream)?.info.clone();
-                self.accept(context, &info, &offers, launches, filters, effects)
+                let steps: Vec<_> = launches
+                    .into_iter()
+                    .map(Box::new)
+                    .map(Step::Launch)
+                    .collect();
+                Ok(self.accept(context, &info, &offers, &steps, filters, effects))
             }
             OffersCommand::Suppressed {
                 framework,
@@ -194,7 +200,7 @@ impl Offers {
                 claim: _,
             } => {
                 let info = self.check_stream(&framework, stream)?.info.clone();
-                Ok(self.accept_steps(context, &info, &offers, steps, filters, effects))
+                Ok(self.accept(context, &info, &offers, &steps, filters, effects))
             }
             OffersCommand::OperationAcknowledged {
                 framework,

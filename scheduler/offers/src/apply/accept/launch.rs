@@ -1,10 +1,8 @@
-//! An accept: offers become tasks, or typed refusals.
-//!
-//! Source: facts 3.9 to 3.20, as far as LAUNCH goes.
+//! LAUNCH: turns pooled resources into tasks.
 
 use std::sync::Arc;
 
-use shoal_api::call::{AgentName, Filters, Launch};
+use shoal_api::call::{AgentName, Launch};
 use shoal_api::check::Findings;
 use shoal_api::limits::TASKS_PER_ACCEPT;
 use shoal_api::notice::Notice;
@@ -15,11 +13,8 @@ use shoal_api::{
 };
 use shoal_ledger::Sealed;
 
-use crate::apply::accept::with_volumes;
 use crate::limits;
-use crate::model::{
-    AgentRow, Context, Effect, OfferRow, Outcome, Refusal, Standing, TaskRow, Word, notices,
-};
+use crate::model::{Context, Effect, Standing, TaskRow, Word, notices};
 use crate::state::Offers;
 
 /// The subject of Mesos's message about insufficient resources, for a task outside a group.
@@ -96,64 +91,6 @@ impl Rejection {
 }
 
 impl Offers {
-    pub(crate) fn accept(
-        &mut self,
-        context: &Context<'_>,
-        info: &Sealed<FrameworkInfo>,
-        offers: &[Result<OfferId, Arc<str>>],
-        launches: Vec<Launch>,
-        filters: Filters,
-        effects: &mut Vec<Effect>,
-    ) -> Result<Outcome, Refusal> {
-        let framework = info.id.clone().expect("a row's framework has an id");
-        if let Err(why) = self.check_offers(&framework, offers) {
-            self.discard(&framework, offers, effects);
-            let refused = launches.iter().map(Launch::tasks).sum::<usize>() as u32;
-            for launch in launches {
-                let rejection = Rejection {
-                    state: TaskState::Dropped,
-                    reason: Reason::InvalidOffers,
-                    message: format!("Task launched with invalid offers: {why}"),
-                };
-                self.reject(context, &framework, &launch, rejection, effects);
-            }
-            return Ok(Outcome::Accepted {
-                launched: Vec::new(),
-                refused,
-            });
-        }
-        let mut pool = self.pool_to_launch(offers);
-        pool.launched.reserve_exact(launches.len());
-        let mut refused = 0;
-        for launch in launches {
-            let launch = with_volumes(&launch, &pool.left).unwrap_or(launch);
-            if let Err(rejection) = self.place(context, info, &launch, &mut pool, effects) {
-                refused += launch.tasks() as u32;
-                self.reject(context, &framework, &launch, rejection, effects);
-            }
-        }
-        for task in &pool.launched {
-            effects.push(Effect::TaskChanged {
-                task: task.clone(),
-                agent: pool.agent,
-                state: TaskState::Staging,
-                running: None,
-            });
-        }
-        let Pool {
-            agent,
-            role,
-            left,
-            launched,
-            counted,
-        } = pool;
-        if let Some(over) = counted {
-            self.derived.settle(&framework, &role, &left, over);
-        }
-        self.give_back(&framework, agent, &role, &left, filters, effects);
-        Ok(Outcome::Accepted { launched, refused })
-    }
-
     /// Validates a launch and adds its tasks.
     pub(crate) fn place(
         &mut self,
@@ -227,88 +164,6 @@ impl Offers {
                 offer.id, offer.agent, first.agent
             )),
         }
-    }
-
-    /// Frees the framework's outstanding offers in an invalid list, without a decline filter.
-    pub(crate) fn discard(
-        &mut self,
-        framework: &FrameworkId,
-        offers: &[Result<OfferId, Arc<str>>],
-        effects: &mut Vec<Effect>,
-    ) {
-        let unfiltered = Filters {
-            refuse: std::time::Duration::ZERO,
-        };
-        for id in offers.iter().flatten() {
-            let own = self.offers.get(id).map(|row| &row.offer.framework) == Some(framework);
-            if !own {
-                continue;
-            }
-            let offer = self.take_offer(*id).expect("the offer was found").offer;
-            let (agent, role) = (offer.agent, &offer.role);
-            self.give_back(
-                framework,
-                agent,
-                role,
-                &offer.resources,
-                unfiltered,
-                effects,
-            );
-        }
-    }
-
-    /// The pool of an accept that does nothing but launch. What its framework uses is then settled once, and not with
-    /// each offer and each task: mostly it stays what it was. Volumes can be used twice, so there it is not so simple.
-    fn pool_to_launch(&mut self, offers: &[Result<OfferId, Arc<str>>]) -> Pool {
-        let is_plain = |id: &OfferId| {
-            let row = self.offers.get(id);
-            row.is_some_and(|row| row.offer.resources.is_plain())
-        };
-        let are_plain = offers.iter().flatten().all(is_plain);
-        if !are_plain {
-            return self.pool(offers, Offers::take_offer);
-        }
-        Pool {
-            counted: Some(offers.len() as i64),
-            ..self.pool(offers, Offers::use_offer)
-        }
-    }
-
-    /// Takes checked offers in one of two ways, and merges their resources.
-    pub(crate) fn pool(
-        &mut self,
-        offers: &[Result<OfferId, Arc<str>>],
-        take: fn(&mut Offers, OfferId) -> Option<OfferRow>,
-    ) -> Pool {
-        let mut pool: Option<Pool> = None;
-        for id in offers.iter().flatten() {
-            let offer = take(self, *id).expect("the offers were checked").offer;
-            match &mut pool {
-                None => {
-                    pool = Some(Pool {
-                        agent: offer.agent,
-                        role: offer.role,
-                        left: offer.resources,
-                        launched: Vec::new(),
-                        counted: None,
-                    });
-                }
-                Some(pool) => pool
-                    .left
-                    .add(&offer.resources)
-                    .expect("offers of one agent do not overlap"),
-            }
-        }
-        let pool = pool.expect("at least one offer was checked");
-        // `invariants` checks this too. In release builds it would cost a lookup for every ACCEPT.
-        debug_assert!(
-            self.agents
-                .get(&pool.agent)
-                .is_some_and(AgentRow::is_connected),
-            "disconnected agent {} has an outstanding offer",
-            pool.agent
-        );
-        pool
     }
 
     /// Validates a command task, in the same order as Mesos.

@@ -1,79 +1,83 @@
-//! An accept with operations: its steps in order, on what is left of its offers.
+//! ACCEPT: merges the offers into a pool, applies launches and operations to it in order, and frees the rest.
 //!
-//! An accept that only launches has a way of its own, in `accept`.
+//! Behaviour and messages follow Mesos.
 
 mod executors;
 mod launch;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_api::call::{Filters, Launch};
 use shoal_api::operation::{Operation, Step};
 use shoal_api::{
     FrameworkId, FrameworkInfo, OfferId, Reason, Resource, Resources, TaskSpec, TaskState, Terms,
 };
-use shoal_ledger::Sealed;
 
 use crate::apply::accept::launch::{Pool, Rejection};
-use crate::apply::operations::{UNFILTERED, Usable};
-use crate::model::{ChangeRow, Context, Effect, Operated, Outcome};
+use crate::apply::operations::Usable;
+use crate::model::{AgentRow, ChangeRow, Context, Effect, Operated, Outcome};
 use crate::state::Offers;
 
-/// The state of an ACCEPT between its steps.
-struct Progress {
-    pool: Pool,
+/// Lets the resources be offered again immediately.
+const UNFILTERED: Filters = Filters {
+    refuse: Duration::ZERO,
+};
+
+/// The resources that the operations of one ACCEPT produced. They get no decline filter.
+#[derive(Default)]
+struct Converted {
     /// The name and terms of each resource that an operation produced.
     made: BTreeSet<(Arc<str>, Option<Arc<Terms>>)>,
     /// Converted resources that later steps may not use.
     later: Resources,
-    refused: u32,
+}
+
+impl Converted {
+    /// Splits the unused resources into those that were offered and those that operations produced.
+    fn split(&self, left: Resources) -> (Resources, Resources) {
+        if self.made.is_empty() {
+            return (left, Resources::new());
+        }
+        let is_made = |r: &Resource| self.made.contains(&(Arc::clone(&r.name), r.terms.clone()));
+        (left.filter(|r| !is_made(r)), left.filter(is_made))
+    }
 }
 
 impl Offers {
-    pub(crate) fn accept_steps(
+    pub(crate) fn accept(
         &mut self,
         context: &Context<'_>,
-        info: &Sealed<FrameworkInfo>,
+        info: &FrameworkInfo,
         offers: &[Result<OfferId, Arc<str>>],
-        steps: Vec<Step>,
+        steps: &[Step],
         filters: Filters,
         effects: &mut Vec<Effect>,
     ) -> Outcome {
-        let framework = info.id.clone().expect("a row's framework has an id");
-        if let Err(why) = self.check_offers(&framework, offers) {
-            self.discard(&framework, offers, effects);
-            return self.refuse_steps(context, &framework, &steps, &why, effects);
+        let framework = info.id.as_ref().expect("a row's framework has an id");
+        if let Err(why) = self.check_offers(framework, offers) {
+            self.discard(framework, offers, effects);
+            return self.refuse_steps(context, framework, steps, &why, effects);
         }
-        let mut progress = Progress {
-            pool: self.pool(offers, Offers::take_offer),
-            made: BTreeSet::new(),
-            later: Resources::new(),
-            refused: 0,
-        };
+        let mut pool = self.pool(offers, steps);
+        let (mut converted, mut refused) = (Converted::default(), 0);
         for step in steps {
             match step {
                 Step::Launch(launch) => {
-                    self.launch_step(context, info, &launch, &mut progress, effects);
+                    let resolved = with_volumes(launch, &pool.left);
+                    let launch = resolved.as_ref().unwrap_or(launch);
+                    if let Err(rejection) = self.place(context, info, launch, &mut pool, effects) {
+                        refused += launch.tasks() as u32;
+                        self.reject(context, framework, launch, rejection, effects);
+                    }
                 }
-                Step::Operation(operation) => {
-                    self.operation_step(context, info, &operation, &mut progress, effects);
+                Step::Operation(step) => {
+                    self.operation_step(context, info, step, &mut pool, &mut converted, effects);
                 }
             }
         }
-        let Progress {
-            pool:
-                Pool {
-                    agent,
-                    role,
-                    left,
-                    launched,
-                    counted: _,
-                },
-            made,
-            later,
-            refused,
-        } = progress;
+        let (agent, role, launched) = (pool.agent, &pool.role, pool.launched);
         for task in &launched {
             effects.push(Effect::TaskChanged {
                 task: task.clone(),
@@ -82,12 +86,87 @@ impl Offers {
                 running: None,
             });
         }
-        let is_made = |r: &Resource| made.contains(&(Arc::clone(&r.name), r.terms.clone()));
-        let (fresh, rest) = (left.filter(is_made), left.filter(|r| !is_made(r)));
-        self.give_back(&framework, agent, &role, &rest, filters, effects);
-        self.give_back(&framework, agent, &role, &fresh, UNFILTERED, effects);
-        self.give_back(&framework, agent, &role, &later, UNFILTERED, effects);
+        if let Some(over) = pool.counted {
+            self.derived.settle(framework, role, &pool.left, over);
+        }
+        let (rest, fresh) = converted.split(pool.left);
+        self.give_back(framework, agent, role, &rest, filters, effects);
+        for resources in [fresh, converted.later] {
+            self.give_back(framework, agent, role, &resources, UNFILTERED, effects);
+        }
         Outcome::Accepted { launched, refused }
+    }
+
+    /// Removes validated offers and merges their resources.
+    ///
+    /// For launches on plain resources, the offers stay charged to the framework and are settled once at the end,
+    /// which usually changes nothing. Other resources cannot take this shortcut, because a volume can be shared.
+    fn pool(&mut self, offers: &[Result<OfferId, Arc<str>>], steps: &[Step]) -> Pool {
+        let is_plain = |id| {
+            self.offers
+                .get(id)
+                .is_some_and(|row| row.offer.resources.is_plain())
+        };
+        let stay_charged = steps.iter().all(|step| matches!(step, Step::Launch(_)))
+            && offers.iter().flatten().all(is_plain);
+        let mut pool: Option<Pool> = None;
+        for id in offers.iter().flatten() {
+            let row = match stay_charged {
+                true => self.use_offer(*id),
+                false => self.take_offer(*id),
+            };
+            let offer = row.expect("the offers were checked").offer;
+            match &mut pool {
+                None => {
+                    pool = Some(Pool {
+                        agent: offer.agent,
+                        role: offer.role,
+                        left: offer.resources,
+                        launched: Vec::with_capacity(steps.len()),
+                        counted: stay_charged.then_some(offers.len() as i64),
+                    });
+                }
+                Some(pool) => pool
+                    .left
+                    .add(&offer.resources)
+                    .expect("offers of one agent do not overlap"),
+            }
+        }
+        let pool = pool.expect("at least one offer was checked");
+        // `invariants` checks this too. In release builds it would cost a lookup for every ACCEPT.
+        debug_assert!(
+            self.agents
+                .get(&pool.agent)
+                .is_some_and(AgentRow::is_connected),
+            "disconnected agent {} has an outstanding offer",
+            pool.agent
+        );
+        pool
+    }
+
+    /// Frees the framework's outstanding offers in an invalid list, without a decline filter.
+    fn discard(
+        &mut self,
+        framework: &FrameworkId,
+        offers: &[Result<OfferId, Arc<str>>],
+        effects: &mut Vec<Effect>,
+    ) {
+        for id in offers.iter().flatten() {
+            let own = self.offers.get(id).map(|row| &row.offer.framework) == Some(framework);
+            if !own {
+                continue;
+            }
+            let offer = self.take_offer(*id).expect("the offer was found").offer;
+            let (agent, role) = (offer.agent, &offer.role);
+            self.give_back(
+                framework,
+                agent,
+                role,
+                &offer.resources,
+                UNFILTERED,
+                effects,
+            );
+        }
     }
 
     fn refuse_steps(
@@ -122,33 +201,16 @@ impl Offers {
         }
     }
 
-    fn launch_step(
-        &mut self,
-        context: &Context<'_>,
-        info: &FrameworkInfo,
-        launch: &Launch,
-        progress: &mut Progress,
-        effects: &mut Vec<Effect>,
-    ) {
-        let framework = info.id.as_ref().expect("a row's framework has an id");
-        let resolved = with_volumes(launch, &progress.pool.left);
-        let launch = resolved.as_ref().unwrap_or(launch);
-        if let Err(rejection) = self.place(context, info, launch, &mut progress.pool, effects) {
-            progress.refused += launch.tasks() as u32;
-            self.reject(context, framework, launch, rejection, effects);
-        }
-    }
-
     fn operation_step(
         &mut self,
         context: &Context<'_>,
         info: &FrameworkInfo,
         operation: &Operation,
-        progress: &mut Progress,
+        pool: &mut Pool,
+        results: &mut Converted,
         effects: &mut Vec<Effect>,
     ) {
         let framework = info.id.as_ref().expect("a row's framework has an id");
-        let pool = &mut progress.pool;
         let known = operation
             .id
             .as_ref()
@@ -162,7 +224,7 @@ impl Offers {
         match done {
             Ok((converted, usable)) => {
                 if usable == Usable::Afterwards {
-                    let later = &mut progress.later;
+                    let later = &mut results.later;
                     later
                         .add(&converted)
                         .expect("converted resources do not overlap existing ones");
@@ -170,7 +232,7 @@ impl Offers {
                 let made = converted
                     .iter()
                     .map(|r| (Arc::clone(&r.name), r.terms.clone()));
-                progress.made.extend(made);
+                results.made.extend(made);
                 effects.push(Effect::Operated(Operated {
                     framework: Some(framework.clone()),
                     agent: Some(pool.agent),
@@ -194,7 +256,7 @@ impl Offers {
 }
 
 /// Replaces the volumes that a launch names with the matching ones in `have`. `None` if it uses no volume.
-pub(crate) fn with_volumes(launch: &Launch, have: &Resources) -> Option<Launch> {
+fn with_volumes(launch: &Launch, have: &Resources) -> Option<Launch> {
     let (specs, executor) = match launch {
         Launch::Task { spec, .. } | Launch::TaskIn { spec, .. } => {
             (std::slice::from_ref(spec), None)

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::call::{AgentName, Filters};
+use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::operation::{Change, Operation, OperationState, OperationStatus};
 use shoal_api::{
@@ -476,8 +476,3 @@ impl Usable {
         }
     }
 }
-
-/// Lets the resources be offered again immediately.
-pub(crate) const UNFILTERED: Filters = Filters {
-    refuse: Duration::ZERO,
-};
