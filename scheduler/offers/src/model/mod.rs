@@ -10,6 +10,5 @@ mod row;
 pub use command::*;
 pub use context::Context;
 pub use effect::*;
-pub(crate) use notices::Word;
 pub use outcome::*;
 pub use row::*;

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use shoal_api::call::AgentName;
 use shoal_api::check::Findings;
-use shoal_api::network::Joined;
-use shoal_api::notice::{Notice, TaskStatus, Within};
+use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::{
-    AgentId, Capability, ContainerId, FrameworkId, FrameworkInfo, Reason, Resource, Resources,
-    Role, Source, TaskKey, TaskState, Timestamp,
+    AgentId, Capability, FrameworkId, FrameworkInfo, Reason, Resource, Resources, Role, Source,
+    TaskKey, TaskState, Timestamp,
 };
 
-use crate::model::{Context, Effect, FrameworkRow, Report, TaskRow};
+use crate::model::{Effect, FrameworkRow, Report, TaskRow};
 
 /// A status update that the framework must acknowledge.
 pub(crate) fn update_status(
@@ -39,43 +38,56 @@ pub(crate) fn update_status(
 }
 
 /// A status update that the master generates. It is sent once and needs no acknowledgement.
-pub(crate) struct Word {
-    pub(crate) task: Arc<str>,
-    pub(crate) agent: Option<AgentName>,
-    pub(crate) state: TaskState,
-    pub(crate) reason: Reason,
-    pub(crate) message: Arc<str>,
-    pub(crate) wall: Timestamp,
-    pub(crate) unreachable_since: Option<Timestamp>,
-    /// Of a task that has a row.
-    pub(crate) container: Option<ContainerId>,
-    /// What its checks found last.
-    pub(crate) findings: Findings,
-    /// Its executor.
-    pub(crate) within: Option<Within>,
-    /// The networks that it is in.
-    pub(crate) networks: Vec<Joined>,
+pub(crate) fn master_status(
+    task: Arc<str>,
+    agent: Option<AgentName>,
+    state: TaskState,
+    reason: Reason,
+    message: Arc<str>,
+    timestamp: Timestamp,
+) -> TaskStatus {
+    TaskStatus {
+        task,
+        agent,
+        state,
+        source: Source::Master,
+        reason: Some(reason),
+        message,
+        timestamp,
+        update: None,
+        unreachable_since: None,
+        exit: None,
+        container: None,
+        findings: Findings::default(),
+        within: None,
+        networks: Vec::new(),
+    }
 }
 
-impl Word {
-    pub(crate) fn status(self, info: &FrameworkInfo) -> TaskStatus {
-        TaskStatus {
-            task: self.task,
-            agent: self.agent,
-            state: self.state.seen_by(info.can(Capability::PartitionAware)),
-            source: Source::Master,
-            reason: Some(self.reason),
-            message: self.message,
-            timestamp: self.wall,
-            update: None,
-            unreachable_since: self.unreachable_since,
-            exit: None,
-            container: self.container,
-            findings: self.findings,
-            within: self.within,
-            networks: self.networks,
-        }
+/// As [`master_status`], with the details from the task's row.
+pub(crate) fn row_status(
+    row: &TaskRow,
+    state: TaskState,
+    reason: Reason,
+    message: &str,
+    timestamp: Timestamp,
+) -> TaskStatus {
+    let task = Arc::from(row.assignment.key.task.as_str());
+    let agent = Some(AgentName::Id(row.assignment.agent));
+    TaskStatus {
+        unreachable_since: row.unreachable_since,
+        container: Some(row.assignment.container()),
+        findings: row.findings(),
+        within: row.assignment.within(),
+        networks: row.networks().to_vec(),
+        ..master_status(task, agent, state, reason, Arc::from(message), timestamp)
     }
+}
+
+/// Translates the state for a framework that is not partition-aware.
+pub(crate) fn seen_by(info: &FrameworkInfo, status: TaskStatus) -> TaskStatus {
+    let state = status.state.seen_by(info.can(Capability::PartitionAware));
+    TaskStatus { state, ..status }
 }
 
 /// Addresses a notice to a framework's stream; without a stream nobody is told.
@@ -149,21 +161,4 @@ pub(crate) fn allocated_one(resource: &Resource, role: &Role) -> String {
     let terms = terms.map(ToString::to_string).unwrap_or_default();
     let Resource { name, value, .. } = resource;
     format!("{name}(allocated: {role}){terms}:{value}")
-}
-
-/// The loss of a task, or its return if the caller says so.
-pub(crate) fn word(context: &Context<'_>, key: &TaskKey, row: &TaskRow, state: TaskState) -> Word {
-    Word {
-        task: Arc::from(key.task.as_str()),
-        agent: Some(AgentName::Id(row.assignment.agent)),
-        state,
-        reason: Reason::AgentRemoved,
-        message: Arc::from("Agent is unreachable"),
-        wall: context.wall(),
-        unreachable_since: row.unreachable_since,
-        container: Some(row.assignment.container()),
-        findings: row.findings(),
-        within: row.assignment.within(),
-        networks: row.networks().to_vec(),
-    }
 }

@@ -116,6 +116,13 @@ pub enum Refusal {
     InvalidUpdate(Arc<str>),
 }
 
+impl Refusal {
+    pub(crate) fn too_many(what: &str, limit: usize) -> Refusal {
+        let (what, limit) = (Arc::from(what), limit as u64);
+        Refusal::TooMany { what, limit }
+    }
+}
+
 /// Encodes a result for the ledger's window of recent outcomes.
 pub fn encode_result(result: &Result<Outcome, Refusal>) -> Bytes {
     let mut out = Vec::with_capacity(64);

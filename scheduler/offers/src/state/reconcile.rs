@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use shoal_api::call::{AgentName, ReconcileTask};
-use shoal_api::check::Findings;
 use shoal_api::notice::TaskStatus;
 use shoal_api::{Capability, FrameworkId, FrameworkInfo, Reason, TaskId, TaskState, Timestamp};
 
-use crate::model::{Presence, Word};
+use crate::model::{Presence, notices};
 use crate::state::Offers;
 use crate::state::query::TaskRef;
 
@@ -65,28 +64,13 @@ impl Offers {
             ),
             None => (TaskState::Unknown, "Reconciliation: Task is unknown"),
         };
-        let unreachable_since = agent.and_then(|row| match row.presence {
-            Presence::Unreachable { since } => Some(since),
-            Presence::Connected { .. }
-            | Presence::Full { .. }
-            | Presence::ReadOnly { .. }
-            | Presence::ShuttingDown { .. }
-            | Presence::Disconnected { .. } => None,
-        });
-        Word {
-            task: Arc::clone(&asked.task),
-            agent: asked.agent.clone(),
-            state,
-            reason: Reason::Reconciliation,
-            message: Arc::from(message),
-            wall,
-            unreachable_since,
-            container: None,
-            findings: Findings::default(),
-            within: None,
-            networks: Vec::new(),
+        let (task, named) = (Arc::clone(&asked.task), asked.agent.clone());
+        let reason = Reason::Reconciliation;
+        let mut status = notices::master_status(task, named, state, reason, message.into(), wall);
+        if let Some(Presence::Unreachable { since }) = agent.map(|row| row.presence) {
+            status.unreachable_since = Some(since);
         }
-        .status(info)
+        notices::seen_by(info, status)
     }
 }
 
@@ -108,18 +92,6 @@ fn known(info: &FrameworkInfo, task: TaskRef<'_>, wall: Timestamp) -> TaskStatus
     } else {
         (sent, "Reconciliation: Latest task state")
     };
-    Word {
-        task: Arc::from(task.key.task.as_str()),
-        agent: Some(AgentName::Id(row.assignment.agent)),
-        state,
-        reason: Reason::Reconciliation,
-        message: Arc::from(message),
-        wall,
-        unreachable_since: row.unreachable_since,
-        container: Some(row.assignment.container()),
-        findings: row.findings(),
-        within: row.assignment.within(),
-        networks: row.networks().to_vec(),
-    }
-    .status(info)
+    let status = notices::row_status(row, state, Reason::Reconciliation, message, wall);
+    notices::seen_by(info, status)
 }

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use shoal_api::call::{AgentName, Launch};
-use shoal_api::check::Findings;
 use shoal_api::limits::TASKS_PER_ACCEPT;
 use shoal_api::notice::Notice;
 use shoal_api::task::Assignment;
@@ -14,7 +13,7 @@ use shoal_api::{
 use shoal_ledger::Sealed;
 
 use crate::limits;
-use crate::model::{Context, Effect, Standing, TaskRow, Word, notices};
+use crate::model::{Context, Effect, Standing, TaskRow, notices};
 use crate::state::Offers;
 
 /// The subject of Mesos's message about insufficient resources, for a task outside a group.
@@ -313,24 +312,15 @@ impl Offers {
             | Launch::InvalidGroup { task, agent, .. }
             | Launch::Unauthorized { task, agent, .. } => (vec![Arc::clone(task)], agent),
         };
+        let (state, reason) = (rejection.state, rejection.reason);
         let message: Arc<str> = Arc::from(rejection.message);
         for task in tasks {
-            let word = Word {
-                task,
-                agent: Some(agent.clone()),
-                state: rejection.state,
-                reason: rejection.reason,
-                message: Arc::clone(&message),
-                wall: context.wall(),
-                unreachable_since: None,
-                container: None,
-                findings: Findings::default(),
-                within: None,
-                networks: Vec::new(),
-            };
+            let (agent, message) = (Some(agent.clone()), Arc::clone(&message));
+            let status =
+                notices::master_status(task, agent, state, reason, message, context.wall());
             let row = self.frameworks.get(framework);
             notices::tell(framework, row, effects, |info| {
-                Notice::Update(word.status(info))
+                Notice::Update(notices::seen_by(info, status))
             });
         }
     }

@@ -18,9 +18,7 @@ use shoal_ledger::{Header, Sealed};
 use crate::apply::tasks::status_updates::ending;
 use crate::compat::{level1, level2};
 use crate::limits;
-use crate::model::{
-    AgentRow, Context, Effect, KillOrder, Report, Standing, TaskRow, Word, notices,
-};
+use crate::model::{AgentRow, Context, Effect, KillOrder, Report, Standing, TaskRow, notices};
 use crate::resources::{carried_over, fitted, without_resized};
 use crate::state::Offers;
 
@@ -420,21 +418,13 @@ impl Offers {
             return;
         };
         if was_unreachable && row.holds() && !key.task.is_executor() {
-            let word = Word {
-                message: Arc::from("Agent is back"),
-                reason: Reason::AgentReregistered,
-                ..notices::word(context, key, row, row.reported)
-            };
+            let (reason, message) = (Reason::AgentReregistered, "Agent is back");
+            let status = notices::row_status(row, row.reported, reason, message, context.wall());
             let framework = self.frameworks.get(&key.framework);
             notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(word.status(info))
+                Notice::Update(notices::seen_by(info, status))
             });
-            effects.push(Effect::TaskChanged {
-                task: key.clone(),
-                agent,
-                state: row.reported,
-                running: None,
-            });
+            notices::task_changed(agent, key, row.reported, None, effects);
         }
     }
 

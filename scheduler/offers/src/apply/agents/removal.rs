@@ -11,8 +11,7 @@ use shoal_api::{AgentId, Reason, Source, TaskKey, TaskState, UpdateId};
 use crate::apply::tasks::status_updates::keep_status;
 use crate::limits;
 use crate::model::{
-    AgentRow, Context, Effect, GoneAgent, Outcome, Presence, Refusal, Report, Standing, Word,
-    notices,
+    AgentRow, Context, Effect, GoneAgent, Outcome, Presence, Refusal, Report, Standing, notices,
 };
 use crate::state::Offers;
 
@@ -70,13 +69,13 @@ impl Offers {
 
     /// Completes a task as GONE_BY_OPERATOR.
     fn end_with_agent(&mut self, context: &Context<'_>, key: &TaskKey, effects: &mut Vec<Effect>) {
-        let state = TaskState::GoneByOperator;
+        let (state, reason) = (TaskState::GoneByOperator, Reason::AgentRemovedByOperator);
         let report = Report {
             sequence: 0,
             id: UpdateId(0),
             state,
             source: Source::Master,
-            reason: Some(Reason::AgentRemovedByOperator),
+            reason: Some(reason),
             message: Arc::from(MARKED_GONE),
             timestamp: context.wall(),
             exit: None,
@@ -89,15 +88,11 @@ impl Offers {
         });
         let row = self.tasks.get(key).expect("the caller found the task");
         let (agent, abandoned) = (row.assignment.agent, row.standing == Standing::Abandoned);
-        let word = Word {
-            message: Arc::from(MARKED_GONE),
-            reason: Reason::AgentRemovedByOperator,
-            ..notices::word(context, key, row, state)
-        };
+        let status = notices::row_status(row, state, reason, MARKED_GONE, context.wall());
         if !abandoned && !key.task.is_executor() {
             let framework = self.frameworks.get(&key.framework);
             notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(word.status(info))
+                Notice::Update(notices::seen_by(info, status))
             });
         }
         notices::task_changed(agent, key, state, None, effects);
@@ -138,10 +133,7 @@ impl Offers {
             idle(*id).then_some((since, *id))
         });
         let Some((_, agent)) = away.min() else {
-            return Err(Refusal::TooMany {
-                what: Arc::from("agents"),
-                limit: most as u64,
-            });
+            return Err(Refusal::too_many("agents", most));
         };
         self.forget_agent(agent, effects);
         Ok(())

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api::notice::Notice;
 use shoal_api::session::Hello;
-use shoal_api::{AgentId, Epoch, NodeId, Plant, Resources, Room, TaskKey, TaskState};
+use shoal_api::{AgentId, Epoch, NodeId, Plant, Reason, Resources, Room, TaskKey, TaskState};
 use shoal_ledger::Sealed;
 
 use crate::compat::level2;
@@ -210,17 +210,13 @@ impl Offers {
             }
             let state = TaskState::Unreachable;
             let row = self.tasks.get(&key).expect("it was found above");
-            let word = notices::word(context, &key, row, state);
+            let (reason, message) = (Reason::AgentRemoved, "Agent is unreachable");
+            let status = notices::row_status(row, state, reason, message, context.wall());
             let framework = self.frameworks.get(&key.framework);
             notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(word.status(info))
+                Notice::Update(notices::seen_by(info, status))
             });
-            effects.push(Effect::TaskChanged {
-                task: key,
-                agent,
-                state,
-                running: None,
-            });
+            notices::task_changed(agent, &key, state, None, effects);
         }
         self.tell_failure(agent, effects);
         self.remove_if_replaced(context, agent, effects);

@@ -33,10 +33,7 @@ impl Offers {
             None => None,
         };
         if before.is_none() && self.frameworks.len() >= limits::FRAMEWORKS {
-            return Err(Refusal::TooMany {
-                what: Arc::from("frameworks"),
-                limit: limits::FRAMEWORKS as u64,
-            });
+            return Err(Refusal::too_many("frameworks", limits::FRAMEWORKS));
         }
         let framework = match &info.id {
             Some(id) => id.clone(),

@@ -147,10 +147,7 @@ impl Offers {
             }
         }
         if rows.len() > limits::MACHINES {
-            return Err(Refusal::TooMany {
-                what: Arc::from("machines to maintain"),
-                limit: limits::MACHINES as u64,
-            });
+            return Err(Refusal::too_many("machines to maintain", limits::MACHINES));
         }
         Ok(rows)
     }

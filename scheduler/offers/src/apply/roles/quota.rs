@@ -290,10 +290,7 @@ impl Offers {
     ) -> Result<Outcome, Refusal> {
         let kept = after.values().filter(|quota| !quota.is_default()).count();
         if kept > limits::QUOTAS {
-            return Err(Refusal::TooMany {
-                what: Arc::from("quotas"),
-                limit: limits::QUOTAS as u64,
-            });
+            return Err(Refusal::too_many("quotas", limits::QUOTAS));
         }
         for (role, quota) in after {
             if quota.is_default() {

@@ -1,7 +1,5 @@
 //! UPDATE_WEIGHTS. The allocator applies the weights.
 
-use std::sync::Arc;
-
 use shoal_api::{OfferId, Role, Weight};
 
 use crate::limits;
@@ -24,10 +22,7 @@ impl Offers {
             .iter()
             .filter(|(role, _)| !self.weights.contains(role));
         if self.weights.len() + new.count() > limits::WEIGHTS {
-            return Err(Refusal::TooMany {
-                what: Arc::from("weights of roles"),
-                limit: limits::WEIGHTS as u64,
-            });
+            return Err(Refusal::too_many("weights of roles", limits::WEIGHTS));
         }
         let mut moved = false;
         for (role, weight) in weights {
