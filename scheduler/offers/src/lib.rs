@@ -27,4 +27,5 @@ mod state;
 pub use model::*;
 pub use resources::Quantities;
 pub use state::Offers;
-pub use state::query::{Desired, DrainState, TaskRef};
+pub use state::query::{Desired, DrainState};
+pub use state::tasks::TaskRef;

@@ -6,14 +6,13 @@ mod frameworks;
 mod maintenance;
 mod offers;
 mod operations;
-pub(crate) mod roles;
+mod roles;
 mod tasks;
 
 use shoal_api::notice::Notice;
 use shoal_api::operation::Step;
-use shoal_api::{FrameworkId, StreamId};
 
-use crate::model::{Context, Effect, OffersCommand, Outcome, Refusal, notices};
+use crate::model::{Context, Effect, OffersCommand, Outcome, Refusal};
 use crate::state::Offers;
 
 impl Offers {
@@ -170,19 +169,6 @@ impl Offers {
         }
     }
 
-    /// Validates the caller: the framework on its current stream, or an operator, which has no stream.
-    pub(crate) fn check_caller(
-        &self,
-        framework: &FrameworkId,
-        stream: Option<StreamId>,
-    ) -> Result<(), Refusal> {
-        match stream {
-            Some(stream) => self.check_stream(framework, stream).map(|_| ()),
-            None if self.framework(framework).is_some() => Ok(()),
-            None => Err(Refusal::UnknownFramework),
-        }
-    }
-
     /// Dispatches the commands that concern offer operations.
     fn apply_steps(
         &mut self,
@@ -209,17 +195,17 @@ impl Offers {
                 update,
             } => {
                 self.check_stream(&framework, stream)?;
-                Ok(self.acknowledge_operation(&framework, &operation, update))
+                Ok(self.operations.acknowledge(&framework, &operation, update))
             }
             OffersCommand::OperationsReconciled {
                 framework,
                 stream,
                 operations,
             } => {
-                let row = self.check_stream(&framework, stream)?;
+                self.check_stream(&framework, stream)?;
                 for status in self.reconcile_operations(&framework, &operations) {
                     let notice = Notice::Operation(status);
-                    notices::tell(&framework, Some(row), effects, |_| notice);
+                    self.frameworks.notify(&framework, effects, |_| notice);
                 }
                 Ok(Outcome::Done)
             }

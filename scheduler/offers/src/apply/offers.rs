@@ -10,9 +10,10 @@ use shoal_api::{AgentId, AgentInfo, FrameworkId, OfferId, Plant, Resources, Role
 
 use crate::allocator::NewOffer;
 use crate::limits;
-use crate::model::{Context, Dropped, Effect, OfferRow, Outcome, Refusal, RescindCause, notices};
+use crate::model::{Context, Dropped, Effect, OfferRow, Outcome, Refusal, RescindCause};
 use crate::resources::is_for;
 use crate::state::Offers;
+use crate::state::offers::offer_ids;
 
 /// The new offers of one framework.
 type Batch = (FrameworkId, Vec<Offered>);
@@ -27,7 +28,7 @@ impl Offers {
     fn describe(&self, offer: Offer, agent: Arc<shoal_api::AgentInfo>) -> Offered {
         Offered {
             unavailability: self.unavailability(offer.agent),
-            executors: self.executors_on(offer.agent, &offer.framework),
+            executors: self.tasks.executors_on(offer.agent, &offer.framework),
             agent,
             offer: Arc::new(offer),
         }
@@ -44,14 +45,14 @@ impl Offers {
         // One for each offer, and two for their framework.
         effects.reserve(planned.min(limits::OFFERS_PER_COMMAND) + 2);
         let mut batches: Vec<Batch> = Vec::new();
-        let (first, mut made) = (self.offers_counted(), 0_u32);
+        let (first, mut made) = (self.counters.peek().offer, 0_u32);
         let mut ceilings = self.ceilings();
         for new in plan.into_iter().take(limits::OFFERS_PER_COMMAND) {
             let Some((framework, info)) = self.still_fits(&new) else {
                 continue;
             };
             let admitted = ceilings.admit(&new.role, &new.resources);
-            if !admitted || !self.reserve(new.agent, &new.resources) {
+            if !admitted || !self.agents.allocate(new.agent, &new.resources) {
                 continue;
             }
             ceilings.add(&new.role, &new.resources);
@@ -67,9 +68,11 @@ impl Offers {
             };
             made += 1;
             if context.plants.has(Plant::OfferWithoutReserving) {
-                self.release(offer.agent, &offer.resources);
+                self.agents.release(offer.agent, &offer.resources);
             }
-            self.add_offer(OfferRow {
+            self.allocations
+                .charge(&offer.framework, &offer.role, &offer.resources);
+            self.offers.insert(OfferRow {
                 offer: offer.clone(),
                 made: context.now(),
             });
@@ -81,10 +84,10 @@ impl Offers {
                 None => batches.push((framework.clone(), vec![offered])),
             }
         }
-        self.count_many(|counters| &mut counters.offer, u64::from(made));
+        self.counters.take(made.into(), |next| &mut next.offer);
         for (framework, batch) in batches {
-            let row = self.frameworks.get(&framework);
-            notices::tell(&framework, row, effects, |_| Notice::Offers(batch));
+            self.frameworks
+                .notify(&framework, effects, |_| Notice::Offers(batch));
             effects.push(Effect::FrameworkChanged { framework });
         }
         Ok(Outcome::OffersMade {
@@ -102,7 +105,7 @@ impl Offers {
         let agent = self.agents.get(&new.agent)?;
         let fits = wanted
             && agent.has_room()
-            && !self.orders.contains(&new.agent)
+            && !self.agents.orders().contains(&new.agent)
             && !new.resources.is_empty()
             && is_for(&new.resources, &new.role);
         let id = framework.info.id.clone()?;
@@ -127,7 +130,7 @@ impl Offers {
             }
             let offer = self.take_offer(*id).expect("the offer was found").offer;
             if context.plants.has(Plant::DeclineTwice) {
-                self.release(offer.agent, &offer.resources);
+                self.agents.release(offer.agent, &offer.resources);
             }
             self.give_back(
                 framework,
@@ -154,7 +157,7 @@ impl Offers {
         if resources.is_empty() {
             return;
         }
-        self.release(agent, resources);
+        self.agents.release(agent, resources);
         if !filters.refuse.is_zero() {
             effects.push(Effect::Refused {
                 framework: framework.clone(),
@@ -194,12 +197,13 @@ impl Offers {
 
     pub(crate) fn rescind_one(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
         let Some(OfferRow { offer, .. }) = self.take_offer(id) else {
-            self.recall_inverse_offer(id, effects);
+            self.inverse
+                .rescind(|_, it| it == id, &self.frameworks, effects);
             return;
         };
-        self.release(offer.agent, &offer.resources);
-        let row = self.frameworks.get(&offer.framework);
-        notices::tell(&offer.framework, row, effects, |_| Notice::Rescind(id));
+        self.agents.release(offer.agent, &offer.resources);
+        self.frameworks
+            .notify(&offer.framework, effects, |_| Notice::Rescind(id));
         effects.push(Effect::AgentChanged { agent: offer.agent });
         effects.push(Effect::FrameworkChanged {
             framework: offer.framework,
@@ -208,11 +212,11 @@ impl Offers {
 
     /// Rescinds all of an agent's offers and inverse offers.
     pub(crate) fn rescind_offers_on(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
-        let ids: Vec<OfferId> = self.offers_on(agent).map(|row| row.offer.id).collect();
-        for id in ids {
+        for id in offer_ids(self.offers_on(agent), |_| true) {
             self.rescind_one(id, effects);
         }
-        self.recall_inverse_offers_on(agent, effects);
+        self.inverse
+            .rescind(|on, _| on == agent, &self.frameworks, effects);
     }
 
     /// Removes a framework's offers without RESCIND events, because the stream that received them is gone.
@@ -221,11 +225,10 @@ impl Offers {
         framework: &FrameworkId,
         effects: &mut Vec<Effect>,
     ) {
-        self.withdraw_inverse_offers_of(framework);
-        let ids: Vec<OfferId> = self.offers_of(framework).map(|row| row.offer.id).collect();
-        for id in ids {
+        self.inverse.withdraw(framework);
+        for id in offer_ids(self.offers_of(framework), |_| true) {
             let offer = self.take_offer(id).expect("indexed offers exist").offer;
-            self.release(offer.agent, &offer.resources);
+            self.agents.release(offer.agent, &offer.resources);
             effects.push(Effect::AgentChanged { agent: offer.agent });
         }
     }
@@ -242,13 +245,7 @@ impl Offers {
         if !roles.is_subset(&row.info.roles) {
             return Ok(Outcome::Dropped(Dropped::ForeignRole));
         }
-        self.frameworks.update(framework, |row| {
-            if roles.is_empty() {
-                row.suppressed = row.info.roles.clone();
-            } else {
-                row.suppressed.extend(roles);
-            }
-        });
+        self.frameworks.suppress(framework, roles);
         effects.push(Effect::FrameworkChanged {
             framework: framework.clone(),
         });
@@ -267,14 +264,8 @@ impl Offers {
         if !roles.is_subset(&row.info.roles) {
             return Ok(Outcome::Dropped(Dropped::ForeignRole));
         }
-        self.frameworks.update(framework, |row| {
-            if roles.is_empty() {
-                row.suppressed.clear();
-            } else {
-                row.suppressed.retain(|role| !roles.contains(role));
-            }
-        });
-        self.ask_again(framework);
+        self.frameworks.revive(framework, &roles);
+        self.inverse.clear_filters(framework);
         effects.push(Effect::Revived {
             framework: framework.clone(),
             roles,

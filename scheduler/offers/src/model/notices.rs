@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use shoal_api::call::AgentName;
 use shoal_api::check::Findings;
-use shoal_api::notice::{Notice, TaskStatus};
+use shoal_api::notice::TaskStatus;
 use shoal_api::{
-    AgentId, Capability, FrameworkId, FrameworkInfo, Reason, Resource, Resources, Role, Source,
-    TaskKey, TaskState, Timestamp,
+    AgentId, Capability, FrameworkInfo, Reason, Resource, Resources, Role, Source, TaskKey,
+    TaskState, Timestamp,
 };
 
-use crate::model::{Effect, FrameworkRow, Report, TaskRow};
+use crate::model::{Effect, Report, TaskRow};
 
 /// A status update that the framework must acknowledge.
 pub(crate) fn update_status(
@@ -88,27 +88,6 @@ pub(crate) fn row_status(
 pub(crate) fn seen_by(info: &FrameworkInfo, status: TaskStatus) -> TaskStatus {
     let state = status.state.seen_by(info.can(Capability::PartitionAware));
     TaskStatus { state, ..status }
-}
-
-/// Addresses a notice to a framework's stream; without a stream nobody is told.
-pub(crate) fn tell(
-    framework: &FrameworkId,
-    row: Option<&FrameworkRow>,
-    effects: &mut Vec<Effect>,
-    notice: impl FnOnce(&FrameworkInfo) -> Notice,
-) {
-    let Some(row) = row else {
-        return;
-    };
-    let Some((stream, holder)) = row.stream() else {
-        return;
-    };
-    effects.push(Effect::Notice {
-        framework: framework.clone(),
-        stream,
-        holder,
-        notice: Box::new(notice(&row.info)),
-    });
 }
 
 /// Emits [`Effect::TaskChanged`], except for executors, which only agents treat as tasks.

@@ -2,12 +2,14 @@
 
 mod conversion;
 mod quantities;
+mod quota;
 mod shrink;
 
 use shoal_api::{Resource, Resources, Role};
 
 pub(crate) use conversion::*;
 pub use quantities::Quantities;
+pub(crate) use quota::*;
 pub(crate) use shrink::fitted;
 
 /// Quotas count reserved resources whether or not they are used, and never count revocable ones. Source: Mesos.

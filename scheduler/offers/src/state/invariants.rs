@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use shoal_api::{AgentId, FrameworkId, Resources, TaskId, TaskKey};
 use shoal_ledger::{Module, Violation};
 
-use crate::apply::roles::quota::{exceeded, has_any};
 use crate::limits;
 use crate::model::{AgentRow, MachineMode, OfferRow, Presence, Standing, TaskRow};
-use crate::resources::is_for;
+use crate::resources::{exceeded, has_any, is_for};
 use crate::state::Offers;
+use crate::state::allocations::Allocations;
 
 fn violation(invariant: &'static str, detail: String) -> Violation {
     Violation {
@@ -54,34 +54,35 @@ impl Offers {
         for (id, row) in self.frameworks.iter() {
             let own = row.info.id.as_ref() == Some(id);
             let subset = row.suppressed.is_subset(&row.info.roles);
-            let gone = self.completed_frameworks.contains(id);
+            let gone = self.frameworks.completed().contains(id);
             ensure(own && subset && !gone, "frameworks are sound", || {
                 id.to_string()
             })?;
         }
-        for (id, _) in self.gone.iter() {
+        for (id, _) in self.agents.gone().iter() {
             let known = self.agents.contains(id);
             ensure(!known, "none is known and gone", || id.to_string())?;
         }
-        for (id, _) in self.orders.iter() {
+        for (id, _) in self.agents.orders().iter() {
             let known = self.agents.contains(id);
             ensure(known, "orders are for known agents", || id.to_string())?;
         }
-        for (id, row) in self.lent.iter() {
+        for (id, row) in self.agents.lent().iter() {
             let known = self.agents.contains(id) && !row.resources.is_empty();
             ensure(known, "known agents lend, and something", || id.to_string())?;
         }
         self.check_machines()?;
         self.check_limits()?;
-        let bounded = self.completed_tasks.len() <= limits::COMPLETED_TASKS
-            && self.gone.len() <= limits::GONE_AGENTS
-            && self.completed_frameworks.len() <= limits::COMPLETED_FRAMEWORKS;
+        let bounded = self.tasks.completed().len() <= limits::COMPLETED_TASKS
+            && self.agents.gone().len() <= limits::GONE_AGENTS
+            && self.frameworks.completed().len() <= limits::COMPLETED_FRAMEWORKS;
         ensure(bounded, "completed rows are bounded", String::new)?;
-        ensure(
-            self.derived == self.derive(),
-            "indices and sums follow the tables",
-            String::new,
-        )?;
+        let indexed = self.agents.is_indexed()
+            && self.frameworks.is_indexed()
+            && self.offers.is_indexed()
+            && self.tasks.is_indexed()
+            && self.allocations == Allocations::of(&self.offers, &self.tasks);
+        ensure(indexed, "indices and sums follow the tables", String::new)?;
         ensure(
             self.hash() == self.rehash(),
             "hashes follow rows",
@@ -99,7 +100,7 @@ impl Offers {
         for offer in self.offers_on(id) {
             add(&offer.offer.resources, format!("offer {}", offer.offer.id))?;
         }
-        for task in self.held_on(id).filter(|task| task.row.holds()) {
+        for task in self.tasks.live_on(id) {
             let resources = &task.row.assignment.spec.resources;
             add(resources, format!("task {}", task.key))?;
         }
@@ -107,7 +108,7 @@ impl Offers {
             format!("agent {id}: {sum} of {}", row.info.resources)
         })?;
         ensure(
-            row.free.revocable() == self.unborrowed(id, row),
+            row.free.revocable() == self.agents.unborrowed(id, row),
             "what an agent lends is free unless somebody has it",
             || format!("agent {id}: {} free", row.free),
         )
@@ -123,7 +124,7 @@ impl Offers {
                 || machine.to_string(),
             )?;
         }
-        for (id, _) in self.down.iter() {
+        for (id, _) in self.agents.down().iter() {
             let known = self.agents.contains(id);
             ensure(!known, "none is known and down", || id.to_string())?;
         }
@@ -138,8 +139,8 @@ impl Offers {
                 || format!("{agent} {framework}"),
             )?;
         }
-        let bounded =
-            self.machines.len() <= limits::MACHINES && self.down.len() <= limits::DOWN_AGENTS;
+        let bounded = self.machines.len() <= limits::MACHINES
+            && self.agents.down().len() <= limits::DOWN_AGENTS;
         ensure(bounded, "machines are bounded", String::new)
     }
 
@@ -165,7 +166,7 @@ impl Offers {
         let agent = self.agents.get(&offer.agent);
         let sound = framework.is_some_and(|f| f.stream().is_some())
             && agent.is_some_and(AgentRow::has_room)
-            && !self.orders.contains(&offer.agent)
+            && !self.agents.orders().contains(&offer.agent)
             && !offer.resources.is_empty();
         ensure(
             is_for(&offer.resources, &offer.role),

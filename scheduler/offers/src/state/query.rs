@@ -1,22 +1,28 @@
 //! Read-only queries for other crates.
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::call::InverseAnswer;
+use shoal_api::constraint::RoleConstraints;
 use shoal_api::notice::TaskStatus;
+use shoal_api::operation::OperationStatus;
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentId, Capability, FrameworkId, Instant, LaunchIndex, NodeId, OfferId, StreamId, TaskId,
-    TaskKey, TaskState,
+    AgentId, Amounts, Capability, FrameworkId, Instant, Machine, NodeId, OfferId, Quota, Resources,
+    Role, StreamId, TaskId, TaskKey, TaskState, Timestamp, Unavailability, Weight, Window,
 };
 
 use crate::model::{
-    AgentRow, CompletedFramework, CompletedTask, Connection, FrameworkRow, GoneAgent, OfferRow,
-    OrdersRow, Refusal, TaskRow, notices,
+    AgentRow, ChangeRow, CompletedFramework, CompletedTask, Connection, DownAgent, FrameworkRow,
+    GoneAgent, InverseRow, MachineRow, OfferRow, OperationRow, OrdersRow, Refusal, TaskRow,
+    notices,
 };
-use crate::resources::Quantities;
+use crate::resources::{Quantities, add_all, subtract_all, subtract_counted};
 use crate::state::Offers;
+use crate::state::tasks::{TaskRef, least_key};
 
 /// What an agent should do about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,20 +53,6 @@ pub enum DrainState {
     Drained,
 }
 
-/// A task with its key.
-#[derive(Clone, Copy, Debug)]
-pub struct TaskRef<'a> {
-    pub key: &'a TaskKey,
-    pub row: &'a TaskRow,
-}
-
-impl TaskRef<'_> {
-    /// False for an executor.
-    pub fn is_task(&self) -> bool {
-        !self.key.task.is_executor()
-    }
-}
-
 impl Offers {
     /// All agents, in order of id.
     pub fn agents(&self) -> impl Iterator<Item = (AgentId, &AgentRow)> {
@@ -73,22 +65,22 @@ impl Offers {
 
     /// The agent of a node.
     pub fn agent_of(&self, node: NodeId) -> Option<AgentId> {
-        self.derived.nodes.get(&node).copied()
+        self.agents.on_node(node)
     }
 
     /// The agent's deactivation and drain; `None` if it is active.
     pub fn orders(&self, agent: AgentId) -> Option<&OrdersRow> {
-        self.orders.get(&agent)
+        self.agents.orders().get(&agent)
     }
 
     /// All deactivated agents, in order of id.
     pub fn all_orders(&self) -> impl Iterator<Item = (AgentId, &OrdersRow)> {
-        self.orders.iter().map(|(id, row)| (*id, row))
+        self.agents.orders().iter().map(|(id, row)| (*id, row))
     }
 
     /// `None` unless the agent is draining or drained.
     pub fn drain_state(&self, agent: AgentId) -> Option<DrainState> {
-        self.orders.get(&agent)?.drain?;
+        self.agents.orders().get(&agent)?.drain?;
         Some(match self.tasks_of_agent(agent).next() {
             Some(_) => DrainState::Draining,
             None => DrainState::Drained,
@@ -97,12 +89,12 @@ impl Offers {
 
     /// Agents marked gone, in order of id.
     pub fn gone_agents(&self) -> impl Iterator<Item = (AgentId, &GoneAgent)> {
-        self.gone.iter().map(|(id, row)| (*id, row))
+        self.agents.gone().iter().map(|(id, row)| (*id, row))
     }
 
     /// Whether an agent is marked gone.
     pub fn is_gone(&self, agent: AgentId) -> bool {
-        self.gone.contains(&agent)
+        self.agents.gone().contains(&agent)
     }
 
     /// All frameworks that were not removed, in order of id.
@@ -118,7 +110,7 @@ impl Offers {
     pub fn completed_frameworks(
         &self,
     ) -> impl Iterator<Item = (&FrameworkId, &CompletedFramework)> {
-        self.completed_frameworks.iter()
+        self.frameworks.completed().iter()
     }
 
     /// Whether a framework may call on this stream.
@@ -130,15 +122,7 @@ impl Offers {
         framework: &FrameworkId,
         stream: StreamId,
     ) -> Result<&FrameworkRow, Refusal> {
-        let row = self
-            .frameworks
-            .get(framework)
-            .ok_or(Refusal::UnknownFramework)?;
-        let (own, _) = row.stream().ok_or(Refusal::NotSubscribed)?;
-        if own != stream {
-            return Err(Refusal::OtherStream(framework.clone()));
-        }
-        Ok(row)
+        self.frameworks.check_stream(framework, stream)
     }
 
     /// All outstanding offers, in order of id.
@@ -152,21 +136,12 @@ impl Offers {
 
     /// A framework's offers, in order of id.
     pub fn offers_of(&self, framework: &FrameworkId) -> impl Iterator<Item = &OfferRow> {
-        let from = (framework.clone(), first_offer());
-        let own = framework.clone();
-        self.derived
-            .offers_of
-            .range(from..)
-            .take_while(move |((framework, _), ())| *framework == own)
-            .map(|((_, id), ())| self.offers.get(id).expect("indexed offers exist"))
+        self.offers.of_framework(framework)
     }
 
     /// An agent's offers, in order of id.
     pub fn offers_on(&self, agent: AgentId) -> impl Iterator<Item = &OfferRow> {
-        let ids = self.derived.offers_on.get(&agent);
-        ids.into_iter()
-            .flatten()
-            .map(|id| self.offers.get(id).expect("indexed offers exist"))
+        self.offers.on_agent(agent)
     }
 
     /// All tasks that have a row, in order of framework and id.
@@ -199,15 +174,11 @@ impl Offers {
     /// The number of live tasks and the sum of their scalar resources, without reading their rows.
     pub fn live_tasks(&self) -> (u64, Quantities) {
         let (mut count, mut sum) = (0, Quantities::new());
-        for (_, usage) in self.derived.used.iter() {
+        for (_, usage) in self.allocations.used().iter() {
             count += usage.holders;
             sum.add(&usage.quantities.to_resources());
         }
-        let executors = self
-            .derived
-            .executors
-            .iter()
-            .filter_map(|((_, key), ())| self.task(key));
+        let executors = self.executors().map(|executor| executor.row);
         let executors = executors
             .filter(|row| row.holds())
             .map(|row| &row.assignment.spec.resources);
@@ -224,7 +195,7 @@ impl Offers {
 
     /// The distinct images of live tasks.
     pub fn images(&self) -> impl Iterator<Item = &str> {
-        self.derived.images.iter().map(|(name, _)| &**name)
+        self.tasks.images()
     }
 
     /// An agent's tasks, in the order of their launches.
@@ -234,38 +205,17 @@ impl Offers {
 
     /// An agent's tasks and executors, in the order of their launches: each executor before its tasks.
     pub fn held_on(&self, agent: AgentId) -> impl Iterator<Item = TaskRef<'_>> {
-        let tasks = self.derived.tasks_on.get(&agent);
-        let launched = tasks.into_iter().flat_map(|tasks| tasks.iter());
-        launched.map(|task| TaskRef {
-            key: task.key(),
-            row: self.tasks.get(task.key()).expect("indexed tasks exist"),
-        })
+        self.tasks.on_agent(agent)
     }
 
     /// The latest launch of a task id that has a row.
     pub fn find_task(&self, framework: &FrameworkId, task: &TaskId) -> Option<TaskRef<'_>> {
-        self.uses_of(framework, task).last()
-    }
-
-    /// All rows with this task id, oldest first. Only orphans make it more than one.
-    pub(crate) fn uses_of(
-        &self,
-        framework: &FrameworkId,
-        task: &TaskId,
-    ) -> impl Iterator<Item = TaskRef<'_>> + use<'_> {
-        let key = |launch| TaskKey {
-            framework: framework.clone(),
-            task: task.clone(),
-            launch: LaunchIndex(launch),
-        };
-        self.tasks
-            .range(key(0)..=key(u64::MAX))
-            .map(|(key, row)| TaskRef { key, row })
+        self.tasks.with_id(framework, task).last()
     }
 
     /// Completed tasks, oldest first.
     pub fn completed_tasks(&self) -> impl DoubleEndedIterator<Item = &CompletedTask> {
-        let all: Vec<&CompletedTask> = self.completed_tasks.iter().map(|(_, row)| row).collect();
+        let all: Vec<&CompletedTask> = self.tasks.completed().iter().map(|(_, row)| row).collect();
         all.into_iter()
     }
 
@@ -310,32 +260,20 @@ impl Offers {
         &self,
         framework: &FrameworkId,
     ) -> impl Iterator<Item = (&TaskKey, TaskStatus)> {
-        let own = framework.clone();
-        let row = self.frameworks.get(framework);
-        self.derived
-            .waiting
-            .range((Bound::Included(least_key(framework)), Bound::Unbounded))
-            .take_while(move |(key, ())| key.framework == own)
-            .filter_map(move |(key, ())| Some((key, self.pending_update(key, row?)?)))
+        let keys = self.tasks.unacknowledged(framework);
+        keys.filter_map(|key| Some((key, self.head_update(key)?)))
     }
 
     /// A task's first unacknowledged update.
     pub fn head_update(&self, key: &TaskKey) -> Option<TaskStatus> {
-        self.pending_update(key, self.frameworks.get(&key.framework)?)
-    }
-
-    fn pending_update(&self, key: &TaskKey, framework: &FrameworkRow) -> Option<TaskStatus> {
-        let row = self.tasks.get(key)?;
+        let (framework, row) = (self.frameworks.get(&key.framework)?, self.tasks.get(key)?);
         let head = row.pending.first()?;
         Some(notices::update_status(&framework.info, key, row, head))
     }
 
     /// The failover deadlines of disconnected frameworks, earliest first.
     pub fn failover_deadlines(&self) -> impl Iterator<Item = (Instant, &FrameworkId)> {
-        self.derived
-            .deadlines
-            .iter()
-            .map(|((deadline, framework), ())| (*deadline, framework))
+        self.frameworks.failover_deadlines()
     }
 
     /// The frameworks whose streams a master holds.
@@ -352,25 +290,149 @@ impl Offers {
                 Connection::Connected { .. } | Connection::Disconnected { .. } => None,
             })
     }
-}
 
-fn first_offer() -> OfferId {
-    OfferId {
-        origin: shoal_api::Origin(0),
-        number: 0,
+    /// All live executors, in order of agent.
+    pub fn executors(&self) -> impl Iterator<Item = TaskRef<'_>> {
+        self.tasks.executors()
     }
-}
 
-/// A lower bound for a framework's task keys. Ids have no control characters, so none sorts before a space.
-pub(crate) fn least_key(framework: &FrameworkId) -> TaskKey {
-    TaskKey {
-        framework: framework.clone(),
-        task: TaskId::new(" ").expect("a space is an id"),
-        launch: LaunchIndex(0),
+    /// A framework's offer constraints. Empty means that it accepts every agent.
+    pub fn constraints_of(&self, framework: &FrameworkId) -> &[RoleConstraints] {
+        let row = self.frameworks.constraints().get(framework);
+        row.map_or(&[][..], |row| &row.constraints)
     }
-}
 
-/// A lower bound for all roles.
-pub(crate) fn least_role() -> shoal_api::Role {
-    shoal_api::Role::new("\0").expect("roles may have control characters")
+    /// An agent's oversubscribed resources. Its tasks may hold more.
+    pub fn lent_by(&self, agent: AgentId) -> Option<&Resources> {
+        self.agents.lent().get(&agent).map(|row| &row.resources)
+    }
+
+    /// The weights that operators have set, in order of role.
+    pub fn weights(&self) -> impl Iterator<Item = (&Role, Weight)> {
+        self.weights.iter().map(|(role, row)| (role, row.weight))
+    }
+
+    /// All quotas, in order of role.
+    pub fn quotas(&self) -> impl Iterator<Item = (&Role, &Quota)> {
+        self.quotas.iter().map(|(role, row)| (role, &row.quota))
+    }
+
+    /// The consumption of each role with a quota, including offers.
+    pub fn consumption(&self) -> BTreeMap<Role, Amounts> {
+        let with_quota = self.quotas.iter().map(|(role, _)| role.clone());
+        self.consumption_of(with_quota)
+    }
+
+    fn consumption_of(&self, roles: impl Iterator<Item = Role>) -> BTreeMap<Role, Amounts> {
+        let mut all: BTreeMap<Role, Amounts> = BTreeMap::new();
+        for role in roles {
+            let reserved = self.agents.reserved_for(&role);
+            all.insert(role, reserved);
+        }
+        if all.is_empty() {
+            return all;
+        }
+        for ((_, role), usage) in self.allocations.used().iter() {
+            if let Some(consumed) = all.get_mut(&role.top()) {
+                add_all(consumed, &usage.quantities);
+                subtract_all(consumed, &usage.apart);
+            }
+        }
+        all
+    }
+
+    /// The consumption of a top-level role, excluding offers.
+    pub fn consumed(&self, role: &Role) -> Amounts {
+        let mut all = self.consumption_of(std::iter::once(role.clone()));
+        let mut consumed = all.remove(role).unwrap_or_default();
+        for (_, row) in self.offers.iter() {
+            if row.offer.role.top() == *role {
+                subtract_counted(&mut consumed, &row.offer.resources);
+            }
+        }
+        consumed
+    }
+
+    /// A framework's unacknowledged operation statuses.
+    pub fn pending_operations(
+        &self,
+        framework: &FrameworkId,
+    ) -> impl Iterator<Item = OperationStatus> {
+        self.operations.of_framework(framework)
+    }
+
+    /// The status of one operation, if it is not acknowledged.
+    pub fn pending_operation(
+        &self,
+        framework: &FrameworkId,
+        id: &Arc<str>,
+    ) -> Option<OperationStatus> {
+        let row = self.operations.get(&(framework.clone(), Arc::clone(id)))?;
+        Some(row.status(id))
+    }
+
+    /// All operations whose status is not acknowledged, with what they changed where that is known.
+    pub fn operations(
+        &self,
+    ) -> impl Iterator<Item = (&FrameworkId, &Arc<str>, &OperationRow, Option<&ChangeRow>)> {
+        let rows = self.operations.iter();
+        rows.map(|(key, row)| (&key.0, &key.1, row, self.operations.changes().get(key)))
+    }
+
+    /// The schedule, in its order.
+    pub fn windows(&self) -> Vec<Window> {
+        self.machines.windows_without(&[])
+    }
+
+    /// The machines of the schedule.
+    pub fn machines(&self) -> impl Iterator<Item = &MachineRow> {
+        self.machines.iter().map(|(_, row)| row)
+    }
+
+    /// Agents that were removed with their machine and have not come back, in order of id.
+    pub fn down_agents(&self) -> impl Iterator<Item = (AgentId, &DownAgent)> {
+        self.agents.down().iter().map(|(id, row)| (*id, row))
+    }
+
+    /// Whether an agent was removed for maintenance. Its reservations are retained.
+    pub fn is_down(&self, agent: AgentId) -> bool {
+        self.agents.down().contains(&agent)
+    }
+
+    /// The scheduled maintenance of an agent's machine.
+    pub fn unavailability(&self, agent: AgentId) -> Option<Unavailability> {
+        Some(self.machine_of(agent)?.unavailability)
+    }
+
+    pub(crate) fn machine_of(&self, agent: AgentId) -> Option<&MachineRow> {
+        if self.machines.is_empty() {
+            return None;
+        }
+        let row = self.agents.get(&agent)?;
+        self.machines.get(&row.info.machine().folded())
+    }
+
+    /// The agents on a machine, in order of id.
+    pub fn agents_at(&self, machine: &Machine) -> impl Iterator<Item = AgentId> {
+        self.agents.on_machine(machine)
+    }
+
+    /// The inverse offer state of every agent and framework that has any.
+    pub fn inverse_offers(&self) -> impl Iterator<Item = (AgentId, &FrameworkId, &InverseRow)> {
+        self.inverse
+            .iter()
+            .map(|((agent, framework), row)| (*agent, framework, row))
+    }
+
+    /// The frameworks' latest responses to inverse offers for an agent.
+    pub fn answers_on(
+        &self,
+        agent: AgentId,
+    ) -> impl Iterator<Item = (&FrameworkId, InverseAnswer, Timestamp)> {
+        let rows = self.inverse_offers().filter(move |(on, _, _)| *on == agent);
+        rows.filter_map(|(_, framework, row)| {
+            let (answer, at) = row.answer?;
+            Some((framework, answer, at))
+        })
+    }
 }

@@ -1,14 +1,17 @@
-//! Task reconciliation, as in Mesos. There are no "recovered" agents, because the ledger survives a failover.
+//! Reconciliation of tasks and operations, as in Mesos.
+//!
+//! There are no "recovered" agents, because the ledger survives a failover.
 
 use std::sync::Arc;
 
 use shoal_api::call::{AgentName, ReconcileTask};
 use shoal_api::notice::TaskStatus;
+use shoal_api::operation::{OperationState, OperationStatus};
 use shoal_api::{Capability, FrameworkId, FrameworkInfo, Reason, TaskId, TaskState, Timestamp};
 
-use crate::model::{Presence, notices};
+use crate::model::{AgentRow, Presence, notices};
 use crate::state::Offers;
-use crate::state::query::TaskRef;
+use crate::state::tasks::TaskRef;
 
 impl Offers {
     /// Explicit reconciliation of `tasks`, or implicit reconciliation of all reachable tasks if it is empty.
@@ -51,7 +54,7 @@ impl Offers {
             Some(AgentName::Id(id)) => self.agents.get(id),
             Some(AgentName::Foreign(_)) | None => None,
         };
-        let gone = matches!(&asked.agent, Some(AgentName::Id(id)) if self.gone.contains(id));
+        let gone = matches!(&asked.agent, Some(AgentName::Id(id)) if self.is_gone(*id));
         let (state, message) = match agent {
             None if gone => (TaskState::GoneByOperator, "Reconciliation: Task is gone"),
             Some(row) if row.is_unreachable() => (
@@ -71,6 +74,54 @@ impl Offers {
             status.unreachable_since = Some(since);
         }
         notices::seen_by(info, status)
+    }
+
+    /// Explicit reconciliation of `asked`, or implicit reconciliation of all known operations if it is empty.
+    pub fn reconcile_operations(
+        &self,
+        framework: &FrameworkId,
+        asked: &[shoal_api::operation::ReconcileOperation],
+    ) -> Vec<OperationStatus> {
+        let unconfirmed = |status| OperationStatus {
+            update: None,
+            ..status
+        };
+        if asked.is_empty() {
+            return self
+                .pending_operations(framework)
+                .map(unconfirmed)
+                .collect();
+        }
+        let one = |asked: &shoal_api::operation::ReconcileOperation| {
+            let key = (framework.clone(), Arc::clone(&asked.operation));
+            if let Some(row) = self.operations.get(&key) {
+                return unconfirmed(row.status(&asked.operation));
+            }
+            let id = match &asked.agent {
+                Some(AgentName::Id(id)) => Some(id),
+                Some(AgentName::Foreign(_)) | None => None,
+            };
+            let agent = id.and_then(|id| self.agents.get(id));
+            let gone = id.is_some_and(|id| self.agents.gone().contains(id));
+            let (state, message) = if gone {
+                let state = OperationState::GoneByOperator;
+                (state, "Reconciliation: Agent marked gone by operator")
+            } else if agent.is_some_and(AgentRow::is_unreachable) {
+                let state = OperationState::Unreachable;
+                (state, "Reconciliation: Agent is unreachable")
+            } else {
+                let state = OperationState::Unknown;
+                (state, "Reconciliation: Operation is unknown")
+            };
+            OperationStatus {
+                operation: Arc::clone(&asked.operation),
+                state,
+                message: Arc::from(message),
+                agent: asked.agent.clone(),
+                update: None,
+            }
+        };
+        asked.iter().map(one).collect()
     }
 }
 

@@ -7,7 +7,6 @@ use shoal_api::{AgentId, FrameworkId, FrameworkInfo, Quota, Role, Weight};
 
 use crate::allocator::{AgentView, FrameworkView, QuotaView, Used, View};
 use crate::state::Offers;
-use crate::state::query::least_role;
 
 static NO_ROLES: BTreeSet<Role> = BTreeSet::new();
 
@@ -18,7 +17,7 @@ impl View for Offers {
 
     fn framework_ids(&self) -> Vec<FrameworkId> {
         let known = self.frameworks.iter().map(|(id, _)| id);
-        let using = self.derived.used.iter().map(|((id, _), _)| id);
+        let using = self.allocations.used().iter().map(|((id, _), _)| id);
         let all: BTreeSet<&FrameworkId> = known.chain(using).collect();
         all.into_iter().cloned().collect()
     }
@@ -28,15 +27,15 @@ impl View for Offers {
         Some(AgentView {
             info: row.info.content(),
             counted: !row.is_unreachable(),
-            connected: row.has_room() && !self.orders.contains(&id),
+            connected: row.has_room() && !self.agents.orders().contains(&id),
             free: row.free.clone(),
         })
     }
 
     fn framework(&self, id: &FrameworkId) -> Option<FrameworkView<'_>> {
         let used: Vec<_> = self
-            .derived
-            .used
+            .allocations
+            .used()
             .range((id.clone(), least_role())..)
             .take_while(|((framework, _), _)| framework == id)
             .map(|((_, role), usage)| Used {
@@ -56,7 +55,7 @@ impl View for Offers {
         if used.is_empty() {
             return None;
         }
-        let info: &FrameworkInfo = match self.completed_frameworks.get(id) {
+        let info: &FrameworkInfo = match self.frameworks.completed().get(id) {
             Some(row) => &row.info,
             None => return None,
         };
@@ -78,7 +77,7 @@ impl View for Offers {
             role: role.clone(),
             guarantees: quota.guarantees.clone(),
             limits: quota.limits.clone(),
-            reserved: self.reserved_for(role),
+            reserved: self.agents.reserved_for(role),
         };
         quotas.map(view).collect()
     }
@@ -87,4 +86,9 @@ impl View for Offers {
         let rows = self.weights.iter();
         rows.map(|(role, row)| (role.clone(), row.weight)).collect()
     }
+}
+
+/// A lower bound for all roles.
+fn least_role() -> shoal_api::Role {
+    shoal_api::Role::new("\0").expect("roles may have control characters")
 }

@@ -4,18 +4,20 @@
 
 mod executors;
 mod launch;
+mod validation;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::call::{Filters, Launch};
+use shoal_api::notice::Notice;
 use shoal_api::operation::{Operation, Step};
 use shoal_api::{
     FrameworkId, FrameworkInfo, OfferId, Reason, Resource, Resources, TaskSpec, TaskState, Terms,
 };
 
-use crate::apply::accept::launch::{Pool, Rejection};
+use crate::apply::accept::validation::{Pool, Rejection};
 use crate::apply::operations::Usable;
 use crate::model::{AgentRow, ChangeRow, Context, Effect, Operated, Outcome};
 use crate::state::Offers;
@@ -56,7 +58,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Outcome {
         let framework = info.id.as_ref().expect("a row's framework has an id");
-        if let Err(why) = self.check_offers(framework, offers) {
+        if let Err(why) = self.offers.validate(framework, offers) {
             self.discard(framework, offers, effects);
             return self.refuse_steps(context, framework, steps, &why, effects);
         }
@@ -87,7 +89,8 @@ impl Offers {
             });
         }
         if let Some(over) = pool.counted {
-            self.derived.settle(framework, role, &pool.left, over);
+            self.allocations
+                .discharge(framework, role, &pool.left, over);
         }
         let (rest, fresh) = converted.split(pool.left);
         self.give_back(framework, agent, role, &rest, filters, effects);
@@ -112,7 +115,7 @@ impl Offers {
         let mut pool: Option<Pool> = None;
         for id in offers.iter().flatten() {
             let row = match stay_charged {
-                true => self.use_offer(*id),
+                true => self.offers.remove(*id),
                 false => self.take_offer(*id),
             };
             let offer = row.expect("the offers were checked").offer;
@@ -191,7 +194,8 @@ impl Offers {
                 }
                 Step::Operation(operation) => {
                     let why = format!("Operation attempted with invalid offers: {why}");
-                    self.operation_failed(framework, operation, None, why, effects);
+                    self.frameworks
+                        .operation_failed(framework, operation, None, why, effects);
                 }
             }
         }
@@ -214,7 +218,7 @@ impl Offers {
         let known = operation
             .id
             .as_ref()
-            .map_or(Ok(()), |id| self.check_operation_id(framework, id));
+            .map_or(Ok(()), |id| self.operations.check_id(framework, id));
         let done = known.and_then(|()| {
             let Pool {
                 agent, role, left, ..
@@ -245,11 +249,21 @@ impl Offers {
                         role: pool.role.clone(),
                         change: change.clone(),
                     };
-                    self.operation_done(context, framework, pool.agent, id, change, effects);
+                    let status = self
+                        .operations
+                        .record(context, framework, pool.agent, id, change);
+                    self.frameworks
+                        .notify(framework, effects, |_| Notice::Operation(status));
                 }
             }
             Err(why) => {
-                self.operation_failed(framework, operation, Some(pool.agent), why, effects);
+                self.frameworks.operation_failed(
+                    framework,
+                    operation,
+                    Some(pool.agent),
+                    why,
+                    effects,
+                );
             }
         }
     }

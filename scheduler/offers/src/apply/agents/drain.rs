@@ -7,7 +7,7 @@ use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, TaskKey};
 
 use crate::model::{
-    AgentOrder, Context, Drain, Effect, KillOrder, OrdersRow, Outcome, Refusal, TaskRow, notices,
+    AgentOrder, Context, Drain, Effect, KillOrder, Outcome, Refusal, TaskRow, notices,
 };
 use crate::state::Offers;
 use crate::state::query::DrainState;
@@ -22,7 +22,10 @@ impl Offers {
         match order {
             AgentOrder::Gone { agent } => self.mark_gone(context, agent, effects),
             AgentOrder::GoneDrained { agent } => {
-                let marked = self.drain_of(agent).is_some_and(|drain| drain.mark_gone);
+                let marked = self
+                    .agents
+                    .drain_of(agent)
+                    .is_some_and(|drain| drain.mark_gone);
                 if !marked || self.drain_state(agent) != Some(DrainState::Drained) {
                     return Err(Refusal::OldTimer);
                 }
@@ -33,25 +36,25 @@ impl Offers {
                 grace,
                 mark_gone,
             } => {
-                self.check_known(agent)?;
+                self.agents.registered(agent)?;
                 self.check_unscheduled(agent)?;
                 self.drain(context, agent, grace, mark_gone, effects);
                 Ok(Outcome::Done)
             }
             AgentOrder::FinishDrain { agent, mark_gone } => {
-                self.check_known(agent)?;
+                self.agents.registered(agent)?;
                 self.drain(context, agent, None, mark_gone, effects);
                 Ok(Outcome::Done)
             }
             AgentOrder::CancelDrain { agent } => {
-                self.orders.remove(&agent);
+                self.agents.reactivate(agent);
                 effects.push(Effect::AgentChanged { agent });
                 Ok(Outcome::Done)
             }
             AgentOrder::Deactivate { agent } => {
-                self.check_known(agent)?;
-                if !self.orders.contains(&agent) {
-                    self.orders.insert(agent, OrdersRow { drain: None });
+                self.agents.registered(agent)?;
+                if !self.agents.orders().contains(&agent) {
+                    self.agents.deactivate(agent, None);
                     self.rescind_offers_on(agent, effects);
                     effects.push(Effect::AgentChanged { agent });
                 }
@@ -59,13 +62,13 @@ impl Offers {
             }
             AgentOrder::Reactivate { agent } => {
                 let invalid = |why| Err(Refusal::InvalidOperation(Arc::from(why)));
-                if !self.orders.contains(&agent) {
+                if !self.agents.orders().contains(&agent) {
                     return invalid("Agent is not deactivated");
                 }
                 if self.drain_state(agent) == Some(DrainState::Draining) {
                     return invalid("Agent is still in the DRAINING state");
                 }
-                self.orders.remove(&agent);
+                self.agents.reactivate(agent);
                 effects.push(Effect::AgentChanged { agent });
                 Ok(Outcome::Done)
             }
@@ -80,28 +83,21 @@ impl Offers {
         mark_gone: bool,
         effects: &mut Vec<Effect>,
     ) {
-        let since = self.drain_of(agent).map(|before| before.since);
+        let since = self.agents.drain_of(agent).map(|before| before.since);
         let drain = Drain {
             grace,
             mark_gone,
             since: since.unwrap_or(context.wall()),
         };
-        self.orders.insert(agent, OrdersRow { drain: Some(drain) });
+        self.agents.deactivate(agent, Some(drain));
         self.rescind_offers_on(agent, effects);
         self.drain_tasks(agent, effects);
         effects.push(Effect::AgentChanged { agent });
     }
 
-    fn check_known(&self, agent: AgentId) -> Result<(), Refusal> {
-        match self.agents.contains(&agent) {
-            true => Ok(()),
-            false => Err(Refusal::UnknownAgent(agent)),
-        }
-    }
-
     /// Kills the agent's live tasks if it is draining.
     pub(crate) fn drain_tasks(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
-        let Some(drain) = self.drain_of(agent) else {
+        let Some(drain) = self.agents.drain_of(agent) else {
             return;
         };
         let tasks: Vec<(TaskKey, KillOrder)> = self
@@ -117,18 +113,6 @@ impl Offers {
             self.change_task(&key, |row| row.kill = Some(Box::new(kill)));
             notices::runs_changed(agent, key, effects);
         }
-    }
-
-    /// Set while the agent is draining or drained.
-    pub(crate) fn drain_of(&self, agent: AgentId) -> Option<Drain> {
-        self.orders.get(&agent)?.drain
-    }
-
-    /// The drain that killed a task, if its kill order came from one.
-    pub(crate) fn drained_by(&self, row: &TaskRow) -> Option<Drain> {
-        let kill = row.kill_order()?;
-        let drain = self.drain_of(row.assignment.agent)?;
-        (drain.since == kill.since).then_some(drain)
     }
 }
 

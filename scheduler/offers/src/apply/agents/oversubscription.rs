@@ -6,21 +6,16 @@
 
 use std::sync::Arc;
 
+use shoal_api::offer::Offer;
 use shoal_api::session::{Hello, TaskReport};
-use shoal_api::{AgentId, OfferId, Resource, Resources, Terms, Value};
-use shoal_ledger::Sealed;
+use shoal_api::{AgentId, Resource, Resources, Terms, Value};
 
 use crate::apply::agents::registration::Merge;
-use crate::model::{AgentRow, Effect, Lent, LentRow, Outcome, Refusal};
-use crate::resources::beyond;
+use crate::model::{AgentRow, Effect, Lent, Outcome, Refusal};
 use crate::state::Offers;
+use crate::state::offers::offer_ids;
 
 impl Offers {
-    /// An agent's oversubscribed resources. Its tasks may hold more.
-    pub fn lent_by(&self, agent: AgentId) -> Option<&Resources> {
-        self.lent.get(&agent).map(|row| &row.resources)
-    }
-
     /// Whether the ledger already has this estimate for the agent.
     pub fn lends(&self, agent: AgentId, said: &Resources) -> bool {
         let known = self.lent_by(agent);
@@ -37,80 +32,27 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
         let (agent, said) = (lent.agent, &lent.resources);
-        let row = self.in_session(agent, lent.epoch)?;
+        let row = self.agents.in_session(agent, lent.epoch)?;
         if self.lends(agent, said) {
             return Ok(Outcome::Done);
         }
         let resources = lendable(said, row);
         let is_less = |before: &Resources| !resources.contains(before);
         let less = self.lent_by(agent).is_some_and(is_less);
-        if resources.is_empty() {
-            self.lent.remove(&agent);
-        } else {
-            self.lent.insert(agent, LentRow { resources });
-        }
+        self.agents.set_estimate(agent, resources);
         if less {
             self.rescind_lent(agent, effects);
         }
-        self.fit_lent(agent);
+        self.agents.fit_lent(agent);
         effects.push(Effect::AgentChanged { agent });
         Ok(Outcome::Done)
     }
 
     fn rescind_lent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
-        let lent = self.offers_on(agent).filter(|row| {
-            let mut resources = row.offer.resources.iter();
-            resources.any(Resource::is_revocable)
-        });
-        let ids: Vec<OfferId> = lent.map(|row| row.offer.id).collect();
-        for id in ids {
+        let is_revocable = |offer: &Offer| offer.resources.iter().any(Resource::is_revocable);
+        for id in offer_ids(self.offers_on(agent), is_revocable) {
             self.rescind_one(id, effects);
         }
-    }
-
-    /// Adjusts the agent's free and total revocable resources to its estimate.
-    pub(crate) fn fit_lent(&mut self, agent: AgentId) {
-        let Some(row) = self.agents.get(&agent) else {
-            return;
-        };
-        let (free, fits) = (row.free.revocable(), self.unborrowed(agent, row));
-        if free == fits {
-            return;
-        }
-        let exchange = |resources: &mut Resources| {
-            resources
-                .subtract(&free)
-                .expect("free resources are part of the total");
-            resources
-                .add(&fits)
-                .expect("the estimate was capped at the total");
-        };
-        let mut info = (**row.info.content()).clone();
-        exchange(&mut info.resources);
-        let info = Sealed::new(Arc::new(info));
-        self.change_agent(agent, |row| {
-            row.info = info;
-            exchange(&mut row.free);
-        });
-    }
-
-    /// The oversubscribed resources that are neither offered nor allocated.
-    pub(crate) fn unborrowed(&self, agent: AgentId, row: &AgentRow) -> Resources {
-        let Some(lent) = self.lent_by(agent) else {
-            return Resources::new();
-        };
-        let free = row.free.revocable();
-        let mut out = Resources::new();
-        for resource in &row.info.resources.revocable() {
-            out.add(&beyond(resource, &free))
-                .expect("resource names are distinct");
-        }
-        let mut rest = Resources::new();
-        for resource in lent {
-            rest.add(&beyond(resource, &out))
-                .expect("resource names are distinct");
-        }
-        rest
     }
 
     /// Drops a registering agent's estimate if it has restarted or its resources have changed.
@@ -125,7 +67,7 @@ impl Offers {
             row.generation == hello.generation && row.info.resources.lasting() == merge.total
         };
         let goes_on = self.agents.get(&agent).is_some_and(same);
-        if !goes_on && self.lent.remove(&agent).is_some() {
+        if !goes_on && self.agents.set_estimate(agent, Resources::new()).is_some() {
             self.rescind_lent(agent, effects);
         }
     }
@@ -137,7 +79,7 @@ impl Offers {
         mut total: Resources,
         newcomers: impl Iterator<Item = &'a TaskReport>,
     ) -> Resources {
-        let tasks = self.held_on(agent).filter(|task| task.row.holds());
+        let tasks = self.tasks.live_on(agent);
         let tasks = tasks.map(|task| &task.row.assignment.spec.resources);
         let newcomers = newcomers.filter(|report| !report.state.is_terminal());
         let newcomers = newcomers.map(|report| &report.assignment.spec.resources);

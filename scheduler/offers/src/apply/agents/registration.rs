@@ -6,7 +6,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shoal_api::notice::Notice;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
 use shoal_api::{
@@ -21,6 +20,7 @@ use crate::limits;
 use crate::model::{AgentRow, Context, Effect, KillOrder, Report, Standing, TaskRow, notices};
 use crate::resources::{carried_over, fitted, without_resized};
 use crate::state::Offers;
+use crate::state::tasks::Tasks;
 
 /// The validated plan for a hello.
 pub(crate) struct Merge {
@@ -104,20 +104,22 @@ impl Offers {
         hello: &Hello,
         fit: Fit,
     ) -> Result<Merge, SessionRefusal> {
-        if let Some(id) = hello.agent.filter(|id| self.gone.contains(id)) {
+        if let Some(id) = hello.agent.filter(|id| self.agents.gone().contains(id)) {
             return Err(SessionRefusal::Gone(id));
         }
         check_amounts(&hello.info.resources)?;
         if self.must_wait(hello, context.header.level()) {
             return Err(SessionRefusal::MachineDown);
         }
-        let (agent, row) = self.find_agent(context, hello)?;
+        let (agent, row) = self
+            .agents
+            .identify(context, hello, self.counters.peek().agent)?;
         if let Some(row) = row
             && (row.generation, row.hello) >= (hello.generation, hello.number)
         {
             return Err(SessionRefusal::Superseded(row.epoch));
         }
-        let down = hello.agent.and_then(|id| self.down.get(&id));
+        let down = hello.agent.and_then(|id| self.agents.down().get(&id));
         let restored = match (row, down) {
             (Some(row), _) => row.incarnation < context.incarnation,
             (None, Some(down)) => down.incarnation < context.incarnation,
@@ -127,7 +129,7 @@ impl Offers {
         let drops_launches = restored || fit == Fit::Shrink;
         let mut held = Resources::new();
         if let Some(agent) = agent {
-            self.hold_after(agent, hello, drops_launches, &mut held)?;
+            hold_after(&self.tasks, agent, hello, drops_launches, &mut held)?;
         }
         let new = strangers.iter().map(|at| &hello.tasks[*at]);
         for report in new.filter(|report| !report.state.is_terminal()) {
@@ -158,7 +160,7 @@ impl Offers {
         };
         Ok(Merge {
             agent,
-            epoch: self.last_epoch(context, hello, row).next(),
+            epoch: self.agents.last_epoch(context, hello, row).next(),
             registered: row.map_or(context.wall(), |row| row.registered),
             // Unknown tasks may hold offered resources, which invalidates the offers.
             keeps_offers: row.is_some_and(same) && strangers.is_empty(),
@@ -167,69 +169,6 @@ impl Offers {
             drops_launches,
             restored,
         })
-    }
-
-    /// The highest epoch that the sender of a hello may have had in this incarnation.
-    fn last_epoch(&self, context: &Context<'_>, hello: &Hello, row: Option<&AgentRow>) -> Epoch {
-        let same_life = hello.fence.incarnation == context.incarnation;
-        let obeyed = same_life.then_some(hello.fence.epoch);
-        // An agent that lost its disk during maintenance has neither its id nor its fence.
-        let machine = hello.info.machine().folded();
-        let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
-        let same_place = self.down.iter().filter(|(_, row)| {
-            (row.machine == machine || (by_node && row.node == hello.info.node))
-                && row.incarnation == context.incarnation
-        });
-        let left = same_place.map(|(_, row)| row.epoch).max();
-        let known = row.map(|row| row.epoch);
-        [obeyed, left, known]
-            .into_iter()
-            .flatten()
-            .max()
-            .unwrap_or_default()
-    }
-
-    /// Adds to `held` the resources of the known tasks that stay live after the registration.
-    fn hold_after(
-        &self,
-        agent: AgentId,
-        hello: &Hello,
-        drops_launches: bool,
-        held: &mut Resources,
-    ) -> Result<(), SessionRefusal> {
-        let reports = by_key(&hello.tasks);
-        for task in self.held_on(agent).filter(|task| task.row.holds()) {
-            let ends = match reports.get(task.key) {
-                Some(report) => report.state.is_terminal(),
-                None => end_of_missing(task.row, drops_launches).is_some(),
-            };
-            if !ends {
-                hold(held, &task.row.assignment.spec.resources)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// The id that the sender of a hello keeps, and its row if it is registered. `next` is the next id to assign.
-    fn find_agent(
-        &self,
-        context: &Context<'_>,
-        hello: &Hello,
-    ) -> Result<(Option<AgentId>, Option<&AgentRow>), SessionRefusal> {
-        if let Some(id) = self.agent_of(hello.info.node) {
-            return Ok((Some(id), self.agents.get(&id)));
-        }
-        match hello.agent {
-            Some(id) if self.agents.contains(&id) => {
-                let why = format!("agent {id} is of another node");
-                Err(SessionRefusal::Invalid(Arc::from(why)))
-            }
-            // The id is from an incarnation that this ledger does not know, or the agent was removed.
-            Some(id) if id.origin != context.origin || id.number < self.agents_named() => {
-                Ok((Some(id), None))
-            }
-            Some(_) | None => Ok((None, None)),
-        }
     }
 
     /// The positions of the reported tasks that need a new row.
@@ -263,10 +202,10 @@ impl Offers {
             // The exit of an unknown executor is not reported.
             let news = restored
                 && !key.task.is_executor()
-                && !self.completed_frameworks.contains(&key.framework);
+                && !self.frameworks.completed().contains(&key.framework);
             let is_completed = || {
                 !level2::ends_completed_tasks_again(level)
-                    && (self.completed_tasks.iter()).any(|(_, task)| task.assignment.key == *key)
+                    && (self.tasks.completed().iter()).any(|(_, task)| task.assignment.key == *key)
             };
             if row.is_none() && (!ended || (news && !is_completed())) {
                 strangers.push(at);
@@ -307,7 +246,9 @@ impl Offers {
     ) {
         for report in strangers.iter().map(|at| &tasks[*at]) {
             if !report.state.is_terminal() {
-                let fits = self.reserve(agent, &report.assignment.spec.resources);
+                let fits = self
+                    .agents
+                    .allocate(agent, &report.assignment.spec.resources);
                 assert!(fits, "the validated total covers unknown tasks");
             }
             self.add_stranger(context, agent, report, effects);
@@ -327,7 +268,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) {
         let key = report.assignment.key.clone();
-        let removed = self.completed_frameworks.contains(&key.framework);
+        let removed = self.frameworks.completed().contains(&key.framework);
         let assignment = Assignment {
             agent,
             ..(*report.assignment).clone()
@@ -361,7 +302,8 @@ impl Offers {
             queue_end(context, report, &mut row);
         }
         let (state, over) = (row.reported, !row.holds());
-        self.add_task(key.clone(), row);
+        self.allocations.charge_task(&row);
+        self.tasks.insert(key.clone(), row);
         if over {
             self.tell_head(&key, effects);
         }
@@ -379,7 +321,7 @@ impl Offers {
     ) {
         let reports = by_key(&hello.tasks);
         let mut ends = Vec::new();
-        for task in self.held_on(agent).filter(|task| task.row.holds()) {
+        for task in self.tasks.live_on(agent) {
             if !reports.contains_key(task.key)
                 && let Some(state) = end_of_missing(task.row, drops_launches)
             {
@@ -420,10 +362,7 @@ impl Offers {
         if was_unreachable && row.holds() && !key.task.is_executor() {
             let (reason, message) = (Reason::AgentReregistered, "Agent is back");
             let status = notices::row_status(row, row.reported, reason, message, context.wall());
-            let framework = self.frameworks.get(&key.framework);
-            notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(notices::seen_by(info, status))
-            });
+            self.frameworks.send_status(&key.framework, status, effects);
             notices::task_changed(agent, key, row.reported, None, effects);
         }
     }
@@ -517,4 +456,25 @@ fn check_amounts(resources: &Resources) -> Result<(), SessionRefusal> {
 fn hold(held: &mut Resources, more: &Resources) -> Result<(), SessionRefusal> {
     held.add(more)
         .map_err(|why| SessionRefusal::Invalid(Arc::from(why.to_string())))
+}
+
+/// Adds to `held` the resources of the known tasks that stay live after the registration.
+fn hold_after(
+    tasks: &Tasks,
+    agent: AgentId,
+    hello: &Hello,
+    drops_launches: bool,
+    held: &mut Resources,
+) -> Result<(), SessionRefusal> {
+    let reports = by_key(&hello.tasks);
+    for task in tasks.live_on(agent) {
+        let ends = match reports.get(task.key) {
+            Some(report) => report.state.is_terminal(),
+            None => end_of_missing(task.row, drops_launches).is_some(),
+        };
+        if !ends {
+            hold(held, &task.row.assignment.spec.resources)?;
+        }
+    }
+    Ok(())
 }

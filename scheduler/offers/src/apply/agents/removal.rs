@@ -5,11 +5,9 @@
 
 use std::sync::Arc;
 
-use shoal_api::notice::Notice;
 use shoal_api::{AgentId, Reason, Source, TaskKey, TaskState, UpdateId};
 
 use crate::apply::tasks::status_updates::keep_status;
-use crate::limits;
 use crate::model::{
     AgentRow, Context, Effect, GoneAgent, Outcome, Presence, Refusal, Report, Standing, notices,
 };
@@ -26,44 +24,31 @@ impl Offers {
         agent: AgentId,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        if self.gone.contains(&agent) {
+        if self.agents.gone().contains(&agent) {
             return Ok(Outcome::Done);
         }
-        if let Some(down) = self.down.remove(&agent) {
+        let (node, name, http) = if let Some(down) = self.agents.remove_down(agent) {
             // Its tasks were marked lost when its machine was taken down.
-            let gone = GoneAgent {
-                node: down.node,
-                name: down.name,
-                http: down.http,
-                since: context.wall(),
-                order: self.count(|counters| &mut counters.completed),
-            };
-            self.remember_gone(agent, gone);
             effects.push(Effect::AgentChanged { agent });
-            return Ok(Outcome::Done);
-        }
-        if !self.agents.contains(&agent) {
-            return Err(Refusal::UnknownAgent(agent));
-        }
-        self.rescind_offers_on(agent, effects);
-        let running: Vec<TaskKey> = self
-            .held_on(agent)
-            .filter(|task| task.row.holds())
-            .map(|task| task.key.clone())
-            .collect();
-        for key in running {
-            self.end_with_agent(context, &key, effects);
-        }
-        let row = self.forget_agent(agent, effects);
-        self.tell_failure(agent, effects);
-        let gone = GoneAgent {
-            node: row.info.node,
-            name: row.info.name.clone(),
-            http: row.info.http.clone(),
-            since: context.wall(),
-            order: self.count(|counters| &mut counters.completed),
+            (down.node, down.name, down.http)
+        } else {
+            self.agents.registered(agent)?;
+            self.rescind_offers_on(agent, effects);
+            for key in self.tasks.live_keys_on(agent) {
+                self.end_with_agent(context, &key, effects);
+            }
+            let row = self.forget_agent(agent, effects);
+            self.frameworks.notify_agent_lost(agent, effects);
+            (row.info.node, row.info.name.clone(), row.info.http.clone())
         };
-        self.remember_gone(agent, gone);
+        let gone = GoneAgent {
+            node,
+            name,
+            http,
+            since: context.wall(),
+            order: self.counters.take(1, |next| &mut next.completed),
+        };
+        self.agents.record_gone(agent, gone);
         Ok(Outcome::Done)
     }
 
@@ -90,16 +75,14 @@ impl Offers {
         let (agent, abandoned) = (row.assignment.agent, row.standing == Standing::Abandoned);
         let status = notices::row_status(row, state, reason, MARKED_GONE, context.wall());
         if !abandoned && !key.task.is_executor() {
-            let framework = self.frameworks.get(&key.framework);
-            notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(notices::seen_by(info, status))
-            });
+            self.frameworks.send_status(&key.framework, status, effects);
         }
         notices::task_changed(agent, key, state, None, effects);
         effects.push(Effect::FrameworkChanged {
             framework: key.framework.clone(),
         });
-        self.complete_task(key, context.wall())
+        self.tasks
+            .complete(key, context.wall(), &mut self.counters)
             .expect("the caller found the task");
         effects.push(Effect::TaskGone {
             task: key.clone(),
@@ -109,7 +92,8 @@ impl Offers {
 
     /// Removes an agent that has no offers or live tasks, and emits the effects.
     pub(crate) fn forget_agent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) -> AgentRow {
-        let row = self.take_agent(agent);
+        let row = self.agents.remove(agent);
+        self.inverse.remove_agent(agent);
         effects.push(Effect::SessionChanged { agent });
         effects.push(Effect::AgentChanged { agent });
         row
@@ -117,11 +101,11 @@ impl Offers {
 
     /// If the registry has `most` agents, evicts the longest-unreachable one without tasks. That agent keeps its id if
     /// it returns.
-    pub(crate) fn make_room_for_agent(&mut self, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
-        self.make_room_among(limits::AGENTS, effects)
-    }
-
-    fn make_room_among(&mut self, most: usize, effects: &mut Vec<Effect>) -> Result<(), Refusal> {
+    pub(crate) fn make_room_among(
+        &mut self,
+        most: usize,
+        effects: &mut Vec<Effect>,
+    ) -> Result<(), Refusal> {
         if self.agents.len() < most {
             return Ok(());
         }

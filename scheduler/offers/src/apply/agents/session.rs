@@ -3,9 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::notice::Notice;
 use shoal_api::session::Hello;
-use shoal_api::{AgentId, Epoch, NodeId, Plant, Reason, Resources, Room, TaskKey, TaskState};
+use shoal_api::{AgentId, Epoch, NodeId, Plant, Reason, Resources, Room, TaskState};
 use shoal_ledger::Sealed;
 
 use crate::compat::level2;
@@ -24,17 +23,17 @@ impl Offers {
         let merge = self.plan_merge(context, &hello).map_err(Refusal::Session)?;
         let known = merge.agent.is_some_and(|id| self.agents.contains(&id));
         if !known {
-            self.make_room_for_agent(effects)?;
+            self.make_room_among(limits::AGENTS, effects)?;
         }
         let agent = merge.agent.unwrap_or_else(|| AgentId {
             origin: context.origin,
-            number: self.count(|counters| &mut counters.agent),
+            number: self.counters.take(1, |next| &mut next.agent),
         });
         let moved = |row: &AgentRow| row.info.http != hello.info.http;
         if !merge.keeps_offers {
             self.rescind_offers_on(agent, effects);
             if self.agents.get(&agent).is_some_and(moved) {
-                self.forget_answers_on(agent);
+                self.inverse.remove_agent(agent);
             }
         }
         if !level2::ties_maintenance_to_addresses(context.header.level()) {
@@ -66,10 +65,9 @@ impl Offers {
             },
             registered: merge.registered,
         };
-        self.put_agent(agent, row);
-        self.down.remove(&agent);
+        self.agents.register(agent, row);
         self.merge_strangers(context, agent, &tasks, &merge.strangers, effects);
-        self.fit_lent(agent);
+        self.agents.fit_lent(agent);
         self.drain_tasks(agent, effects);
         effects.push(Effect::AgentChanged { agent });
         self.remove_replaced_by(context, agent, effects);
@@ -84,26 +82,13 @@ impl Offers {
             rest.subtract(held)
                 .expect("the validated total covers tasks and offers");
         };
-        for task in self.held_on(agent).filter(|task| task.row.holds()) {
+        for task in self.tasks.live_on(agent) {
             without(&task.row.assignment.spec.resources);
         }
         for offer in self.offers_on(agent) {
             without(&offer.offer.resources);
         }
         rest
-    }
-
-    /// The agent's row, if it is connected at this epoch.
-    pub(crate) fn in_session(&self, agent: AgentId, epoch: Epoch) -> Result<&AgentRow, Refusal> {
-        let row = self.agents.get(&agent);
-        let row = row.ok_or(Refusal::UnknownAgent(agent))?;
-        match row.epoch == epoch && row.is_connected() {
-            true => Ok(row),
-            false => Err(Refusal::OldSession {
-                agent,
-                current: row.epoch,
-            }),
-        }
     }
 
     /// Marks an agent as disconnected and rescinds its offers. Its lease keeps running.
@@ -115,11 +100,11 @@ impl Offers {
         restarting: Option<Duration>,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        self.in_session(agent, epoch)?;
+        self.agents.in_session(agent, epoch)?;
         if !context.plants.has(Plant::OffersOutliveSession) {
             self.rescind_offers_on(agent, effects);
         }
-        self.agents.update(&agent, |row| {
+        self.agents.update(agent, |row| {
             row.presence = Presence::Disconnected {
                 since: context.now(),
                 restarting: restarting.map(|asked| asked.min(limits::RESTART_GRACE)),
@@ -138,23 +123,13 @@ impl Offers {
         room: Room,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        let row = self
-            .agents
-            .get(&agent)
-            .ok_or(Refusal::UnknownAgent(agent))?;
-        let session = match row.presence {
-            _ if row.epoch != epoch => None,
-            Presence::Connected { master, since }
-            | Presence::Full { master, since }
-            | Presence::ReadOnly { master, since }
-            | Presence::ShuttingDown { master, since } => Some((master, since)),
-            Presence::Disconnected { .. } | Presence::Unreachable { .. } => None,
-        };
-        let Some((master, since)) = session else {
-            return Err(Refusal::OldSession {
-                agent,
-                current: row.epoch,
-            });
+        let row = self.agents.in_session(agent, epoch)?;
+        let (Presence::Connected { master, since }
+        | Presence::Full { master, since }
+        | Presence::ReadOnly { master, since }
+        | Presence::ShuttingDown { master, since }) = row.presence
+        else {
+            unreachable!("the agent has a session");
         };
         let presence = match room {
             Room::Free => Presence::Connected { master, since },
@@ -168,7 +143,7 @@ impl Offers {
         if room != Room::Free {
             self.rescind_offers_on(agent, effects);
         }
-        self.agents.update(&agent, |row| row.presence = presence);
+        self.agents.update(agent, |row| row.presence = presence);
         effects.push(Effect::AgentRoom { agent, room });
         effects.push(Effect::AgentChanged { agent });
         Ok(Outcome::Done)
@@ -183,10 +158,7 @@ impl Offers {
         epoch: Epoch,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        let row = self
-            .agents
-            .get(&agent)
-            .ok_or(Refusal::UnknownAgent(agent))?;
+        let row = self.agents.registered(agent)?;
         let waiting = matches!(row.presence, Presence::Disconnected { .. });
         if row.epoch != epoch || !waiting {
             return Err(Refusal::OldSession {
@@ -195,15 +167,11 @@ impl Offers {
             });
         }
         let since = context.wall();
-        self.change_agent(agent, |row| row.presence = Presence::Unreachable { since });
+        self.agents
+            .update(agent, |row| row.presence = Presence::Unreachable { since });
         effects.push(Effect::SessionChanged { agent });
         effects.push(Effect::AgentChanged { agent });
-        let running: Vec<TaskKey> = self
-            .held_on(agent)
-            .filter(|task| task.row.holds())
-            .map(|task| task.key.clone())
-            .collect();
-        for key in running {
+        for key in self.tasks.live_keys_on(agent) {
             self.change_task(&key, |row| row.unreachable_since = Some(since));
             if key.task.is_executor() {
                 continue;
@@ -212,21 +180,11 @@ impl Offers {
             let row = self.tasks.get(&key).expect("it was found above");
             let (reason, message) = (Reason::AgentRemoved, "Agent is unreachable");
             let status = notices::row_status(row, state, reason, message, context.wall());
-            let framework = self.frameworks.get(&key.framework);
-            notices::tell(&key.framework, framework, effects, |info| {
-                Notice::Update(notices::seen_by(info, status))
-            });
+            self.frameworks.send_status(&key.framework, status, effects);
             notices::task_changed(agent, &key, state, None, effects);
         }
-        self.tell_failure(agent, effects);
+        self.frameworks.notify_agent_lost(agent, effects);
         self.remove_if_replaced(context, agent, effects);
         Ok(Outcome::Done)
-    }
-
-    /// Sends every framework a FAILURE event for the agent.
-    pub(crate) fn tell_failure(&self, agent: AgentId, effects: &mut Vec<Effect>) {
-        for (framework, row) in self.frameworks.iter() {
-            notices::tell(framework, Some(row), effects, |_| Notice::Failure { agent });
-        }
     }
 }

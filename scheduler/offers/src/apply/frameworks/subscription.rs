@@ -11,7 +11,7 @@ use shoal_ledger::Sealed;
 use crate::apply::frameworks::update::check_constraints;
 use crate::limits;
 use crate::model::{
-    Connection, Context, DisconnectCause, Effect, FrameworkRow, Outcome, Refusal, Standing, notices,
+    Connection, Context, DisconnectCause, Effect, FrameworkRow, Outcome, Refusal, Standing,
 };
 use crate::state::Offers;
 
@@ -37,7 +37,7 @@ impl Offers {
         }
         let framework = match &info.id {
             Some(id) => id.clone(),
-            None => self.assign_framework(context),
+            None => self.frameworks.assign_id(context, &mut self.counters),
         };
         info.id = Some(framework.clone());
         let mut registered = context.wall();
@@ -53,12 +53,12 @@ impl Offers {
             registered,
             subscribed: context.wall(),
         };
-        self.put_framework(&framework, row);
-        self.put_constraints(&framework, constraints);
-        let row = self.frameworks.get(&framework);
-        notices::tell(&framework, row, effects, |_| Notice::Subscribed {
-            framework: framework.clone(),
-        });
+        self.frameworks.insert(&framework, row);
+        self.frameworks.set_constraints(&framework, constraints);
+        self.frameworks
+            .notify(&framework, effects, |_| Notice::Subscribed {
+                framework: framework.clone(),
+            });
         effects.push(Effect::FrameworkChanged {
             framework: framework.clone(),
         });
@@ -77,7 +77,7 @@ impl Offers {
             }
             return Ok(Some(before.clone()));
         }
-        let was_removed = self.completed_frameworks.contains(id)
+        let was_removed = self.frameworks.completed().contains(id)
             || self
                 .held_by(id)
                 .any(|task| task.row.standing == Standing::Abandoned);
@@ -85,18 +85,6 @@ impl Offers {
             return Err(Refusal::FrameworkRemoved);
         }
         Ok(None)
-    }
-
-    fn assign_framework(&mut self, context: &Context<'_>) -> FrameworkId {
-        loop {
-            let number = self.count(|counters| &mut counters.framework);
-            let text = format!("{}-{number:04}", context.origin);
-            let id = FrameworkId::new(&text).expect("an assigned id is well formed");
-            let taken = self.frameworks.contains(&id) || self.completed_frameworks.contains(&id);
-            if !taken {
-                return id;
-            }
-        }
     }
 
     /// Closes the previous subscription's stream, and removes its offers without RESCIND events.
@@ -110,7 +98,7 @@ impl Offers {
         if let Some((old, holder)) = before.stream()
             && old != stream
         {
-            notices::tell(framework, Some(before), effects, |_| {
+            self.frameworks.notify(framework, effects, |_| {
                 Notice::Error(Arc::from("Framework failed over"))
             });
             effects.push(Effect::StreamEnded {
@@ -147,7 +135,7 @@ impl Offers {
             cause,
         };
         self.withdraw_offers_of(framework, effects);
-        self.put_framework(framework, row);
+        self.frameworks.insert(framework, row);
         // A holder that was wrongly presumed dead must close the stream too.
         effects.extend(holder.map(|holder| Effect::StreamEnded {
             framework: framework.clone(),

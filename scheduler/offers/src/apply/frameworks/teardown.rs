@@ -4,8 +4,7 @@
 use shoal_api::{FrameworkId, Plant, TaskKey};
 
 use crate::model::{
-    CompletedFramework, Connection, Context, Effect, FrameworkRow, Outcome, Refusal, RemovalCause,
-    Standing,
+    CompletedFramework, Connection, Context, Effect, Outcome, Refusal, RemovalCause, Standing,
 };
 use crate::state::Offers;
 
@@ -17,7 +16,7 @@ impl Offers {
         cause: RemovalCause,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        if self.completed_frameworks.contains(framework) {
+        if self.frameworks.completed().contains(framework) {
             return Err(Refusal::FrameworkRemoved);
         }
         let row = self
@@ -38,10 +37,9 @@ impl Offers {
             RemovalCause::Operator => {}
         }
         self.withdraw_offers_of(framework, effects);
-        self.forget_operations(framework);
-        self.forget_answers_of(framework);
-        self.put_constraints(framework, Vec::new());
-        let row = self.remove_framework(framework).expect("it was found");
+        self.operations.remove_framework(framework);
+        self.inverse.remove_framework(framework);
+        let row = self.frameworks.remove(framework).expect("it was found");
         if !context.plants.has(Plant::TasksOutliveFramework) {
             self.abandon_tasks(context, framework, effects);
         }
@@ -52,7 +50,14 @@ impl Offers {
                 holder,
             });
         }
-        self.remember(context, framework, &row, cause);
+        let completed = CompletedFramework {
+            info: row.info,
+            order: self.counters.take(1, |next| &mut next.completed),
+            cause,
+            registered: row.registered,
+            ended: context.wall(),
+        };
+        self.frameworks.record_completed(framework, completed);
         effects.push(Effect::FrameworkChanged {
             framework: framework.clone(),
         });
@@ -82,25 +87,7 @@ impl Offers {
                 row.standing = Standing::Abandoned;
                 row.pending.clear();
             });
-            self.order_kill(context, &key, None, effects);
+            self.tasks.request_kill(context, &key, None, effects);
         }
-    }
-
-    fn remember(
-        &mut self,
-        context: &Context<'_>,
-        framework: &FrameworkId,
-        row: &FrameworkRow,
-        cause: RemovalCause,
-    ) {
-        let order = self.count(|counters| &mut counters.completed);
-        let completed = CompletedFramework {
-            info: row.info.clone(),
-            order,
-            cause,
-            registered: row.registered,
-            ended: context.wall(),
-        };
-        self.complete_framework(framework, completed);
     }
 }

@@ -6,14 +6,16 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::call::FrameworkUpdate;
-use shoal_api::constraint::{OfferConstraints, RoleConstraints};
+use shoal_api::constraint::RoleConstraints;
 use shoal_api::notice::Notice;
-use shoal_api::{FrameworkId, FrameworkInfo, OfferId, Role, StreamId};
+use shoal_api::offer::Offer;
+use shoal_api::{FrameworkId, FrameworkInfo, Role, StreamId};
 use shoal_ledger::Sealed;
 
 use crate::apply::frameworks::subscription::check_info;
-use crate::model::{ConstraintsRow, Effect, FrameworkRow, Outcome, Refusal, Updated, notices};
+use crate::model::{Effect, FrameworkRow, Outcome, Refusal, Updated};
 use crate::state::Offers;
+use crate::state::offers::offer_ids;
 
 impl Offers {
     pub(crate) fn update_framework(
@@ -52,12 +54,14 @@ impl Offers {
             ..before
         };
         let told = Arc::clone(row.info.content());
-        self.put_framework(framework, row);
-        self.put_constraints(framework, constraints);
-        notices::tell(framework, self.frameworks.get(framework), effects, |_| {
-            Notice::Changed(Arc::clone(&told))
-        });
-        self.rescind_roles_given_up(framework, &told.roles, effects);
+        self.frameworks.insert(framework, row);
+        self.frameworks.set_constraints(framework, constraints);
+        self.frameworks
+            .notify(framework, effects, |_| Notice::Changed(Arc::clone(&told)));
+        let has_left_role = |offer: &Offer| !told.roles.contains(&offer.role);
+        for id in offer_ids(self.offers_of(framework), has_left_role) {
+            self.rescind_one(id, effects);
+        }
         let revived: BTreeSet<Role> = revived.intersection(&told.roles).cloned().collect();
         if !revived.is_empty() {
             effects.push(Effect::Revived {
@@ -73,39 +77,6 @@ impl Offers {
             suppressed,
             revived: revived.into_iter().collect(),
         }))
-    }
-
-    fn rescind_roles_given_up(
-        &mut self,
-        framework: &FrameworkId,
-        roles: &BTreeSet<Role>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let gone = self.offers_of(framework);
-        let gone = gone.filter(|row| !roles.contains(&row.offer.role));
-        let gone: Vec<OfferId> = gone.map(|row| row.offer.id).collect();
-        for id in gone {
-            self.rescind_one(id, effects);
-        }
-    }
-
-    pub(crate) fn put_constraints(
-        &mut self,
-        framework: &FrameworkId,
-        constraints: OfferConstraints,
-    ) {
-        if constraints.is_empty() {
-            self.constraints.remove(framework);
-        } else {
-            let row = ConstraintsRow { constraints };
-            self.constraints.insert(framework.clone(), row);
-        }
-    }
-
-    /// A framework's offer constraints. Empty means that it accepts every agent.
-    pub fn constraints_of(&self, framework: &FrameworkId) -> &[RoleConstraints] {
-        let row = self.constraints.get(framework);
-        row.map_or(&[][..], |row| &row.constraints)
     }
 }
 

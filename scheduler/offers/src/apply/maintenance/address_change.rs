@@ -10,6 +10,7 @@ use shoal_api::{AgentId, HostPort, Machine};
 
 use crate::model::Effect;
 use crate::state::Offers;
+use crate::state::agents::Agents;
 
 /// The key of an agent's parked entry.
 fn parked(agent: AgentId) -> Machine {
@@ -25,64 +26,14 @@ struct Previous {
 }
 
 impl Offers {
-    fn previous(&self, hello: &Hello) -> Option<Previous> {
-        let node = hello.info.node;
-        let (agent, machine, http) = match self.agent_of(node) {
-            Some(agent) => {
-                let info = &self.agents.get(&agent)?.info;
-                (agent, info.machine().folded(), info.http.clone())
-            }
-            None => {
-                let (agent, row) = self.down_agents().find(|(_, row)| row.node == node)?;
-                (agent, row.machine.clone(), row.http.clone())
-            }
-        };
-        Some(Previous {
-            agent,
-            machine,
-            http,
-        })
-    }
-
-    /// The agent whose address the sender of a hello has taken.
-    fn displaced(&self, hello: &Hello, previous: &Previous) -> Option<AgentId> {
-        let machine = Some(hello.info.machine().folded()).filter(|it| *it != previous.machine)?;
-        let has_address = |id: &AgentId| {
-            self.agents
-                .get(id)
-                .is_some_and(|row| row.info.http == hello.info.http)
-        };
-        let down = self.down_agents().filter(|(_, row)| row.machine == machine);
-        let mut all = self
-            .agents_at(&machine)
-            .filter(has_address)
-            .chain(down.map(|(id, _)| id));
-        all.next()
-    }
-
-    /// The keys under which the schedule may have an entry for the sender of a hello.
-    pub(crate) fn schedule_keys(&self, hello: &Hello) -> Vec<Machine> {
-        let current = hello.info.machine().folded();
-        let Some(previous) = self.previous(hello) else {
-            return vec![current];
-        };
-        let current = self
-            .displaced(hello, &previous)
-            .is_none()
-            .then_some(current);
-        [parked(previous.agent), previous.machine]
-            .into_iter()
-            .chain(current)
-            .collect()
-    }
-
     /// Updates the schedule for an accepted hello. The agent's row must still have its previous address.
     pub(crate) fn move_maintenance(&mut self, hello: &Hello, effects: &mut Vec<Effect>) {
-        let Some(previous) = self.previous(hello).filter(|_| !self.machines.is_empty()) else {
+        let Some(previous) = last_seen(&self.agents, hello).filter(|_| !self.machines.is_empty())
+        else {
             return;
         };
         let current = hello.info.machine();
-        if let Some(other) = self.displaced(hello, &previous) {
+        if let Some(other) = displaced(&self.agents, hello, &previous) {
             self.rename_machine(&current.folded(), &parked(other), effects);
         }
         let is_successor = |id: AgentId| {
@@ -102,20 +53,67 @@ impl Offers {
     }
 
     fn rename_machine(&mut self, from: &Machine, to: &Machine, effects: &mut Vec<Effect>) {
-        let Some(mut row) = self.machines.remove(from) else {
+        if !self.machines.rename(from, to) {
             return;
-        };
-        row.machine = to.clone();
-        self.machines.insert(to.folded(), row);
-        let down = self.down_agents().filter(|(_, row)| row.machine == *from);
-        let down: Vec<AgentId> = down.map(|(id, _)| id).collect();
-        for agent in down {
-            self.down.update(&agent, |row| row.machine = to.folded());
         }
+        self.agents.move_down(from, to);
         let agents: Vec<AgentId> = self.agents_at(from).chain(self.agents_at(to)).collect();
         for agent in agents {
             self.rescind_offers_on(agent, effects);
-            self.forget_answers_on(agent);
+            self.inverse.remove_agent(agent);
         }
     }
+}
+
+fn last_seen(agents: &Agents, hello: &Hello) -> Option<Previous> {
+    let node = hello.info.node;
+    let (agent, machine, http) = match agents.on_node(node) {
+        Some(agent) => {
+            let info = &agents.get(&agent)?.info;
+            (agent, info.machine().folded(), info.http.clone())
+        }
+        None => {
+            let (agent, row) = agents.down().iter().find(|(_, row)| row.node == node)?;
+            (*agent, row.machine.clone(), row.http.clone())
+        }
+    };
+    Some(Previous {
+        agent,
+        machine,
+        http,
+    })
+}
+
+/// The agent whose address the sender of a hello has taken.
+fn displaced(agents: &Agents, hello: &Hello, previous: &Previous) -> Option<AgentId> {
+    let machine = Some(hello.info.machine().folded()).filter(|it| *it != previous.machine)?;
+    let has_address = |id: &AgentId| {
+        agents
+            .get(id)
+            .is_some_and(|row| row.info.http == hello.info.http)
+    };
+    let down = agents
+        .down()
+        .iter()
+        .filter(|(_, row)| row.machine == machine);
+    let mut all = agents
+        .on_machine(&machine)
+        .filter(has_address)
+        .chain(down.map(|(id, _)| *id));
+    all.next()
+}
+
+/// The keys under which the schedule may have an entry for the sender of a hello.
+pub(crate) fn schedule_keys(agents: &Agents, hello: &Hello) -> Vec<Machine> {
+    let current = hello.info.machine().folded();
+    let Some(previous) = last_seen(agents, hello) else {
+        return vec![current];
+    };
+    let current = displaced(agents, hello, &previous)
+        .is_none()
+        .then_some(current);
+    [parked(previous.agent), previous.machine]
+        .into_iter()
+        .chain(current)
+        .collect()
 }

@@ -1,4 +1,4 @@
 //! Weights and quotas of roles.
 
-pub(crate) mod quota;
+mod quota;
 mod weights;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use shoal_api::call::{AgentName, ReconcileTask};
 use shoal_api::notice::Notice;
-use shoal_api::{FrameworkId, Plant, StreamId, TaskId, TaskKey, TaskState};
+use shoal_api::{FrameworkId, Plant, StreamId, TaskId, TaskState};
 
-use crate::model::{Context, Dropped, Effect, KillOrder, Outcome, Refusal, notices};
+use crate::model::{Context, Dropped, Effect, Outcome, Refusal};
 use crate::state::Offers;
 
 impl Offers {
@@ -21,7 +21,7 @@ impl Offers {
         grace: Option<Duration>,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        self.check_caller(framework, stream)?;
+        self.frameworks.check_caller(framework, stream)?;
         let found = TaskId::new(task)
             .ok()
             .and_then(|id| self.find_task(framework, &id));
@@ -32,7 +32,8 @@ impl Offers {
             };
             let row = self.frameworks.get(framework).expect("a checked framework");
             let status = self.reconcile_one(&row.info, framework, &asked, context.wall());
-            notices::tell(framework, Some(row), effects, |_| Notice::Update(status));
+            self.frameworks
+                .notify(framework, effects, |_| Notice::Update(status));
             return Ok(Outcome::Dropped(Dropped::Answered));
         };
         let on = found.row.assignment.agent;
@@ -47,28 +48,7 @@ impl Offers {
             return Ok(Outcome::Dropped(Dropped::AlreadyEnded));
         }
         let key = found.key.clone();
-        self.order_kill(context, &key, grace, effects);
+        self.tasks.request_kill(context, &key, grace, effects);
         Ok(Outcome::Done)
-    }
-
-    /// Records a kill request for the task's agent. A repeated request keeps the original time.
-    pub(crate) fn order_kill(
-        &mut self,
-        context: &Context<'_>,
-        key: &TaskKey,
-        grace: Option<Duration>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let since = context.wall();
-        let mut agent = None;
-        self.change_task(key, |row| {
-            let before = row.kill_order();
-            let since = before.map_or(since, |before| before.since);
-            let grace = grace.or(before.and_then(|before| before.grace));
-            row.kill = Some(Box::new(KillOrder { grace, since }));
-            agent = Some(row.assignment.agent);
-        });
-        let agent = agent.expect("the caller found the task");
-        notices::runs_changed(agent, key.clone(), effects);
     }
 }

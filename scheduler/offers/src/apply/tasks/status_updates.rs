@@ -25,7 +25,7 @@ impl Offers {
         updates: &[StatusUpdate],
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        self.in_session(agent, epoch)?;
+        self.agents.in_session(agent, epoch)?;
         for update in updates {
             self.take_update(context, agent, update, effects);
         }
@@ -87,7 +87,7 @@ impl Offers {
             report.reason = Some(Reason::FrameworkRemoved);
         }
         let ends = matches!(report.state, TaskState::Killing | TaskState::Killed);
-        if let Some(drain) = self.drained_by(row).filter(|_| ends && !abandoned) {
+        if let Some(drain) = self.agents.drained_by(row).filter(|_| ends && !abandoned) {
             report.reason = Some(Reason::AgentDraining);
             let aware = framework.is_some_and(|f| f.info.can(Capability::PartitionAware));
             if drain.mark_gone && aware && report.state == TaskState::Killed {
@@ -134,9 +134,9 @@ impl Offers {
         let row = self.tasks.get(key).expect("the caller found the task");
         let (agent, held) = (row.assignment.agent, row.assignment.spec.resources.clone());
         if plants.has(Plant::FreeTwice) {
-            self.release(agent, &held);
+            self.agents.release(agent, &held);
         } else {
-            let taken = self.reserve(agent, &held);
+            let taken = self.agents.allocate(agent, &held);
             assert!(taken, "the resources were just released");
         }
     }
@@ -145,8 +145,7 @@ impl Offers {
     pub(crate) fn tell_head(&self, key: &TaskKey, effects: &mut Vec<Effect>) {
         let task = self.tasks.get(key).expect("the caller found the task");
         let head = task.pending.first().expect("the caller saw an update");
-        let row = self.frameworks.get(&key.framework);
-        notices::tell(&key.framework, row, effects, |info| {
+        self.frameworks.notify(&key.framework, effects, |info| {
             Notice::Update(notices::update_status(info, key, task, head))
         });
     }
@@ -159,7 +158,8 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) {
         let row = self
-            .complete_task(key, context.wall())
+            .tasks
+            .complete(key, context.wall(), &mut self.counters)
             .expect("the caller found the task");
         let agent = row.assignment.agent;
         notices::runs_changed(agent, key.clone(), effects);
@@ -184,7 +184,8 @@ impl Offers {
                 && row.pending.first().is_some_and(|head| head.id == update)
         };
         let key = TaskId::new(task).ok().and_then(|id| {
-            self.uses_of(framework, &id)
+            self.tasks
+                .with_id(framework, &id)
                 .find(|task| is_meant(task.row))
                 .map(|task| task.key.clone())
         });
