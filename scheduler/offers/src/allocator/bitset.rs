@@ -24,6 +24,13 @@ impl Bitset {
         }
     }
 
+    pub(super) fn set(&mut self, slot: u32, member: bool) {
+        match member {
+            true => self.insert(slot),
+            false => self.remove(slot),
+        }
+    }
+
     pub(super) fn contains(&self, slot: u32) -> bool {
         self.words
             .get(slot as usize / 64)

@@ -51,11 +51,8 @@ pub use view::{AgentView, FrameworkView, QuotaView, Used, View};
 
 /// The resources of an agent that a client may be offered.
 struct Pick {
-    client: u32,
     part: Resources,
-    all: Scalars,
-    /// The unreserved, non-revocable part of `all`; `None` if that is all of it.
-    unreserved_part: Option<Box<Scalars>>,
+    offer: Promise,
 }
 
 /// Why a client is offered none of an agent's free resources.
@@ -360,10 +357,12 @@ impl Allocator {
         let found = if agent.is_plain && self.quotas.is_empty() {
             self.filters.apply(slot, &agent.free, &mut self.eligible);
             self.ranking.first(&self.eligible).map(|client| Pick {
-                client,
                 part: std::mem::take(&mut agent.free),
-                all: agent.free_scalars,
-                unreserved_part: None,
+                offer: Promise {
+                    client,
+                    all: agent.free_scalars,
+                    unreserved_part: None,
+                },
             })
         } else {
             self.first_that_may(slot)
@@ -377,18 +376,13 @@ impl Allocator {
             return;
         };
         let agent = self.agents.get_mut(slot).expect("a visited slot is in use");
-        let before = self.quotas.counts_free(agent);
-        let promise = agent.promised.insert(Promise {
-            client: pick.client,
-            all: pick.all,
-            unreserved_part: pick.unreserved_part,
-        });
-        self.ranking
-            .promise(promise.client, &promise.all, &self.totals);
+        let (before, client) = (self.quotas.counts_free(agent), pick.offer.client);
+        let promise = agent.promised.insert(pick.offer);
+        self.ranking.promise(client, &promise.all, &self.totals);
         self.quotas.promise(promise.client, promise.unreserved());
         self.quotas.free_changed(before, agent);
         self.held.remove(slot);
-        let client = self.ranking.client(pick.client);
+        let client = self.ranking.client(client);
         plan.offers.push(NewOffer {
             framework: client.framework.clone(),
             role: client.role.clone(),
@@ -497,12 +491,12 @@ impl Allocator {
         let all = self.totals.seen(&part);
         let unreserved = || Box::new(self.totals.seen(&quotas::unreserved(&part)));
         let unreserved_part = (!part.is_plain()).then(unreserved);
-        Ok(Pick {
+        let offer = Promise {
             client,
-            part,
             all,
             unreserved_part,
-        })
+        };
+        Ok(Pick { part, offer })
     }
 
     /// Rereads the agents, frameworks and roles that changed.

@@ -25,7 +25,7 @@ impl Offers {
         Some(self.describe(offer, agent))
     }
 
-    fn describe(&self, offer: Offer, agent: Arc<shoal_api::AgentInfo>) -> Offered {
+    fn describe(&self, offer: Offer, agent: Arc<AgentInfo>) -> Offered {
         Offered {
             unavailability: self.unavailability(offer.agent),
             executors: self.tasks.executors_on(offer.agent, &offer.framework),
@@ -124,24 +124,20 @@ impl Offers {
     ) -> Result<Outcome, Refusal> {
         self.check_stream(framework, stream)?;
         for id in offers.iter().take(limits::OFFERS_PER_CALL) {
-            let own = |row: &OfferRow| row.offer.framework == *framework;
-            if !self.offers.get(id).is_some_and(own) {
-                continue;
+            if let Some(offer) = self.offers.owned(framework, id) {
+                if context.plants.has(Plant::DeclineTwice) {
+                    self.agents.release(offer.agent, &offer.resources);
+                }
+                self.decline_one(*id, filters, effects);
             }
-            let offer = self.take_offer(*id).expect("the offer was found").offer;
-            if context.plants.has(Plant::DeclineTwice) {
-                self.agents.release(offer.agent, &offer.resources);
-            }
-            self.give_back(
-                framework,
-                offer.agent,
-                &offer.role,
-                &offer.resources,
-                filters,
-                effects,
-            );
         }
         Ok(Outcome::Done)
+    }
+
+    pub(crate) fn decline_one(&mut self, id: OfferId, filters: Filters, effects: &mut Vec<Effect>) {
+        let offer = self.take_offer(id).expect("the offer was found").offer;
+        let (framework, role, resources) = (&offer.framework, &offer.role, &offer.resources);
+        self.give_back(framework, offer.agent, role, resources, filters, effects);
     }
 
     /// Frees the unused resources of removed offers, and installs a decline filter for them.
@@ -168,9 +164,7 @@ impl Offers {
             });
         }
         effects.push(Effect::AgentChanged { agent });
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
     }
 
     /// Rescinds offers and notifies their frameworks.
@@ -205,9 +199,7 @@ impl Offers {
         self.frameworks
             .notify(&offer.framework, effects, |_| Notice::Rescind(id));
         effects.push(Effect::AgentChanged { agent: offer.agent });
-        effects.push(Effect::FrameworkChanged {
-            framework: offer.framework,
-        });
+        effects.push(Effect::framework_changed(&offer.framework));
     }
 
     /// Rescinds all of an agent's offers and inverse offers.
@@ -246,9 +238,7 @@ impl Offers {
             return Ok(Outcome::Dropped(Dropped::ForeignRole));
         }
         self.frameworks.suppress(framework, roles);
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
         Ok(Outcome::Done)
     }
 
@@ -270,9 +260,7 @@ impl Offers {
             framework: framework.clone(),
             roles,
         });
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
         Ok(Outcome::Done)
     }
 }

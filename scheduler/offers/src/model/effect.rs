@@ -119,3 +119,10 @@ pub enum Effect {
     /// A terminal task's row was removed, after any required acknowledgement.
     TaskGone { task: TaskKey, agent: AgentId },
 }
+
+impl Effect {
+    pub(crate) fn framework_changed(framework: &FrameworkId) -> Effect {
+        let framework = framework.clone();
+        Effect::FrameworkChanged { framework }
+    }
+}

@@ -64,6 +64,11 @@ impl OutstandingOffers {
             .map(|id| self.rows.get(id).expect("indexed offers exist"))
     }
 
+    /// An offer, if it was made to this framework.
+    pub(crate) fn owned(&self, framework: &FrameworkId, id: &OfferId) -> Option<&Offer> {
+        Some(&self.rows.get(id)?.offer).filter(|offer| offer.framework == *framework)
+    }
+
     pub(crate) fn insert(&mut self, row: OfferRow) {
         debug_assert!(!row.offer.resources.is_empty());
         self.index.add(&row.offer);

@@ -208,6 +208,13 @@ impl Offers {
         self.tasks.on_agent(agent)
     }
 
+    /// The resources of each of an agent's live tasks and offers.
+    pub(crate) fn held_resources(&self, agent: AgentId) -> impl Iterator<Item = &Resources> {
+        let tasks = self.tasks.live_on(agent);
+        let tasks = tasks.map(|task| &task.row.assignment.spec.resources);
+        tasks.chain(self.offers_on(agent).map(|row| &row.offer.resources))
+    }
+
     /// The latest launch of a task id that has a row.
     pub fn find_task(&self, framework: &FrameworkId, task: &TaskId) -> Option<TaskRef<'_>> {
         self.tasks.with_id(framework, task).last()

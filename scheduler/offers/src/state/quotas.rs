@@ -141,8 +141,7 @@ fn overcommit(agents: &Agents, quotas: &BTreeMap<Role, Quota>) -> Option<(String
     let mut capacity = Amounts::new();
     for (_, row) in agents.iter().filter(|(_, row)| !row.is_unreachable()) {
         for resource in &row.info.resources {
-            let revocable = resource.terms.as_ref().is_some_and(|t| t.revocable);
-            if let (false, Value::Scalar(amount)) = (revocable, &resource.value) {
+            if let (false, Value::Scalar(amount)) = (resource.is_revocable(), &resource.value) {
                 capacity.add(&resource.name, *amount);
             }
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shoal_api::call::{AgentName, ReconcileTask};
 use shoal_api::notice::TaskStatus;
-use shoal_api::operation::{OperationState, OperationStatus};
+use shoal_api::operation::{OperationState, OperationStatus, ReconcileOperation};
 use shoal_api::{Capability, FrameworkId, FrameworkInfo, Reason, TaskId, TaskState, Timestamp};
 
 use crate::model::{AgentRow, Presence, notices};
@@ -80,7 +80,7 @@ impl Offers {
     pub fn reconcile_operations(
         &self,
         framework: &FrameworkId,
-        asked: &[shoal_api::operation::ReconcileOperation],
+        asked: &[ReconcileOperation],
     ) -> Vec<OperationStatus> {
         let unconfirmed = |status| OperationStatus {
             update: None,
@@ -92,10 +92,9 @@ impl Offers {
                 .map(unconfirmed)
                 .collect();
         }
-        let one = |asked: &shoal_api::operation::ReconcileOperation| {
-            let key = (framework.clone(), Arc::clone(&asked.operation));
-            if let Some(row) = self.operations.get(&key) {
-                return unconfirmed(row.status(&asked.operation));
+        let one = |asked: &ReconcileOperation| {
+            if let Some(status) = self.pending_operation(framework, &asked.operation) {
+                return unconfirmed(status);
             }
             let id = match &asked.agent {
                 Some(AgentName::Id(id)) => Some(id),

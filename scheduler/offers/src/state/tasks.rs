@@ -198,12 +198,12 @@ impl Tasks {
         key: &TaskKey,
         now: Timestamp,
         counters: &mut IdCounters,
-    ) -> Option<TaskRow> {
-        let row = self.rows.remove(key)?;
+    ) -> TaskRow {
+        let row = self.rows.remove(key).expect("the caller found the task");
         self.index.remove(key, &row);
         debug_assert!(!row.holds(), "task {key} is not terminal");
         if key.task.is_executor() {
-            return Some(row);
+            return row;
         }
         let order = counters.take(1, |next| &mut next.completed);
         let completed = CompletedTask {
@@ -217,7 +217,7 @@ impl Tasks {
             let oldest = *self.completed.first().expect("the table is not empty").0;
             self.completed.remove(&oldest);
         }
-        Some(row)
+        row
     }
 }
 

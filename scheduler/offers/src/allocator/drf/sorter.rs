@@ -161,11 +161,7 @@ impl Ranking {
         if self.active.contains(slot) == active {
             return false;
         }
-        if active {
-            self.active.insert(slot);
-        } else {
-            self.active.remove(slot);
-        }
+        self.active.set(slot, active);
         self.stale = true;
         active
     }

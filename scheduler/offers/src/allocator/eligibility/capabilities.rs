@@ -1,9 +1,12 @@
 //! The framework capabilities that restrict which agents and resources a client is offered.
 
+use shoal_api::job::FRAMEWORK_ID as JOBS;
 use shoal_api::site::PINS_FRAMEWORK;
 use shoal_api::{Capability, FrameworkId, FrameworkInfo, Resources, Role};
 
 use crate::allocator::bitset::Bitset;
+
+const SITE_AWARE: [&str; 4] = ["shoal-services", "shoal-runs", JOBS, PINS_FRAMEWORK];
 
 /// The clients that have each capability. Source: Mesos.
 #[derive(Clone, Debug, Default)]
@@ -19,12 +22,7 @@ pub(crate) struct Abilities {
 impl Abilities {
     /// Sets a client's capabilities. `info` is `None` while its framework is disconnected.
     pub(crate) fn set(&mut self, client: u32, id: &FrameworkId, info: Option<&FrameworkInfo>) {
-        match id.as_str() {
-            "shoal-services" | "shoal-runs" | shoal_api::job::FRAMEWORK_ID | PINS_FRAMEWORK => {
-                self.sites.insert(client)
-            }
-            _ => self.sites.remove(client),
-        }
+        self.sites.set(client, SITE_AWARE.contains(&id.as_str()));
         let sets = [
             (&mut self.gpus, Capability::GpuResources),
             (&mut self.shared, Capability::SharedResources),
@@ -32,12 +30,8 @@ impl Abilities {
             (&mut self.refined, Capability::ReservationRefinement),
             (&mut self.regions, Capability::RegionAware),
         ];
-        for (set, capability) in sets {
-            if info.is_some_and(|info| info.can(capability)) {
-                set.insert(client);
-            } else {
-                set.remove(client);
-            }
+        for (clients, capability) in sets {
+            clients.set(client, info.is_some_and(|info| info.can(capability)));
         }
     }
 

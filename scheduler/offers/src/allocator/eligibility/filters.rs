@@ -147,17 +147,12 @@ impl Filters {
 
     /// A client's filters with their expiry times.
     fn of_client(&self, client: u32) -> impl Iterator<Item = (&Key, &Instant)> {
-        let low = Key {
+        let key = |agent, group| Key {
             client,
-            agent: 0,
-            group: 0,
+            agent,
+            group,
         };
-        let high = Key {
-            client,
-            agent: u32::MAX,
-            group: u64::MAX,
-        };
-        self.until.range(low..=high)
+        self.until.range(key(0, 0)..=key(u32::MAX, u64::MAX))
     }
 
     /// When a client's first filter expires.

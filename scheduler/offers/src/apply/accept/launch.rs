@@ -27,26 +27,25 @@ impl Offers {
         pool.check_count(launch.tasks())?;
         let framework = info.id.as_ref().expect("a row's framework has an id");
         let spec = validate_task(&self.tasks, framework, launch, pool)?;
-        let key = self.launch(context, info, framework, spec, pool);
-        notices::runs_changed(pool.agent, key.clone(), effects);
+        let key = self.launch(context, info, spec, pool, effects);
         pool.launched.push(key);
         Ok(())
     }
 
-    /// Adds a validated task, and takes its resources from the pool.
+    /// Adds a validated task, takes its resources from the pool, and notifies its agent.
     pub(crate) fn launch(
         &mut self,
         context: &Context<'_>,
         info: &FrameworkInfo,
-        framework: &FrameworkId,
         spec: Arc<TaskSpec>,
         pool: &mut Pool,
+        effects: &mut Vec<Effect>,
     ) -> TaskKey {
         pool.left
             .subtract(&spec.resources)
             .expect("the task was found to fit");
         let key = TaskKey {
-            framework: framework.clone(),
+            framework: info.id.clone().expect("a row's framework has an id"),
             task: spec.id.clone(),
             launch: self.counters.take_launch(context),
         };
@@ -74,6 +73,7 @@ impl Offers {
             Some(over) => *over -= 1,
         }
         self.tasks.insert(key.clone(), row);
+        notices::runs_changed(pool.agent, key.clone(), effects);
         key
     }
 

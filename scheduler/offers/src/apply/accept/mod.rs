@@ -59,7 +59,11 @@ impl Offers {
     ) -> Outcome {
         let framework = info.id.as_ref().expect("a row's framework has an id");
         if let Err(why) = self.offers.validate(framework, offers) {
-            self.discard(framework, offers, effects);
+            for id in offers.iter().flatten() {
+                if self.offers.owned(framework, id).is_some() {
+                    self.decline_one(*id, UNFILTERED, effects);
+                }
+            }
             return self.refuse_steps(context, framework, steps, &why, effects);
         }
         let mut pool = self.pool(offers, steps);
@@ -147,31 +151,6 @@ impl Offers {
         pool
     }
 
-    /// Frees the framework's outstanding offers in an invalid list, without a decline filter.
-    fn discard(
-        &mut self,
-        framework: &FrameworkId,
-        offers: &[Result<OfferId, Arc<str>>],
-        effects: &mut Vec<Effect>,
-    ) {
-        for id in offers.iter().flatten() {
-            let own = self.offers.get(id).map(|row| &row.offer.framework) == Some(framework);
-            if !own {
-                continue;
-            }
-            let offer = self.take_offer(*id).expect("the offer was found").offer;
-            let (agent, role) = (offer.agent, &offer.role);
-            self.give_back(
-                framework,
-                agent,
-                role,
-                &offer.resources,
-                UNFILTERED,
-                effects,
-            );
-        }
-    }
-
     fn refuse_steps(
         &self,
         context: &Context<'_>,
@@ -220,10 +199,8 @@ impl Offers {
             .as_ref()
             .map_or(Ok(()), |id| self.operations.check_id(framework, id));
         let done = known.and_then(|()| {
-            let Pool {
-                agent, role, left, ..
-            } = &mut *pool;
-            self.operate(context, info, (*agent, role), operation, left, effects)
+            let (target, left) = ((pool.agent, &pool.role), &mut pool.left);
+            self.operate(context, info, target, operation, left, effects)
         });
         match done {
             Ok((converted, usable)) => {

@@ -37,7 +37,7 @@ impl Pool {
 
     /// Checks that the pool contains `wanted`, and has `role` if the framework named one. `who` is the subject of the
     /// error message.
-    pub(crate) fn check_room(
+    fn check_room(
         &self,
         wanted: &Resources,
         role: Option<&Role>,
@@ -63,23 +63,20 @@ pub(crate) struct Rejection {
 }
 
 impl Rejection {
-    pub(crate) fn invalid(message: String) -> Rejection {
+    fn error(reason: Reason, message: &str) -> Rejection {
         Rejection {
             state: TaskState::Error,
-            reason: Reason::TaskInvalid,
-            message,
+            reason,
+            message: message.to_owned(),
         }
     }
 
-    pub(crate) fn unsupported(why: &str) -> Rejection {
-        Rejection {
-            reason: Reason::Unsupported,
-            ..Rejection::invalid(why.to_owned())
-        }
+    fn invalid(message: String) -> Rejection {
+        Rejection::error(Reason::TaskInvalid, &message)
     }
 
     /// The task table has reached its limit.
-    pub(crate) fn full() -> Rejection {
+    fn full() -> Rejection {
         let message = format!("the ledger has {} tasks already", limits::TASKS);
         Rejection::invalid(message)
     }
@@ -98,16 +95,10 @@ pub(crate) fn validate_task(
         Launch::Hosted(_) => unreachable!("executor launches are validated separately"),
         Launch::Invalid { why, .. } => return Err(Rejection::invalid(why.to_string())),
         Launch::InvalidGroup { why, .. } => {
-            return Err(Rejection {
-                reason: Reason::TaskGroupInvalid,
-                ..Rejection::invalid(why.to_string())
-            });
+            return Err(Rejection::error(Reason::TaskGroupInvalid, why));
         }
         Launch::Unauthorized { why, .. } => {
-            return Err(Rejection {
-                reason: Reason::TaskUnauthorized,
-                ..Rejection::invalid(why.to_string())
-            });
+            return Err(Rejection::error(Reason::TaskUnauthorized, why));
         }
     };
     check_spec(tasks, framework, agent, spec, pool)?;
@@ -150,7 +141,7 @@ fn check_spec(
         return Err(Rejection::invalid("Task uses no resources".to_owned()));
     }
     match &spec.unsupported {
-        Some(why) => Err(Rejection::unsupported(why)),
+        Some(why) => Err(Rejection::error(Reason::Unsupported, why)),
         None => Ok(()),
     }
 }
@@ -171,13 +162,11 @@ pub(crate) fn admit_hosted(
 ) -> Result<(), Rejection> {
     let (agent, executor) = (&hosted.agent, &hosted.executor);
     if let Some(why) = &hosted.denied {
-        return Err(Rejection {
-            reason: match hosted.grouped {
-                true => Reason::TaskGroupUnauthorized,
-                false => Reason::TaskUnauthorized,
-            },
-            ..Rejection::invalid(why.to_string())
-        });
+        let reason = match hosted.grouped {
+            true => Reason::TaskGroupUnauthorized,
+            false => Reason::TaskUnauthorized,
+        };
+        return Err(Rejection::error(reason, why));
     }
     pool.check_count(hosted.tasks.len())?;
     let mut ids = BTreeSet::new();
@@ -196,7 +185,7 @@ pub(crate) fn admit_hosted(
         add(&spec.resources)?;
     }
     if let Some(why) = &executor.unsupported {
-        return Err(Rejection::unsupported(why));
+        return Err(Rejection::error(Reason::Unsupported, why));
     }
     match tasks.executor(framework, &executor.id.executor(), pool.agent) {
         Some(running) if running.row.assignment.spec.raw != executor.raw => {

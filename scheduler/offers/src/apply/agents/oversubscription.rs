@@ -79,12 +79,9 @@ impl Offers {
         mut total: Resources,
         newcomers: impl Iterator<Item = &'a TaskReport>,
     ) -> Resources {
-        let tasks = self.tasks.live_on(agent);
-        let tasks = tasks.map(|task| &task.row.assignment.spec.resources);
         let newcomers = newcomers.filter(|report| !report.state.is_terminal());
         let newcomers = newcomers.map(|report| &report.assignment.spec.resources);
-        let offers = self.offers_on(agent).map(|row| &row.offer.resources);
-        for held in tasks.chain(newcomers).chain(offers) {
+        for held in self.held_resources(agent).chain(newcomers) {
             if !held.is_plain() {
                 total
                     .add(&held.revocable())

@@ -78,12 +78,8 @@ impl Offers {
             self.frameworks.send_status(&key.framework, status, effects);
         }
         notices::task_changed(agent, key, state, None, effects);
-        effects.push(Effect::FrameworkChanged {
-            framework: key.framework.clone(),
-        });
-        self.tasks
-            .complete(key, context.wall(), &mut self.counters)
-            .expect("the caller found the task");
+        effects.push(Effect::framework_changed(&key.framework));
+        self.tasks.complete(key, context.wall(), &mut self.counters);
         effects.push(Effect::TaskGone {
             task: key.clone(),
             agent,

@@ -78,15 +78,9 @@ impl Offers {
     /// `total` minus the resources of the agent's offers and live tasks.
     fn rest_of(&self, agent: AgentId, total: &Resources) -> Resources {
         let mut rest = total.clone();
-        let mut without = |held: &Resources| {
+        for held in self.held_resources(agent) {
             rest.subtract(held)
                 .expect("the validated total covers tasks and offers");
-        };
-        for task in self.tasks.live_on(agent) {
-            without(&task.row.assignment.spec.resources);
-        }
-        for offer in self.offers_on(agent) {
-            without(&offer.offer.resources);
         }
         rest
     }

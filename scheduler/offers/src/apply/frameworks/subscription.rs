@@ -1,14 +1,14 @@
 //! SUBSCRIBE, framework failover and disconnection. Source: Mesos.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::call::Subscribe;
-use shoal_api::constraint::OfferConstraints;
+use shoal_api::constraint::{OfferConstraints, RoleConstraints};
 use shoal_api::notice::Notice;
-use shoal_api::{Capability, FrameworkId, FrameworkInfo, NodeId, StreamId};
+use shoal_api::{Capability, FrameworkId, FrameworkInfo, NodeId, Role, StreamId};
 use shoal_ledger::Sealed;
 
-use crate::apply::frameworks::update::check_constraints;
 use crate::limits;
 use crate::model::{
     Connection, Context, DisconnectCause, Effect, FrameworkRow, Outcome, Refusal, Standing,
@@ -59,9 +59,7 @@ impl Offers {
             .notify(&framework, effects, |_| Notice::Subscribed {
                 framework: framework.clone(),
             });
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(&framework));
         Ok(Outcome::Subscribed { framework })
     }
 
@@ -142,9 +140,7 @@ impl Offers {
             stream,
             holder,
         }));
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
         Ok(Outcome::Done)
     }
 }
@@ -163,6 +159,21 @@ pub(crate) fn check_info(info: &FrameworkInfo) -> Result<(), Refusal> {
     }
     if let Some(role) = info.suppressed.difference(&info.roles).next() {
         return invalid(format!("suppressed role {role} is not subscribed"));
+    }
+    Ok(())
+}
+
+/// Checks that the constraints name only the framework's roles, each at most once.
+pub(crate) fn check_constraints(
+    roles: &BTreeSet<Role>,
+    constraints: &[RoleConstraints],
+) -> Result<(), Refusal> {
+    let mut seen = BTreeSet::new();
+    for RoleConstraints { role, .. } in constraints {
+        if !roles.contains(role) || !seen.insert(role) {
+            let why = format!("offer constraints of role {role}, which the framework has not once");
+            return Err(Refusal::InvalidFramework(Arc::from(why)));
+        }
     }
     Ok(())
 }

@@ -58,9 +58,7 @@ impl Offers {
             ended: context.wall(),
         };
         self.frameworks.record_completed(framework, completed);
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
         effects.push(Effect::FrameworkGone {
             framework: framework.clone(),
         });

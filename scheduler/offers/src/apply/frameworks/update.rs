@@ -6,13 +6,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::call::FrameworkUpdate;
-use shoal_api::constraint::RoleConstraints;
 use shoal_api::notice::Notice;
 use shoal_api::offer::Offer;
 use shoal_api::{FrameworkId, FrameworkInfo, Role, StreamId};
 use shoal_ledger::Sealed;
 
-use crate::apply::frameworks::subscription::check_info;
+use crate::apply::frameworks::subscription::{check_constraints, check_info};
 use crate::model::{Effect, FrameworkRow, Outcome, Refusal, Updated};
 use crate::state::Offers;
 use crate::state::offers::offer_ids;
@@ -69,30 +68,13 @@ impl Offers {
                 roles: revived.clone(),
             });
         }
-        effects.push(Effect::FrameworkChanged {
-            framework: framework.clone(),
-        });
+        effects.push(Effect::framework_changed(framework));
         Ok(Outcome::Updated(Updated {
             info: changed,
             suppressed,
             revived: revived.into_iter().collect(),
         }))
     }
-}
-
-/// Checks that the constraints name only the framework's roles, each at most once.
-pub(crate) fn check_constraints(
-    roles: &BTreeSet<Role>,
-    constraints: &[RoleConstraints],
-) -> Result<(), Refusal> {
-    let mut seen = BTreeSet::new();
-    for RoleConstraints { role, .. } in constraints {
-        if !roles.contains(role) || !seen.insert(role) {
-            let why = format!("offer constraints of role {role}, which the framework has not once");
-            return Err(Refusal::InvalidFramework(Arc::from(why)));
-        }
-    }
-    Ok(())
 }
 
 /// Rejects changes to immutable fields. The API layer compares the fields that are opaque to the ledger.

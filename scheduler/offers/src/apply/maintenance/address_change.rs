@@ -53,14 +53,10 @@ impl Offers {
     }
 
     fn rename_machine(&mut self, from: &Machine, to: &Machine, effects: &mut Vec<Effect>) {
-        if !self.machines.rename(from, to) {
-            return;
-        }
-        self.agents.move_down(from, to);
-        let agents: Vec<AgentId> = self.agents_at(from).chain(self.agents_at(to)).collect();
-        for agent in agents {
-            self.rescind_offers_on(agent, effects);
-            self.inverse.remove_agent(agent);
+        if self.machines.rename(from, to) {
+            self.agents.move_down(from, to);
+            self.unavailability_changed(from, effects);
+            self.unavailability_changed(to, effects);
         }
     }
 }

@@ -78,13 +78,17 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
         for machine in &self.machines.replace(windows)? {
-            let agents: Vec<AgentId> = self.agents_at(machine).collect();
-            for agent in agents {
-                self.rescind_offers_on(agent, effects);
-                self.inverse.remove_agent(agent);
-            }
+            self.unavailability_changed(machine, effects);
         }
         Ok(Outcome::Done)
+    }
+
+    /// Rescinds the offers and drops the responses that refer to a machine's previous unavailability.
+    fn unavailability_changed(&mut self, machine: &Machine, effects: &mut Vec<Effect>) {
+        for agent in self.agents_at(machine).collect::<Vec<_>>() {
+            self.rescind_offers_on(agent, effects);
+            self.inverse.remove_agent(agent);
+        }
     }
 
     fn take_down(

@@ -68,10 +68,7 @@ impl Offers {
         self.agents.convert(agent, &conversion)?;
         self.counters.take_for_volumes(&change);
         self.drop_volumes(agent, &change, effects);
-        let Conversion {
-            consumed,
-            converted,
-        } = conversion;
+        let (consumed, converted) = (conversion.consumed, conversion.converted);
         left.remove(&consumed)
             .expect("the pool contains the consumed resources");
         if usable == Usable::AtOnce {

@@ -1,9 +1,10 @@
-//! KILL. The request stays in the task's row until the agent reports a terminal state.
+//! KILL and SHUTDOWN. The request stays in the task's row until the agent reports a terminal state.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::call::{AgentName, ReconcileTask};
+use shoal_api::executor::Dismissal;
 use shoal_api::notice::Notice;
 use shoal_api::{FrameworkId, Plant, StreamId, TaskId, TaskState};
 
@@ -49,6 +50,28 @@ impl Offers {
         }
         let key = found.key.clone();
         self.tasks.request_kill(context, &key, grace, effects);
+        Ok(Outcome::Done)
+    }
+
+    /// SHUTDOWN. As in Mesos, the call is dropped if the executor is unknown.
+    pub(crate) fn dismiss(
+        &mut self,
+        context: &Context<'_>,
+        dismissal: &Dismissal,
+        effects: &mut Vec<Effect>,
+    ) -> Result<Outcome, Refusal> {
+        let Dismissal {
+            framework,
+            stream,
+            agent,
+            executor,
+        } = dismissal;
+        self.check_stream(framework, *stream)?;
+        let found = self.tasks.executor(framework, executor, *agent);
+        let Some(key) = found.map(|found| found.key.clone()) else {
+            return Ok(Outcome::Dropped(Dropped::AlreadyEnded));
+        };
+        self.tasks.request_kill(context, &key, None, effects);
         Ok(Outcome::Done)
     }
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Capability, Epoch, FrameworkId, Plant, Reason, Source, StatusUpdate, TaskId, TaskKey,
-    TaskState, UpdateId,
+    AgentId, Capability, Epoch, Exit, FrameworkId, Plant, Reason, Source, StatusUpdate, TaskId,
+    TaskKey, TaskState, UpdateId,
 };
 use shoal_ledger::StateHash;
 
@@ -110,9 +110,7 @@ impl Offers {
         if state.is_terminal() {
             self.misaccount(context, key);
             effects.push(Effect::AgentChanged { agent });
-            effects.push(Effect::FrameworkChanged {
-                framework: key.framework.clone(),
-            });
+            effects.push(Effect::framework_changed(&key.framework));
         }
         if is_out {
             self.tell_head(key, effects);
@@ -150,6 +148,20 @@ impl Offers {
         });
     }
 
+    /// Sends a FAILURE event for an executor.
+    fn tell_executor_ended(&self, key: &TaskKey, exit: Option<Exit>, effects: &mut Vec<Effect>) {
+        let row = self.tasks.get(key).expect("the caller found the executor");
+        if row.standing == Standing::Abandoned {
+            return;
+        }
+        self.frameworks
+            .notify(&key.framework, effects, |_| Notice::ExecutorEnded {
+                agent: row.assignment.agent,
+                executor: key.task.executor(),
+                exit,
+            });
+    }
+
     /// Completes a terminal task and lets its agent forget it.
     pub(crate) fn finish(
         &mut self,
@@ -157,10 +169,7 @@ impl Offers {
         key: &TaskKey,
         effects: &mut Vec<Effect>,
     ) {
-        let row = self
-            .tasks
-            .complete(key, context.wall(), &mut self.counters)
-            .expect("the caller found the task");
+        let row = self.tasks.complete(key, context.wall(), &mut self.counters);
         let agent = row.assignment.agent;
         notices::runs_changed(agent, key.clone(), effects);
         effects.push(Effect::TaskGone {
