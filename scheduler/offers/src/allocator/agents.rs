@@ -30,7 +30,7 @@ pub(super) struct Agent {
     pub(super) is_plain: bool,
     /// The unreserved, non-revocable part of `free_scalars`; `None` if that is all of it.
     pub(super) unreserved_part: Option<Box<Scalars>>,
-    pub(super) promised: Option<Promise>,
+    pub(super) pending: Option<PendingOffer>,
 }
 
 impl Agent {
@@ -46,23 +46,23 @@ impl Agent {
         if !self.connected {
             return Scalars::default();
         }
-        match &self.promised {
+        match &self.pending {
             None => *self.unreserved(),
-            Some(promise) => self.unreserved().less(promise.unreserved()),
+            Some(offer) => self.unreserved().less(offer.unreserved()),
         }
     }
 }
 
 /// An offer that is planned but not yet applied by the ledger.
 #[derive(Clone, Debug)]
-pub(super) struct Promise {
+pub(super) struct PendingOffer {
     pub(super) client: u32,
     pub(super) all: Scalars,
     /// The unreserved, non-revocable part of `all`; `None` if that is all of it.
     pub(super) unreserved_part: Option<Box<Scalars>>,
 }
 
-impl Promise {
+impl PendingOffer {
     /// The part that is neither reserved nor revocable.
     pub(super) fn unreserved(&self) -> &Scalars {
         self.unreserved_part.as_deref().unwrap_or(&self.all)
@@ -126,7 +126,7 @@ impl Agents {
             is_confined: false,
             is_plain: true,
             unreserved_part: None,
-            promised: None,
+            pending: None,
         };
         let slot = match self.free.pop() {
             Some(slot) => {

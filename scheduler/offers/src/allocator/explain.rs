@@ -10,7 +10,7 @@ use shoal_api::{FrameworkId, Instant, Role};
 use super::agents::is_offerable;
 use super::drf::share::SHARE_UNIT;
 use super::eligibility::quotas::Bound;
-use super::{Allocator, Obstacle, View};
+use super::{Allocator, Exclusion, View};
 
 /// The allocator's view of one framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,11 +75,11 @@ impl Allocator {
         view: &impl View,
     ) -> Option<Explanation> {
         self.refresh(view);
-        self.ranking.refresh(&self.totals);
+        self.sorter.refresh(&self.totals);
         self.quotas.refresh(&self.totals);
         let roles = self.frameworks.get(framework)?.iter();
         let explained = roles.filter_map(|role| {
-            let client = self.ranking.find(framework, role)?;
+            let client = self.sorter.find(framework, role)?;
             Some(self.explain_role(role, client, now))
         });
         Some(Explanation {
@@ -93,13 +93,13 @@ impl Allocator {
         for slot in self.agents.slots() {
             *self.reason(slot, client, &mut agents) += 1;
         }
-        let share = u128::from(self.ranking.share(client, &self.totals));
+        let share = u128::from(self.sorter.share(client, &self.totals));
         let ends = self.filters.next_end_of(client);
         RoleExplanation {
             role: role.clone(),
-            wants: self.ranking.active().contains(client),
+            wants: self.sorter.active().contains(client),
             share: u64::try_from(share * 1_000_000 / u128::from(SHARE_UNIT)).unwrap_or(u64::MAX),
-            ahead: self.ranking.ahead(client),
+            ahead: self.sorter.ahead(client),
             agents,
             filtered_for: ends.map(|end| end.since(now)),
         }
@@ -114,28 +114,28 @@ impl Allocator {
         if !agent.connected {
             return &mut reasons.not_connected;
         }
-        if agent.promised.is_some() {
+        if agent.pending.is_some() {
             return &mut reasons.unsettled;
         }
-        if !self.minimums.suits(client, &agent.free) && !is_offerable(&agent.free) {
+        if !self.minimums.is_met_for(client, &agent.free) && !is_offerable(&agent.free) {
             return &mut reasons.too_small;
         }
         match self.consider(slot, agent, client) {
             Ok(_) => &mut reasons.offerable,
-            Err(Obstacle::Constraints) => &mut reasons.constraints,
-            Err(Obstacle::Gpus) => &mut reasons.gpus,
-            Err(Obstacle::Region) => &mut reasons.region,
-            Err(Obstacle::Terms) => {
-                let role = &self.ranking.client(client).role;
-                let part = self.abilities.part(client, role, &agent.free);
+            Err(Exclusion::Constraints) => &mut reasons.constraints,
+            Err(Exclusion::Gpus) => &mut reasons.gpus,
+            Err(Exclusion::Region) => &mut reasons.region,
+            Err(Exclusion::Terms) => {
+                let role = &self.sorter.client(client).role;
+                let part = self.capabilities.part(client, role, &agent.free);
                 match is_offerable(&part) {
                     true => &mut reasons.below_own_minimum,
                     false => &mut reasons.reserved,
                 }
             }
-            Err(Obstacle::Quota(Bound::Limit)) => &mut reasons.limit,
-            Err(Obstacle::Quota(Bound::Guarantees)) => &mut reasons.guarantees,
-            Err(Obstacle::Filtered) => &mut reasons.filtered,
+            Err(Exclusion::Quota(Bound::Limit)) => &mut reasons.limit,
+            Err(Exclusion::Quota(Bound::Guarantees)) => &mut reasons.guarantees,
+            Err(Exclusion::Filtered) => &mut reasons.filtered,
         }
     }
 }

@@ -12,7 +12,7 @@ use super::agents::Agent;
 use super::bitset::Bitset;
 use super::eligibility::quotas;
 use super::limits::HOARDER_PAUSE;
-use super::{Allocator, Obstacle, View};
+use super::{Allocator, Exclusion, View};
 
 /// When each hoarding framework's penalty expires.
 #[derive(Clone, Debug, Default)]
@@ -44,12 +44,12 @@ impl Allocator {
         let mut clients = Bitset::default();
         for framework in waiting {
             for role in self.frameworks.get(framework).into_iter().flatten() {
-                if let Some(client) = self.ranking.find(framework, role) {
+                if let Some(client) = self.sorter.find(framework, role) {
                     clients.insert(client);
                 }
             }
         }
-        clients.intersect(self.ranking.active());
+        clients.intersect(self.sorter.active());
         offers
             .filter(|offer| self.is_awaited(offer, &clients))
             .map(|offer| offer.id)
@@ -80,13 +80,13 @@ impl Allocator {
             .iter()
             .any(|client| match self.consider(slot, &freed, client) {
                 Ok(_) => true,
-                Err(Obstacle::Quota(_)) => self.ranking.client(client).role.top() == top,
+                Err(Exclusion::Quota(_)) => self.sorter.client(client).role.top() == top,
                 Err(
-                    Obstacle::Constraints
-                    | Obstacle::Gpus
-                    | Obstacle::Region
-                    | Obstacle::Terms
-                    | Obstacle::Filtered,
+                    Exclusion::Constraints
+                    | Exclusion::Gpus
+                    | Exclusion::Region
+                    | Exclusion::Terms
+                    | Exclusion::Filtered,
                 ) => false,
             })
     }
@@ -133,7 +133,7 @@ mod tests {
     }
 
     /// One framework holds offers for the whole cluster, and another waits.
-    struct Scene {
+    struct Fixture {
         fake: Fake,
         allocator: Allocator,
         offers: Vec<Offer>,
@@ -141,8 +141,8 @@ mod tests {
         waiting: BTreeSet<FrameworkId>,
     }
 
-    impl Scene {
-        fn new(idle: &[&str], busy: &str, agents: [&str; 2]) -> Scene {
+    impl Fixture {
+        fn new(idle: &[&str], busy: &str, agents: [&str; 2]) -> Fixture {
             let mut fake = Fake::default();
             for (number, resources) in (1..).zip(agents) {
                 fake.add_agent(number, resources);
@@ -155,7 +155,7 @@ mod tests {
             allocator.framework_changed(&busy);
             let nothing = pass(&mut allocator, seconds(1), &mut fake);
             assert!(nothing.offers.is_empty(), "all resources are offered");
-            Scene {
+            Fixture {
                 offers: offers(&plan),
                 plan,
                 fake,
@@ -173,73 +173,73 @@ mod tests {
 
     #[test]
     fn a_hoarded_offer_goes_to_the_waiting_framework() {
-        let mut scene = Scene::new(&["a", "other"], "b", ["cpus:4;mem:100"; 2]);
-        assert_eq!(scene.awaited(), 2);
-        let idle = scene.offers[0].framework.clone();
-        for (offer, new) in scene.offers.iter().zip(&scene.plan.offers) {
-            scene.fake.give_back(new);
-            scene
+        let mut fixture = Fixture::new(&["a", "other"], "b", ["cpus:4;mem:100"; 2]);
+        assert_eq!(fixture.awaited(), 2);
+        let idle = fixture.offers[0].framework.clone();
+        for (offer, new) in fixture.offers.iter().zip(&fixture.plan.offers) {
+            fixture.fake.give_back(new);
+            fixture
                 .allocator
                 .hoarded(&idle, offer.agent, &offer.resources, seconds(200));
-            scene.allocator.touch(offer.agent);
+            fixture.allocator.touch(offer.agent);
         }
-        let plan = pass(&mut scene.allocator, seconds(200), &mut scene.fake);
+        let plan = pass(&mut fixture.allocator, seconds(200), &mut fixture.fake);
         assert_eq!(
             takers(&plan),
             ["busy", "busy"],
             "the hoarder is filtered in every role"
         );
-        let explained = |scene: &mut Scene, at: u64| {
+        let explained = |fixture: &mut Fixture, at: u64| {
             let now = seconds(at);
-            let found = scene.allocator.explain(&idle, now, &scene.fake);
+            let found = fixture.allocator.explain(&idle, now, &fixture.fake);
             found.expect("it is known").hoarded_for
         };
         assert_eq!(
-            explained(&mut scene, 210),
+            explained(&mut fixture, 210),
             Some(HOARDER_PAUSE - Duration::from_secs(10))
         );
         // REVIVE ends the penalty.
-        scene.fake.give_back(&plan.offers[0]);
-        scene.allocator.touch(plan.offers[0].agent);
-        scene.allocator.revived(&idle, &BTreeSet::new());
-        assert_eq!(explained(&mut scene, 210), None);
-        let plan = pass(&mut scene.allocator, seconds(210), &mut scene.fake);
+        fixture.fake.give_back(&plan.offers[0]);
+        fixture.allocator.touch(plan.offers[0].agent);
+        fixture.allocator.revived(&idle, &BTreeSet::new());
+        assert_eq!(explained(&mut fixture, 210), None);
+        let plan = pass(&mut fixture.allocator, seconds(210), &mut fixture.fake);
         assert_eq!(takers(&plan), ["idle"]);
     }
 
     #[test]
     fn offers_that_no_waiting_framework_can_use_are_not_awaited() {
-        let mut scene = Scene::new(&["a"], "b", ["cpus:4;mem:100", "cpus(a):4;mem(a):100"]);
-        assert_eq!(scene.awaited(), 1, "the other is reserved");
-        let busy = scene.waiting.first().expect("it waits").clone();
-        let refused = scene.offers.clone();
+        let mut fixture = Fixture::new(&["a"], "b", ["cpus:4;mem:100", "cpus(a):4;mem(a):100"]);
+        assert_eq!(fixture.awaited(), 1, "the other is reserved");
+        let busy = fixture.waiting.first().expect("it waits").clone();
+        let refused = fixture.offers.clone();
         for offer in &refused {
             let day = Duration::from_secs(86_400);
             let (agent, what) = (offer.agent, &offer.resources);
-            scene
+            fixture
                 .allocator
                 .declined(&busy, &role("b"), agent, what, day, seconds(2));
         }
         assert_eq!(
-            scene.awaited(),
+            fixture.awaited(),
             0,
             "the waiting framework declined these resources"
         );
-        scene.allocator.revived(&busy, &BTreeSet::new());
-        assert_eq!(scene.awaited(), 1);
-        scene.waiting.clear();
-        assert_eq!(scene.awaited(), 0);
+        fixture.allocator.revived(&busy, &BTreeSet::new());
+        assert_eq!(fixture.awaited(), 1);
+        fixture.waiting.clear();
+        assert_eq!(fixture.awaited(), 0);
     }
 
     #[test]
     fn offers_that_exhaust_a_quota_are_awaited_within_the_role() {
-        let mut scene = Scene::new(&["a/x"], "a/y", ["cpus:4;mem:100"; 2]);
-        quota(&mut scene.fake, "a", "", "cpus:8;mem:200");
-        scene.allocator.roles_changed();
-        assert_eq!(scene.awaited(), 2);
-        scene.offers[0].role = Role::any();
+        let mut fixture = Fixture::new(&["a/x"], "a/y", ["cpus:4;mem:100"; 2]);
+        quota(&mut fixture.fake, "a", "", "cpus:8;mem:200");
+        fixture.allocator.roles_changed();
+        assert_eq!(fixture.awaited(), 2);
+        fixture.offers[0].role = Role::any();
         assert_eq!(
-            scene.awaited(),
+            fixture.awaited(),
             1,
             "rescinding another role's offer frees no quota"
         );

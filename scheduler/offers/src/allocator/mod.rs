@@ -33,11 +33,11 @@ use std::time::Duration;
 
 use shoal_api::{AgentId, Dice, FrameworkId, Instant, Plant, Plants, Resources, Role};
 
-use agents::{Agent, Agents, Promise, is_offerable, is_remote};
+use agents::{Agent, Agents, PendingOffer, is_offerable, is_remote};
 use bitset::Bitset;
 use drf::share::{Scalars, Totals};
-use drf::sorter::Ranking;
-use eligibility::capabilities::Abilities;
+use drf::sorter::Sorter;
+use eligibility::capabilities::Capabilities;
 use eligibility::constraints::Constraints;
 use eligibility::filters::Filters;
 use eligibility::minimums::Minimums;
@@ -50,14 +50,14 @@ pub use plan::{NewOffer, Plan, Report};
 pub use view::{AgentView, FrameworkView, QuotaView, Used, View};
 
 /// The resources of an agent that a client may be offered.
-struct Pick {
+struct Candidate {
     part: Resources,
-    offer: Promise,
+    offer: PendingOffer,
 }
 
 /// Why a client is offered none of an agent's free resources.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Obstacle {
+enum Exclusion {
     /// The agent does not meet the constraints of the framework, or is confined to its site.
     Constraints,
     /// The agent has GPUs, and the framework lacks GPU_RESOURCES.
@@ -84,11 +84,11 @@ pub struct Allocator {
     dice: Dice,
     agents: Agents,
     frameworks: BTreeMap<FrameworkId, BTreeSet<Role>>,
-    ranking: Ranking,
+    sorter: Sorter,
     filters: Filters,
     hoarders: Hoarders,
     totals: Totals,
-    abilities: Abilities,
+    capabilities: Capabilities,
     constraints: Constraints,
     minimums: Minimums,
     quotas: Quotas,
@@ -96,7 +96,7 @@ pub struct Allocator {
     /// Agents on which a quota withheld resources.
     held: Bitset,
     /// When those agents are visited again.
-    held_until: Option<Instant>,
+    revisit_at: Option<Instant>,
     dirty_agents: BTreeSet<AgentId>,
     dirty_frameworks: BTreeSet<FrameworkId>,
     uncounted_kinds: usize,
@@ -115,17 +115,17 @@ impl Allocator {
             dice,
             agents: Agents::default(),
             frameworks: BTreeMap::new(),
-            ranking: Ranking::default(),
+            sorter: Sorter::default(),
             filters: Filters::default(),
             hoarders: Hoarders::default(),
             totals: Totals::default(),
-            abilities: Abilities::default(),
+            capabilities: Capabilities::default(),
             constraints: Constraints::default(),
             minimums: Minimums::default(),
             quotas: Quotas::default(),
             touched: Bitset::default(),
             held: Bitset::default(),
-            held_until: None,
+            revisit_at: None,
             dirty_agents: view.agent_ids().into_iter().collect(),
             dirty_frameworks: view.framework_ids().into_iter().collect(),
             uncounted_kinds: 0,
@@ -161,7 +161,7 @@ impl Allocator {
     #[must_use]
     pub fn without_shares_of(mut self, names: &[Arc<str>]) -> Allocator {
         self.totals.exclude(names);
-        self.ranking.totals_changed();
+        self.sorter.totals_changed();
         self
     }
 
@@ -198,7 +198,7 @@ impl Allocator {
         refuse: Duration,
         now: Instant,
     ) {
-        let client = self.ranking.find(framework, role);
+        let client = self.sorter.find(framework, role);
         if let (Some(client), Some(slot)) = (client, self.agents.find(agent)) {
             let evicted = self.filters.refuse(client, slot, resources, refuse, now);
             if let Some(evicted) = evicted {
@@ -214,7 +214,7 @@ impl Allocator {
             .iter()
             .filter(|role| roles.is_empty() || roles.contains(role))
         {
-            if let Some(client) = self.ranking.find(framework, role) {
+            if let Some(client) = self.sorter.find(framework, role) {
                 self.filters.forget_client(client);
             }
         }
@@ -231,26 +231,25 @@ impl Allocator {
                 continue;
             };
             let agent = self.agents.get_mut(slot).expect("a found slot is in use");
-            let before = self.quotas.counts_free(agent);
-            if let Some(promise) = agent.promised.take() {
+            let before = self.quotas.headroom_of(agent);
+            if let Some(offer) = agent.pending.take() {
                 self.quotas.free_changed(before, agent);
-                self.settle(&promise);
+                self.settle(&offer);
             }
         }
     }
 
-    fn settle(&mut self, promise: &Promise) {
-        self.ranking
-            .settle(promise.client, &promise.all, &self.totals);
-        self.quotas.settle(promise.client, promise.unreserved());
-        let framework = self.ranking.client(promise.client).framework.clone();
+    fn settle(&mut self, offer: &PendingOffer) {
+        self.sorter.settle(offer.client, &offer.all, &self.totals);
+        self.quotas.settle(offer.client, offer.unreserved());
+        let framework = self.sorter.client(offer.client).framework.clone();
         self.dirty_frameworks.insert(framework);
     }
 
     /// When a filter expires, or resources that a quota withheld are due for another visit.
     pub fn next_deadline(&self) -> Option<Instant> {
         let filters = self.filters.next_end();
-        filters.into_iter().chain(self.held_until).min()
+        filters.into_iter().chain(self.revisit_at).min()
     }
 
     /// Whether a pass has something to visit.
@@ -268,7 +267,7 @@ impl Allocator {
         let mut found: BTreeMap<Role, usize> = BTreeMap::new();
         for (framework, roles) in &self.frameworks {
             for role in roles {
-                let client = self.ranking.find(framework, role);
+                let client = self.sorter.find(framework, role);
                 let count = client.map_or(0, |client| self.filters.count_of(client));
                 *found.entry(role.clone()).or_default() += count;
             }
@@ -283,20 +282,20 @@ impl Allocator {
     pub fn allocate(&mut self, now: Instant, view: &impl View) -> Plan {
         let touched = &mut self.touched;
         self.filters.expire(now, |agent| touched.insert(agent));
-        if self.held_until.is_some_and(|until| until <= now) {
-            self.held_until = None;
+        if self.revisit_at.is_some_and(|until| until <= now) {
+            self.revisit_at = None;
             self.touched.union(&self.held);
             self.held.clear();
         }
         self.refresh(view);
-        self.ranking.refresh(&self.totals);
+        self.sorter.refresh(&self.totals);
         self.quotas.refresh(&self.totals);
         let mut plan = Plan {
             offers: Vec::with_capacity(self.touched.len().min(OFFERS_PER_PLAN)),
             report: Report::default(),
         };
         let mut visits: Vec<Option<u32>> = (self.touched.iter())
-            .map(|slot| self.has_something(slot, &mut plan.report).then_some(slot))
+            .map(|slot| self.has_offerable(slot, &mut plan.report).then_some(slot))
             .collect();
         self.touched.clear();
         self.dice.shuffle(&mut visits);
@@ -308,8 +307,8 @@ impl Allocator {
             }
             self.visit(slot, &mut plan);
         }
-        if self.held.len() > 0 && self.held_until.is_none() {
-            self.held_until = Some(now + HELD_INTERVAL);
+        if self.held.len() > 0 && self.revisit_at.is_none() {
+            self.revisit_at = Some(now + HELD_INTERVAL);
         }
         plan.report.uncounted_kinds = self.uncounted_kinds;
         plan.report.dropped_filters = self.filters.dropped();
@@ -319,12 +318,12 @@ impl Allocator {
     /// Whether an agent has resources to offer. If not, counts it as visited in the report.
     ///
     /// A pass calls this in slot order, before it shuffles the agents, so that the CPU can prefetch them.
-    fn has_something(&self, slot: u32, report: &mut Report) -> bool {
+    fn has_offerable(&self, slot: u32, report: &mut Report) -> bool {
         let agent = self.agents.get(slot).filter(|agent| agent.connected);
         let why_not = match agent {
             None => &mut report.not_connected,
-            Some(agent) if agent.promised.is_some() => &mut report.unsettled,
-            Some(agent) if !agent.is_offerable && !self.minimums.suits_own(&agent.free) => {
+            Some(agent) if agent.pending.is_some() => &mut report.unsettled,
+            Some(agent) if !agent.is_offerable && !self.minimums.is_any_met(&agent.free) => {
                 &mut report.too_small
             }
             Some(_) => return true,
@@ -338,15 +337,15 @@ impl Allocator {
         let report = &mut plan.report;
         report.visited += 1;
         let agent = self.agents.get_mut(slot).expect("a visited slot is in use");
-        self.eligible.copy_from(self.ranking.active());
+        self.eligible.copy_from(self.sorter.active());
         if agent.has_gpus {
-            self.eligible.intersect(self.abilities.of_gpus());
+            self.eligible.intersect(self.capabilities.of_gpus());
         }
         if agent.is_remote {
-            self.eligible.intersect(self.abilities.of_regions());
+            self.eligible.intersect(self.capabilities.of_regions());
         }
         if agent.is_confined {
-            self.eligible.intersect(self.abilities.of_sites());
+            self.eligible.intersect(self.capabilities.of_sites());
         }
         self.constraints.apply(slot, &mut self.eligible);
         self.minimums.apply(&agent.free, &mut self.eligible);
@@ -356,16 +355,16 @@ impl Allocator {
         }
         let found = if agent.is_plain && self.quotas.is_empty() {
             self.filters.apply(slot, &agent.free, &mut self.eligible);
-            self.ranking.first(&self.eligible).map(|client| Pick {
+            self.sorter.first(&self.eligible).map(|client| Candidate {
                 part: std::mem::take(&mut agent.free),
-                offer: Promise {
+                offer: PendingOffer {
                     client,
                     all: agent.free_scalars,
                     unreserved_part: None,
                 },
             })
         } else {
-            self.first_that_may(slot)
+            self.first_eligible(slot)
         };
         let Some(pick) = found else {
             if self.held.contains(slot) {
@@ -376,13 +375,13 @@ impl Allocator {
             return;
         };
         let agent = self.agents.get_mut(slot).expect("a visited slot is in use");
-        let (before, client) = (self.quotas.counts_free(agent), pick.offer.client);
-        let promise = agent.promised.insert(pick.offer);
-        self.ranking.promise(client, &promise.all, &self.totals);
-        self.quotas.promise(promise.client, promise.unreserved());
+        let (before, client) = (self.quotas.headroom_of(agent), pick.offer.client);
+        let offer = agent.pending.insert(pick.offer);
+        self.sorter.charge(client, &offer.all, &self.totals);
+        self.quotas.charge(offer.client, offer.unreserved());
         self.quotas.free_changed(before, agent);
         self.held.remove(slot);
-        let client = self.ranking.client(client);
+        let client = self.sorter.client(client);
         plan.offers.push(NewOffer {
             framework: client.framework.clone(),
             role: client.role.clone(),
@@ -393,19 +392,19 @@ impl Allocator {
 
     /// The first eligible client in fair-share order, with the resources that it may use. Roles with an unmet guarantee
     /// for any of the free resources go first.
-    fn first_that_may(&mut self, slot: u32) -> Option<Pick> {
+    fn first_eligible(&mut self, slot: u32) -> Option<Candidate> {
         let mut eligible = std::mem::take(&mut self.eligible);
         let mut found = None;
         if !self.quotas.is_empty() {
             let agent = self.agents.get(slot).expect("a visited slot is in use");
-            let mut owed = Bitset::default();
-            self.quotas.owed_here(agent.unreserved(), &mut owed);
-            owed.intersect(&eligible);
-            found = self.first_among(slot, &mut owed);
+            let mut unmet = Bitset::default();
+            self.quotas.unmet_for(agent.unreserved(), &mut unmet);
+            unmet.intersect(&eligible);
+            found = self.first_among(slot, &mut unmet);
             let agent = self.agents.get(slot).expect("a visited slot is in use");
             if found.is_none()
                 && agent.is_plain
-                && self.minimums.spare(&mut eligible, |eligible| {
+                && self.minimums.exempt_own(&mut eligible, |eligible| {
                     self.quotas
                         .exclude(agent.unreserved(), &self.totals, eligible)
                 })
@@ -420,26 +419,26 @@ impl Allocator {
         found
     }
 
-    fn first_among(&mut self, slot: u32, among: &mut Bitset) -> Option<Pick> {
-        while let Some(client) = self.ranking.first(among) {
+    fn first_among(&mut self, slot: u32, among: &mut Bitset) -> Option<Candidate> {
+        while let Some(client) = self.sorter.first(among) {
             let agent = self.agents.get(slot).expect("a visited slot is in use");
             match self.consider(slot, agent, client) {
                 Ok(pick) => return Some(pick),
-                Err(Obstacle::Quota(_)) => {
+                Err(Exclusion::Quota(_)) => {
                     if agent.is_plain && !self.minimums.has_own(client) {
                         let rule = |among: &mut Bitset| self.quotas.exclude_like(client, among);
-                        self.minimums.spare(among, rule);
+                        self.minimums.exempt_own(among, rule);
                     } else {
                         among.remove(client);
                     }
                     self.held.insert(slot);
                 }
                 Err(
-                    Obstacle::Constraints
-                    | Obstacle::Gpus
-                    | Obstacle::Region
-                    | Obstacle::Terms
-                    | Obstacle::Filtered,
+                    Exclusion::Constraints
+                    | Exclusion::Gpus
+                    | Exclusion::Region
+                    | Exclusion::Terms
+                    | Exclusion::Filtered,
                 ) => among.remove(client),
             }
         }
@@ -448,29 +447,29 @@ impl Allocator {
 
     /// Whether an agent is confined to its site, and the client cannot place work by site.
     fn is_closed(&self, agent: &Agent, client: u32) -> bool {
-        agent.is_confined && !self.abilities.of_sites().contains(client)
+        agent.is_confined && !self.capabilities.of_sites().contains(client)
     }
 
     /// The resources of an agent that a client may be offered, or the reason for none.
-    fn consider(&self, slot: u32, agent: &Agent, client: u32) -> Result<Pick, Obstacle> {
+    fn consider(&self, slot: u32, agent: &Agent, client: u32) -> Result<Candidate, Exclusion> {
         if self.constraints.excludes(slot, client) || self.is_closed(agent, client) {
-            return Err(Obstacle::Constraints);
+            return Err(Exclusion::Constraints);
         }
-        if agent.has_gpus && !self.abilities.of_gpus().contains(client) {
-            return Err(Obstacle::Gpus);
+        if agent.has_gpus && !self.capabilities.of_gpus().contains(client) {
+            return Err(Exclusion::Gpus);
         }
-        if agent.is_remote && !self.abilities.of_regions().contains(client) {
-            return Err(Obstacle::Region);
+        if agent.is_remote && !self.capabilities.of_regions().contains(client) {
+            return Err(Exclusion::Region);
         }
         let mut part = match agent.is_plain {
             true => agent.free.clone(),
             false => {
-                let role = &self.ranking.client(client).role;
-                self.abilities.part(client, role, &agent.free)
+                let role = &self.sorter.client(client).role;
+                self.capabilities.part(client, role, &agent.free)
             }
         };
-        if !self.minimums.suits(client, &part) {
-            return Err(Obstacle::Terms);
+        if !self.minimums.is_met_for(client, &part) {
+            return Err(Exclusion::Terms);
         }
         if !self.quotas.is_empty() {
             let unreserved = match agent.is_plain {
@@ -480,29 +479,29 @@ impl Allocator {
             let (allowed, bound) = self.quotas.allowed(client, &unreserved);
             if let Some(bound) = bound {
                 part = quotas::cut(&part, &allowed, &self.totals);
-                if !self.minimums.suits(client, &part) {
-                    return Err(Obstacle::Quota(bound));
+                if !self.minimums.is_met_for(client, &part) {
+                    return Err(Exclusion::Quota(bound));
                 }
             }
         }
         if self.filters.blocks(slot, client, &part) {
-            return Err(Obstacle::Filtered);
+            return Err(Exclusion::Filtered);
         }
         let all = self.totals.seen(&part);
         let unreserved = || Box::new(self.totals.seen(&quotas::unreserved(&part)));
         let unreserved_part = (!part.is_plain()).then(unreserved);
-        let offer = Promise {
+        let offer = PendingOffer {
             client,
             all,
             unreserved_part,
         };
-        Ok(Pick { part, offer })
+        Ok(Candidate { part, offer })
     }
 
     /// Rereads the agents, frameworks and roles that changed.
     fn refresh(&mut self, view: &impl View) {
         if std::mem::take(&mut self.roles_dirty) {
-            self.ranking.set_weights(view.weights());
+            self.sorter.set_weights(view.weights());
             self.reservations_dirty = true;
         }
         for id in std::mem::take(&mut self.dirty_agents) {
@@ -523,8 +522,8 @@ impl Allocator {
             for slot in self.agents.slots() {
                 let agent = self.agents.get(slot).expect("a listed slot is in use");
                 free.add(&agent.headroom());
-                if let Some(promise) = &agent.promised {
-                    self.quotas.promise(promise.client, promise.unreserved());
+                if let Some(offer) = &agent.pending {
+                    self.quotas.charge(offer.client, offer.unreserved());
                 }
             }
             self.quotas.set_free(free);
@@ -555,7 +554,7 @@ impl Allocator {
         let unreserved = || Box::new(self.totals.seen(&quotas::unreserved(&seen.free)));
         let unreserved_part = (!is_plain).then(unreserved);
         let agent = self.agents.get_mut(slot).expect("a found slot is in use");
-        let before = self.quotas.counts_free(agent);
+        let before = self.quotas.headroom_of(agent);
         let reserves = |info: &shoal_api::AgentInfo| !info.resources.is_plain();
         self.reservations_dirty |= reserves(&agent.info) || reserves(seen.info);
         if !Arc::ptr_eq(&agent.info, seen.info) {
@@ -568,7 +567,7 @@ impl Allocator {
         if *agent.counted != counted {
             self.totals.replace(&agent.counted, &counted);
             *agent.counted = counted;
-            self.ranking.totals_changed();
+            self.sorter.totals_changed();
         }
         agent.connected = seen.connected;
         agent.is_remote = is_remote(self.region.as_deref(), seen.info);
@@ -585,11 +584,11 @@ impl Allocator {
 
     fn forget_agent(&mut self, slot: u32) {
         let mut agent = self.agents.remove(slot);
-        let before = self.quotas.counts_free(&agent);
+        let before = self.quotas.headroom_of(&agent);
         agent.connected = false;
         self.quotas.free_changed(before, &agent);
-        if let Some(promise) = &agent.promised {
-            self.settle(promise);
+        if let Some(offer) = &agent.pending {
+            self.settle(offer);
         }
         self.reservations_dirty |= !agent.info.resources.is_plain();
         self.filters.forget_agent(slot);
@@ -597,7 +596,7 @@ impl Allocator {
         self.touched.remove(slot);
         self.held.remove(slot);
         self.totals.replace(&agent.counted, &Scalars::default());
-        self.ranking.totals_changed();
+        self.sorter.totals_changed();
     }
 
     fn refresh_framework(&mut self, id: &FrameworkId, view: &impl View) {
@@ -609,11 +608,16 @@ impl Allocator {
         let mut used = BTreeMap::new();
         if let Some(seen) = &seen {
             roles.extend(seen.info.roles.iter().cloned());
-            for Used { role, all, apart } in &seen.used {
+            for Used {
+                role,
+                all,
+                uncharged,
+            } in &seen.used
+            {
                 roles.insert(role.clone());
                 let all = self.totals.scalars(all).0;
-                let apart = self.totals.scalars(apart).0;
-                used.insert(role.clone(), (all, all.less(&apart)));
+                let uncharged = self.totals.scalars(uncharged).0;
+                used.insert(role.clone(), (all, all.less(&uncharged)));
             }
         }
         let mut kept = BTreeSet::new();
@@ -621,11 +625,11 @@ impl Allocator {
             let connected = seen.as_ref().filter(|seen| seen.connected);
             let subscribed = connected.is_some_and(|seen| seen.info.roles.contains(&role));
             let wants = subscribed && seen.as_ref().is_some_and(|s| !s.suppressed.contains(&role));
-            let slot = self.ranking.slot(id, &role);
+            let slot = self.sorter.slot(id, &role);
             let (amounts, unreserved) = used.get(&role).copied().unwrap_or_default();
-            self.ranking.set_used(slot, amounts, &self.totals);
+            self.sorter.set_used(slot, amounts, &self.totals);
             self.quotas.set_used(slot, &role, unreserved);
-            self.abilities
+            self.capabilities
                 .set(slot, id, connected.map(|seen| seen.info));
             if !subscribed && !self.plants.has(Plant::FiltersOutliveFramework) {
                 self.filters.forget_client(slot);
@@ -635,13 +639,13 @@ impl Allocator {
             let changed = self.constraints.set(slot, constraints, self.agents.infos());
             let least = constraints.and_then(|own| own.least.as_deref());
             let changed = self.minimums.set(slot, least) || changed;
-            if self.ranking.set_active(slot, wants) || changed {
+            if self.sorter.set_active(slot, wants) || changed {
                 self.touch_all();
             }
-            let idle = amounts.is_zero() && self.ranking.client(slot).promised.is_zero();
+            let idle = amounts.is_zero() && self.sorter.client(slot).pending.is_zero();
             let known = seen.as_ref().is_some_and(|s| s.info.roles.contains(&role));
             if !known && idle {
-                self.ranking.remove(slot);
+                self.sorter.remove(slot);
                 self.quotas.remove(slot);
             } else {
                 kept.insert(role);

@@ -110,10 +110,10 @@ fn an_unmet_guarantee_outranks_a_smaller_share() {
         fake.add_agent(number, "cpus:1;mem:100");
     }
     fake.add_framework("greedy", &["greedy"]);
-    let owed = fake.add_framework("owed", &["owed"]);
+    let unmet = fake.add_framework("owed", &["owed"]);
     let held = parse("cpus:2;mem:900");
     fake.frameworks
-        .get_mut(&owed)
+        .get_mut(&unmet)
         .unwrap()
         .used
         .insert(role("owed"), held);

@@ -68,7 +68,7 @@ impl View for Fake {
                 .map(|(role, all)| Used {
                     role: role.clone(),
                     all: all.clone(),
-                    apart: Resources::new(),
+                    uncharged: Resources::new(),
                 })
                 .collect(),
         })

@@ -38,7 +38,7 @@ pub struct Used {
     /// Allocated and offered.
     pub all: Resources,
     /// The quantities in `all` that are reserved or revocable.
-    pub apart: Resources,
+    pub uncharged: Resources,
 }
 
 /// The allocator's inputs for one framework.

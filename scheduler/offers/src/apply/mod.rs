@@ -37,10 +37,12 @@ impl Offers {
                 restarting,
             } => self.close_session(context, agent, epoch, restarting, effects),
             OffersCommand::LeaseEnded { agent, epoch } => {
-                self.end_lease(context, agent, epoch, effects)
+                self.expire_lease(context, agent, epoch, effects)
             }
-            OffersCommand::Room { agent, epoch, room } => self.room(agent, epoch, room, effects),
-            OffersCommand::Lends(lent) => self.lend(&lent, effects),
+            OffersCommand::Room { agent, epoch, room } => {
+                self.set_room(agent, epoch, room, effects)
+            }
+            OffersCommand::Lends(lent) => self.oversubscribe(&lent, effects),
             OffersCommand::Subscribed { subscribe, holder } => {
                 self.subscribe(context, *subscribe, holder, Vec::new(), effects)
             }
@@ -60,7 +62,7 @@ impl Offers {
                 update,
             } => self.update_framework(&framework, stream, *update, effects),
             OffersCommand::FrameworkRemoved { framework, cause } => {
-                self.end_framework(context, &framework, cause, effects)
+                self.remove_framework(context, &framework, cause, effects)
             }
             OffersCommand::OffersMade { offers } => self.make_offers(context, offers, effects),
             OffersCommand::Rescinded { offers, cause } => self.rescind(&offers, cause, effects),
@@ -76,7 +78,9 @@ impl Offers {
             OffersCommand::Operated { .. }
             | OffersCommand::OperationAcknowledged { .. }
             | OffersCommand::OperationsReconciled { .. }
-            | OffersCommand::AgentOperated { .. } => self.apply_steps(context, command, effects),
+            | OffersCommand::AgentOperated { .. } => {
+                self.apply_operation(context, command, effects)
+            }
             OffersCommand::Declined {
                 framework,
                 stream,
@@ -170,7 +174,7 @@ impl Offers {
     }
 
     /// Dispatches the commands that concern offer operations.
-    fn apply_steps(
+    fn apply_operation(
         &mut self,
         context: &Context<'_>,
         call: OffersCommand,

@@ -46,16 +46,16 @@ impl Offers {
         effects.reserve(planned.min(limits::OFFERS_PER_COMMAND) + 2);
         let mut batches: Vec<Batch> = Vec::new();
         let (first, mut made) = (self.counters.peek().offer, 0_u32);
-        let mut ceilings = self.ceilings();
+        let mut quota_limits = self.quota_limits();
         for new in plan.into_iter().take(limits::OFFERS_PER_COMMAND) {
-            let Some((framework, info)) = self.still_fits(&new) else {
+            let Some((framework, info)) = self.revalidate(&new) else {
                 continue;
             };
-            let admitted = ceilings.admit(&new.role, &new.resources);
+            let admitted = quota_limits.admit(&new.role, &new.resources);
             if !admitted || !self.agents.allocate(new.agent, &new.resources) {
                 continue;
             }
-            ceilings.add(&new.role, &new.resources);
+            quota_limits.add(&new.role, &new.resources);
             let offer = Offer {
                 id: OfferId {
                     origin: context.origin,
@@ -97,7 +97,7 @@ impl Offers {
     }
 
     /// Revalidates a planned offer. Returns the framework id from the row, so that all rows share one string.
-    fn still_fits(&self, new: &NewOffer) -> Option<(FrameworkId, Arc<AgentInfo>)> {
+    fn revalidate(&self, new: &NewOffer) -> Option<(FrameworkId, Arc<AgentInfo>)> {
         let framework = self.frameworks.get(&new.framework)?;
         let wanted = framework.stream().is_some()
             && framework.info.roles.contains(&new.role)
@@ -137,11 +137,11 @@ impl Offers {
     pub(crate) fn decline_one(&mut self, id: OfferId, filters: Filters, effects: &mut Vec<Effect>) {
         let offer = self.take_offer(id).expect("the offer was found").offer;
         let (framework, role, resources) = (&offer.framework, &offer.role, &offer.resources);
-        self.give_back(framework, offer.agent, role, resources, filters, effects);
+        self.recover(framework, offer.agent, role, resources, filters, effects);
     }
 
     /// Frees the unused resources of removed offers, and installs a decline filter for them.
-    pub(crate) fn give_back(
+    pub(crate) fn recover(
         &mut self,
         framework: &FrameworkId,
         agent: AgentId,

@@ -109,7 +109,7 @@ pub(crate) fn carried_over(
     if before.is_plain() && held.is_plain() {
         return Ok(configured.clone());
     }
-    let changed = made_by_operations(before, held)?;
+    let changed = dynamic_resources(before, held)?;
     let mut all = configured.clone();
     all.remove(&changed.as_configured())?;
     all.add(&changed)?;
@@ -130,24 +130,24 @@ pub(crate) fn without_resized(
 }
 
 /// Whether a resource is a dynamic reservation or a volume.
-pub(crate) fn is_by_operations(resource: &Resource) -> bool {
+pub(crate) fn is_dynamic(resource: &Resource) -> bool {
     terms(resource).is_some_and(|terms| *terms != terms.as_configured())
 }
 
 /// The dynamic reservations and volumes that an agent had `before`, or that its tasks hold.
-pub(crate) fn made_by_operations(
+pub(crate) fn dynamic_resources(
     before: &Resources,
     held: &Resources,
 ) -> Result<Resources, ResourceError> {
-    let mut changed = before.filter(is_by_operations);
-    for resource in &held.filter(is_by_operations) {
-        changed.add(&beyond(resource, &changed))?;
+    let mut changed = before.filter(is_dynamic);
+    for resource in &held.filter(is_dynamic) {
+        changed.add(&difference(resource, &changed))?;
     }
     Ok(changed)
 }
 
 /// The part of a resource that `others` lacks. Ranges and sets are all or nothing.
-pub(crate) fn beyond(resource: &Resource, others: &Resources) -> Resources {
+pub(crate) fn difference(resource: &Resource, others: &Resources) -> Resources {
     let same = others
         .named(&resource.name)
         .find(|other| other.terms == resource.terms);

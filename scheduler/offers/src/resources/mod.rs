@@ -12,8 +12,9 @@ pub use quantities::Quantities;
 pub(crate) use quota::*;
 pub(crate) use shrink::fitted;
 
-/// Quotas count reserved resources whether or not they are used, and never count revocable ones. Source: Mesos.
-pub(crate) fn is_apart(resource: &Resource) -> bool {
+/// Whether offering or allocating a resource consumes no quota. Reserved resources count whether or not they are
+/// used, and revocable ones never count. Source: Mesos.
+pub(crate) fn is_uncharged(resource: &Resource) -> bool {
     let terms = resource.terms.as_ref();
     terms.is_some_and(|terms| terms.revocable || terms.role().is_some())
 }

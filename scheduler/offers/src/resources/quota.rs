@@ -4,11 +4,11 @@ use std::sync::Arc;
 
 use shoal_api::{Amount, Amounts, Resources, Value};
 
-use crate::resources::{Quantities, is_apart};
+use crate::resources::{Quantities, is_uncharged};
 
 /// The scalars that consume quota when they are allocated or offered.
 fn counted(resources: &Resources) -> impl Iterator<Item = (&Arc<str>, Amount)> {
-    let counted = resources.iter().filter(|resource| !is_apart(resource));
+    let counted = resources.iter().filter(|resource| !is_uncharged(resource));
     counted.filter_map(|resource| match resource.value {
         Value::Scalar(amount) => Some((&resource.name, amount)),
         Value::Ranges(_) | Value::Set(_) => None,
@@ -64,7 +64,7 @@ pub(crate) fn has_any(resources: &Resources, names: &[Arc<str>]) -> bool {
 }
 
 /// Formats quantities as Mesos does, without zeros.
-pub(crate) fn shown(amounts: &Amounts) -> String {
+pub(crate) fn display(amounts: &Amounts) -> String {
     let some = amounts.iter().filter(|(_, amount)| amount.0 != 0);
     let some = some.map(|(name, amount)| (Arc::clone(name), amount));
     some.collect::<Amounts>().to_string()

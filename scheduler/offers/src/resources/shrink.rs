@@ -4,7 +4,7 @@ use shoal_api::resource::{Range, ResourceError};
 use shoal_api::{FormatLevel, Resource, Resources, Value};
 
 use crate::compat::level2;
-use crate::resources::{is_by_operations, made_by_operations};
+use crate::resources::{dynamic_resources, is_dynamic};
 
 /// The resources of an agent whose reservations may exceed its configuration.
 ///
@@ -21,8 +21,8 @@ pub(crate) fn fitted(
     level: FormatLevel,
 ) -> Result<Resources, ResourceError> {
     configured.clone().subtract(&held.taken())?;
-    let mut idle = made_by_operations(before, held)?;
-    let mut total = held.filter(is_by_operations);
+    let mut idle = dynamic_resources(before, held)?;
+    let mut total = held.filter(is_dynamic);
     idle.subtract(&total)?;
     if !level2::prefers_idle_reservations(level) {
         total = held.clone();

@@ -14,7 +14,7 @@ use crate::limits;
 use crate::model::{
     AgentRow, Context, DownAgent, Drain, GoneAgent, LentRow, OrdersRow, Refusal, TaskRow,
 };
-use crate::resources::{Conversion, Quantities, beyond};
+use crate::resources::{Conversion, Quantities, difference};
 use crate::state::section::{AGENTS, DOWN, GONE, LENT, ORDERS, VERSION, evict_oldest};
 
 /// Registered agents, and the records of those that are gone or down.
@@ -111,7 +111,7 @@ impl Agents {
     pub(crate) fn on_machine(&self, machine: &Machine) -> impl Iterator<Item = AgentId> {
         let machine = machine.folded();
 
-        let from = (machine.clone(), LEAST_AGENT);
+        let from = (machine.clone(), MIN_AGENT);
         let agents = self.index.machines.range(from..);
         agents
             .take_while(move |((own, _), ())| *own == machine)
@@ -123,7 +123,7 @@ impl Agents {
         let (name, http) = (&row.info.name, &row.info.http);
         let machine = row.info.machine();
 
-        let from = Bound::Included((name.clone(), LEAST_AGENT));
+        let from = Bound::Included((name.clone(), MIN_AGENT));
         let named = self.index.names.range((from, Bound::Unbounded));
         named
             .take_while(|((own, _), ())| own == name)
@@ -232,7 +232,7 @@ impl Agents {
             .expect("allocated resources have a registered agent")
             .expect("resources were taken from this agent");
         if resources.iter().any(Resource::is_revocable) {
-            self.fit_lent(agent);
+            self.sync_revocable(agent);
         }
     }
 
@@ -266,7 +266,7 @@ impl Agents {
     }
 
     /// Replaces an agent's oversubscription estimate, and returns the previous one. The caller rescinds the offers that
-    /// exceed it, and then calls [`Agents::fit_lent`].
+    /// exceed it, and then calls [`Agents::sync_revocable`].
     pub(crate) fn set_estimate(&mut self, id: AgentId, resources: Resources) -> Option<LentRow> {
         if resources.is_empty() {
             return self.lent.remove(&id);
@@ -276,11 +276,11 @@ impl Agents {
     }
 
     /// Adjusts the agent's free and total revocable resources to its estimate.
-    pub(crate) fn fit_lent(&mut self, agent: AgentId) {
+    pub(crate) fn sync_revocable(&mut self, agent: AgentId) {
         let Some(row) = self.rows.get(&agent) else {
             return;
         };
-        let (free, fits) = (row.free.revocable(), self.unborrowed(agent, row));
+        let (free, fits) = (row.free.revocable(), self.free_revocable(agent, row));
         if free == fits {
             return;
         }
@@ -302,19 +302,19 @@ impl Agents {
     }
 
     /// The oversubscribed resources that are neither offered nor allocated.
-    pub(crate) fn unborrowed(&self, agent: AgentId, row: &AgentRow) -> Resources {
+    pub(crate) fn free_revocable(&self, agent: AgentId, row: &AgentRow) -> Resources {
         let Some(lent) = self.lent.get(&agent) else {
             return Resources::new();
         };
         let free = row.free.revocable();
         let mut out = Resources::new();
         for resource in &row.info.resources.revocable() {
-            out.add(&beyond(resource, &free))
+            out.add(&difference(resource, &free))
                 .expect("resource names are distinct");
         }
         let mut rest = Resources::new();
         for resource in &lent.resources {
-            rest.add(&beyond(resource, &out))
+            rest.add(&difference(resource, &out))
                 .expect("resource names are distinct");
         }
         rest
@@ -348,18 +348,18 @@ impl Agents {
         hello: &Hello,
         row: Option<&AgentRow>,
     ) -> Epoch {
-        let same_life = hello.fence.incarnation == context.incarnation;
-        let obeyed = same_life.then_some(hello.fence.epoch);
+        let same_incarnation = hello.fence.incarnation == context.incarnation;
+        let fenced = same_incarnation.then_some(hello.fence.epoch);
         // An agent that lost its disk during maintenance has neither its id nor its fence.
         let machine = hello.info.machine().folded();
         let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
-        let same_place = self.down.iter().filter(|(_, row)| {
+        let same_machine = self.down.iter().filter(|(_, row)| {
             (row.machine == machine || (by_node && row.node == hello.info.node))
                 && row.incarnation == context.incarnation
         });
-        let left = same_place.map(|(_, row)| row.epoch).max();
+        let left = same_machine.map(|(_, row)| row.epoch).max();
         let known = row.map(|row| row.epoch);
-        [obeyed, left, known]
+        [fenced, left, known]
             .into_iter()
             .flatten()
             .max()
@@ -427,7 +427,7 @@ impl Index {
     }
 }
 
-const LEAST_AGENT: AgentId = AgentId {
+const MIN_AGENT: AgentId = AgentId {
     origin: Origin(0),
     number: 0,
 };

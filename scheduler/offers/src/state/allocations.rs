@@ -4,7 +4,7 @@ use shoal_api::{FrameworkId, Resources, Role};
 use shoal_ledger::Sorted;
 
 use crate::model::{OfferRow, TaskRow};
-use crate::resources::{Quantities, is_apart};
+use crate::resources::{Quantities, is_uncharged};
 use crate::state::offers::OutstandingOffers;
 use crate::state::tasks::Tasks;
 
@@ -79,7 +79,7 @@ impl Allocations {
 pub(crate) struct Usage {
     pub(crate) quantities: Quantities,
     /// The reserved or revocable part, which quotas count separately or not at all.
-    pub(crate) apart: Quantities,
+    pub(crate) uncharged: Quantities,
     /// The number of offers and tasks that hold the resources.
     pub(crate) holders: u64,
 }
@@ -88,14 +88,14 @@ impl Usage {
     fn add(&mut self, resources: &Resources) {
         self.quantities.add(resources);
         if !resources.is_plain() {
-            self.apart.add(&resources.filter(is_apart));
+            self.uncharged.add(&resources.filter(is_uncharged));
         }
     }
 
     fn subtract(&mut self, resources: &Resources) {
         self.quantities.subtract(resources);
         if !resources.is_plain() {
-            self.apart.subtract(&resources.filter(is_apart));
+            self.uncharged.subtract(&resources.filter(is_uncharged));
         }
     }
 }

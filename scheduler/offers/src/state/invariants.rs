@@ -108,7 +108,7 @@ impl Offers {
             format!("agent {id}: {sum} of {}", row.info.resources)
         })?;
         ensure(
-            row.free.revocable() == self.agents.unborrowed(id, row),
+            row.free.revocable() == self.agents.free_revocable(id, row),
             "what an agent lends is free unless somebody has it",
             || format!("agent {id}: {} free", row.free),
         )

@@ -82,8 +82,8 @@ impl InverseOffers {
         filters: Filters,
     ) {
         let offers: BTreeSet<OfferId> = offers.iter().copied().collect();
-        let is_out = |row: &InverseRow| row.out.is_some_and(|id| offers.contains(&id));
-        for key in self.keys(|key, row| key.1 == *framework && is_out(row)) {
+        let is_first = |row: &InverseRow| row.out.is_some_and(|id| offers.contains(&id));
+        for key in self.keys(|key, row| key.1 == *framework && is_first(row)) {
             self.rows.update(&key, |row| {
                 row.out = None;
                 row.answer = Some((answer, context.wall()));

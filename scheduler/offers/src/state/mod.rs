@@ -97,7 +97,7 @@ impl Offers {
     }
 
     /// Updates a task, and releases its resources if it becomes terminal.
-    pub(crate) fn change_task(&mut self, key: &TaskKey, change: impl FnOnce(&mut TaskRow)) {
+    pub(crate) fn update_task(&mut self, key: &TaskKey, change: impl FnOnce(&mut TaskRow)) {
         if let Some(ended) = self.tasks.update(key, change) {
             let resources = &ended.spec.resources;
             self.allocations

@@ -22,7 +22,7 @@ use crate::model::{
 };
 use crate::resources::{Quantities, add_all, subtract_all, subtract_counted};
 use crate::state::Offers;
-use crate::state::tasks::{TaskRef, least_key};
+use crate::state::tasks::{TaskRef, min_key};
 
 /// What an agent should do about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Offers {
     pub fn held_by(&self, framework: &FrameworkId) -> impl Iterator<Item = TaskRef<'_>> + use<'_> {
         let own = framework.clone();
         self.tasks
-            .range((Bound::Included(least_key(framework)), Bound::Unbounded))
+            .range((Bound::Included(min_key(framework)), Bound::Unbounded))
             .take_while(move |(key, _)| key.framework == own)
             .map(|(key, row)| TaskRef { key, row })
     }
@@ -253,12 +253,12 @@ impl Offers {
         // Without its executor, the agent would reject the launch and not report the task as killed.
         let executor = row.assignment.host().and_then(|key| self.tasks.get(&key));
         let has_executor = executor.is_some_and(|row| row.holds() && row.kill.is_none());
-        let unheard = is_grouped && has_executor && row.reported == TaskState::Staging;
+        let is_undelivered = is_grouped && has_executor && row.reported == TaskState::Staging;
         Some(Desired::Kill {
             task: key.clone(),
             grace: kill.grace,
             aloud: framework.is_some_and(|row| row.info.can(Capability::TaskKillingState)),
-            launch: unheard.then(|| Arc::clone(row.assignment.content())),
+            launch: is_undelivered.then(|| Arc::clone(row.assignment.content())),
         })
     }
 
@@ -342,7 +342,7 @@ impl Offers {
         for ((_, role), usage) in self.allocations.used().iter() {
             if let Some(consumed) = all.get_mut(&role.top()) {
                 add_all(consumed, &usage.quantities);
-                subtract_all(consumed, &usage.apart);
+                subtract_all(consumed, &usage.uncharged);
             }
         }
         all

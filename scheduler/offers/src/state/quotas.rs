@@ -9,7 +9,7 @@ use shoal_ledger::{Snapshot, SnapshotError, Table};
 
 use crate::limits;
 use crate::model::{QuotaRow, Refusal};
-use crate::resources::{exceeded, short_of, shown};
+use crate::resources::{display, exceeded, short_of};
 use crate::state::agents::Agents;
 use crate::state::section::{QUOTAS, VERSION};
 
@@ -55,7 +55,7 @@ impl Quotas {
                 return Err(refused(format!(
                     "Invalid QuotaConfig: Role '{role}' is already consuming '{}'; this is more than \
                      the requested limits '{}' (use 'force' flag to bypass this check)",
-                    shown(consumed),
+                    display(consumed),
                     quota.limits
                 )));
             }
@@ -147,5 +147,5 @@ fn overcommit(agents: &Agents, quotas: &BTreeMap<Role, Quota>) -> Option<(String
         }
     }
     let short = short_of(&capacity, &total);
-    (!short.is_empty()).then(|| (shown(&total), shown(&capacity)))
+    (!short.is_empty()).then(|| (display(&total), display(&capacity)))
 }

@@ -82,7 +82,7 @@ impl Tasks {
 
     /// A framework's tasks that have an unacknowledged update.
     pub(crate) fn unacknowledged(&self, framework: &FrameworkId) -> impl Iterator<Item = &TaskKey> {
-        let entries = self.index.unacknowledged.range(least_key(framework)..);
+        let entries = self.index.unacknowledged.range(min_key(framework)..);
         entries
             .map(|(key, ())| key)
             .take_while(move |key| key.framework == *framework)
@@ -134,7 +134,7 @@ impl Tasks {
         if self.index.executors.is_empty() {
             return Vec::new();
         }
-        let from = (agent, least_key(framework));
+        let from = (agent, min_key(framework));
         let own = self.index.executors.range(from..);
         own.take_while(|((on, key), ())| *on == agent && key.framework == *framework)
             .map(|((_, key), ())| key.task.executor())
@@ -322,7 +322,7 @@ impl TaskRef<'_> {
 }
 
 /// A lower bound for a framework's task keys. Ids have no control characters, so none sorts before a space.
-pub(crate) fn least_key(framework: &FrameworkId) -> TaskKey {
+pub(crate) fn min_key(framework: &FrameworkId) -> TaskKey {
     TaskKey {
         framework: framework.clone(),
         task: TaskId::new(" ").expect("a space is an id"),

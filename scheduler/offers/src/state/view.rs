@@ -36,12 +36,12 @@ impl View for Offers {
         let used: Vec<_> = self
             .allocations
             .used()
-            .range((id.clone(), least_role())..)
+            .range((id.clone(), min_role())..)
             .take_while(|((framework, _), _)| framework == id)
             .map(|((_, role), usage)| Used {
                 role: role.clone(),
                 all: usage.quantities.to_resources(),
-                apart: usage.apart.to_resources(),
+                uncharged: usage.uncharged.to_resources(),
             })
             .collect();
         if let Some(row) = self.frameworks.get(id) {
@@ -89,6 +89,6 @@ impl View for Offers {
 }
 
 /// A lower bound for all roles.
-fn least_role() -> shoal_api::Role {
+fn min_role() -> shoal_api::Role {
     shoal_api::Role::new("\0").expect("roles may have control characters")
 }

@@ -11,14 +11,14 @@ use shoal_api::task::Demand;
 use shoal_api::{Reason, TaskKey, TaskSpec};
 use shoal_offers::Effect;
 
-use crate::operations::Stage;
+use crate::operations::Fixture;
 use crate::world;
 
 /// A group of tasks with negligible resources.
-fn group(stage: &Stage, name: &str, tasks: usize) -> Step {
+fn group(fixture: &Fixture, name: &str, tasks: usize) -> Step {
     let task = |number: usize| world::spec(&format!("{name}{number}"), "mem:0.001");
     Step::Launch(Box::new(Launch::Hosted(Box::new(Hosted {
-        agent: AgentName::Id(stage.agent()),
+        agent: AgentName::Id(fixture.agent()),
         role: None,
         executor: world::spec("e", "cpus:0.1"),
         tasks: (0..tasks).map(task).collect(),
@@ -30,16 +30,16 @@ fn group(stage: &Stage, name: &str, tasks: usize) -> Step {
 /// The outcome of an ACCEPT lists all its tasks, and its size is bounded.
 #[test]
 fn a_group_that_exceeds_the_tasks_per_accept_is_rejected() {
-    let mut stage = Stage::new(None);
-    let offer = stage.offer();
+    let mut fixture = Fixture::new(None);
+    let offer = fixture.offer();
     let most = TASKS_PER_ACCEPT - 1;
     let steps = vec![
-        group(&stage, "a", most),
-        group(&stage, "b", 2),
-        group(&stage, "c", 1),
+        group(&fixture, "a", most),
+        group(&fixture, "b", 2),
+        group(&fixture, "c", 1),
     ];
-    stage.operated(offer, steps);
-    let tasks = &stage.world.agents["a"].tasks;
+    fixture.operated(offer, steps);
+    let tasks = &fixture.world.agents["a"].tasks;
     let launched = ["a", "b", "c"].map(|name| {
         let named = |key: &&TaskKey| key.task.as_str().starts_with(name);
         tasks.keys().filter(named).count()
@@ -50,38 +50,38 @@ fn a_group_that_exceeds_the_tasks_per_accept_is_rejected() {
 /// Source: Mesos, which compares with the executor's existing tasks.
 #[test]
 fn all_tasks_of_an_executor_agree_on_share_cgroups() {
-    let mut stage = Stage::new(None);
+    let mut fixture = Fixture::new(None);
     for (name, apart, fits) in [("a", true, true), ("b", false, false), ("c", true, true)] {
         let mut spec = TaskSpec::clone(&world::spec(name, "mem:1"));
         if apart {
             spec.demands.push(Demand::Apart);
         }
         let launch = Launch::Hosted(Box::new(Hosted {
-            agent: AgentName::Id(stage.agent()),
+            agent: AgentName::Id(fixture.agent()),
             role: None,
             executor: world::spec("e", "cpus:0.1"),
             tasks: vec![Arc::new(spec)],
             grouped: true,
             denied: None,
         }));
-        let offer = stage.offer();
-        let effects = stage.operated(offer, vec![Step::Launch(Box::new(launch))]);
+        let offer = fixture.offer();
+        let effects = fixture.operated(offer, vec![Step::Launch(Box::new(launch))]);
         let launched = effects.contains(&Effect::GroupLaunched { tasks: 1 });
         assert_eq!(launched, fits, "{name}: {effects:?}");
-        let told = world::notices(&effects).into_iter();
-        let told = told.filter(|(_, notice)| match notice {
+        let reply = world::notices(&effects).into_iter();
+        let reply = reply.filter(|(_, notice)| match notice {
             Notice::Update(status) => status.message.contains("'share_cgroups' must be the same"),
             _ => false,
         });
-        assert_eq!(told.count(), usize::from(!fits), "{name}");
+        assert_eq!(reply.count(), usize::from(!fits), "{name}");
     }
 }
 
 /// The messages follow Mesos where it has them.
 #[test]
 fn invalid_executor_launches_get_mesos_messages() {
-    let mut stage = Stage::new(None);
-    let agent = AgentName::Id(stage.agent());
+    let mut fixture = Fixture::new(None);
+    let agent = AgentName::Id(fixture.agent());
     let ports = "ports(allocated: web):[5-6]";
     let cases = [
         (
@@ -115,7 +115,7 @@ fn invalid_executor_launches_get_mesos_messages() {
         ),
     ];
     for (tasks, grouped, why) in cases {
-        let offer = stage.offer();
+        let offer = fixture.offer();
         let specs = tasks
             .iter()
             .map(|(id, resources)| world::spec(id, resources));
@@ -127,9 +127,9 @@ fn invalid_executor_launches_get_mesos_messages() {
             grouped,
             denied: None,
         }));
-        let effects = stage.operated(offer, vec![Step::Launch(Box::new(launch))]);
-        let told = world::notices(&effects).into_iter();
-        let told: Vec<_> = told
+        let effects = fixture.operated(offer, vec![Step::Launch(Box::new(launch))]);
+        let reply = world::notices(&effects).into_iter();
+        let reply: Vec<_> = reply
             .filter_map(|(_, notice)| match notice {
                 Notice::Update(status) => Some((&*status.message, status.reason)),
                 _ => None,
@@ -139,6 +139,6 @@ fn invalid_executor_launches_get_mesos_messages() {
             true => Reason::TaskGroupInvalid,
             false => Reason::TaskInvalid,
         };
-        assert_eq!(told, vec![(&*why, Some(reason)); tasks.len()]);
+        assert_eq!(reply, vec![(&*why, Some(reason)); tasks.len()]);
     }
 }

@@ -1,9 +1,9 @@
 //! Tests of the public interface: scenarios, randomized properties and transcripts.
 
 mod groups;
-mod lending;
 mod maintenance;
 mod operations;
+mod oversubscription;
 mod properties;
 mod roles;
 mod transcripts;

@@ -67,13 +67,13 @@ pub fn end(offers: &Offers) -> Vec<MaintenanceOrder> {
 }
 
 /// Two agents on machines of their own, and a framework.
-struct Stage {
+struct Fixture {
     world: World,
     framework: FrameworkId,
 }
 
-impl Stage {
-    fn new() -> Stage {
+impl Fixture {
+    fn new() -> Fixture {
         let mut world = World::new();
         for (node, name) in [(1, "a"), (2, "b")] {
             world.add_agent(name, node, "cpus:4;mem:1024");
@@ -90,7 +90,7 @@ impl Stage {
         let Ok(Outcome::Subscribed { framework }) = world.apply(command).0 else {
             panic!("the subscription failed");
         };
-        Stage { world, framework }
+        Fixture { world, framework }
     }
 
     fn agent(&self, name: &str) -> AgentId {
@@ -98,9 +98,9 @@ impl Stage {
     }
 
     fn apply(&mut self, command: OffersCommand) -> (Result<Outcome, Refusal>, Vec<Effect>) {
-        let told = self.world.apply(command);
+        let reply = self.world.apply(command);
         self.world.offers.check().unwrap();
-        told
+        reply
     }
 
     fn order(&mut self, order: MaintenanceOrder) -> Vec<Effect> {
@@ -168,42 +168,42 @@ impl Stage {
 
 #[test]
 fn a_schedule_change_rescinds_offers_and_new_ones_carry_it() {
-    let mut stage = Stage::new();
-    let (first, unavailability) = stage.offer("a");
+    let mut fixture = Fixture::new();
+    let (first, unavailability) = fixture.offer("a");
     assert_eq!(unavailability, None);
-    let (other, _) = stage.offer("b");
+    let (other, _) = fixture.offer("b");
     let planned = window(7, &["10.0.0.1"]);
-    let effects = stage.order(MaintenanceOrder::Schedule(vec![planned.clone()]));
+    let effects = fixture.order(MaintenanceOrder::Schedule(vec![planned.clone()]));
     assert_eq!(
         world::notices(&effects),
         [(STREAM, &Notice::Rescind(first))]
     );
-    assert_eq!(stage.offer("a").1, Some(planned.unavailability));
+    assert_eq!(fixture.offer("a").1, Some(planned.unavailability));
     // An unchanged schedule rescinds nothing. A cancellation rescinds the offer.
     let same = MaintenanceOrder::Schedule(vec![planned.clone()]);
-    assert_eq!(world::notices(&stage.order(same)), []);
-    let effects = stage.order(MaintenanceOrder::Cancel(planned.machines));
+    assert_eq!(world::notices(&fixture.order(same)), []);
+    let effects = fixture.order(MaintenanceOrder::Cancel(planned.machines));
     assert_eq!(world::notices(&effects).len(), 1);
-    assert_eq!(stage.offer("a").1, None);
-    assert!(stage.world.offers.offer(other).is_some());
-    assert_eq!(stage.world.offers.windows(), []);
+    assert_eq!(fixture.offer("a").1, None);
+    assert!(fixture.world.offers.offer(other).is_some());
+    assert_eq!(fixture.world.offers.windows(), []);
 }
 
 #[test]
 fn the_schedule_is_kept_in_order_and_in_snapshots() {
-    let mut stage = Stage::new();
+    let mut fixture = Fixture::new();
     let mut named = window(9, &["10.0.0.9", "10.0.0.1"]);
     named.machines.push(Machine {
         hostname: Arc::from("Web.Example"),
         ip: Arc::from(""),
     });
     let windows = vec![window(20, &["10.0.0.3"]), named, window(3, &["10.0.0.2"])];
-    stage.order(MaintenanceOrder::Schedule(windows.clone()));
-    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.2")]));
-    assert_eq!(stage.world.offers.windows(), windows);
+    fixture.order(MaintenanceOrder::Schedule(windows.clone()));
+    fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.2")]));
+    assert_eq!(fixture.world.offers.windows(), windows);
     let moved = window(1, &["10.0.0.3"]);
-    stage.order(MaintenanceOrder::Plan(moved.clone()));
-    let offers = &stage.world.offers;
+    fixture.order(MaintenanceOrder::Plan(moved.clone()));
+    let offers = &fixture.world.offers;
     assert_eq!(offers.windows()[..2], windows[1..]);
     assert_eq!(offers.windows()[2], moved);
     let mut writer = Writer::new();
@@ -215,64 +215,64 @@ fn the_schedule_is_kept_in_order_and_in_snapshots() {
 
 #[test]
 fn invalid_maintenance_requests_get_mesos_messages() {
-    let mut stage = Stage::new();
+    let mut fixture = Fixture::new();
     let at = |ips: &[&str]| MaintenanceOrder::Schedule(vec![window(1, ips)]);
     let a = r#"{"hostname":"10.0.0.1","ip":"10.0.0.1"}"#;
     assert_eq!(
-        stage.refused(at(&[])),
+        fixture.refused(at(&[])),
         "List of machines in the maintenance window is empty"
     );
     assert_eq!(
-        stage.refused(at(&["10.0.0.1", "10.0.0.1"])),
+        fixture.refused(at(&["10.0.0.1", "10.0.0.1"])),
         format!("Machine '{a}' appears more than once in the schedule")
     );
-    assert_eq!(stage.refused(at(&["x"])), "Failed to parse IPv4: x");
+    assert_eq!(fixture.refused(at(&["x"])), "Failed to parse IPv4: x");
     assert_eq!(
-        stage.refused(at(&[""])),
+        fixture.refused(at(&[""])),
         "Both 'hostname' and 'ip' for a machine are empty"
     );
     let down = |ips: &[&str]| MaintenanceOrder::Down(ips.iter().map(|ip| machine(ip)).collect());
     let up = |ip: &str| MaintenanceOrder::Up(vec![machine(ip)]);
-    assert_eq!(stage.refused(down(&[])), "List of machines is empty");
+    assert_eq!(fixture.refused(down(&[])), "List of machines is empty");
     // A machine that has an agent is known and up; any other is not known.
     assert_eq!(
-        stage.refused(down(&["10.0.0.1"])),
+        fixture.refused(down(&["10.0.0.1"])),
         format!("Machine '{a}' is not in DRAINING mode and cannot be brought down")
     );
     assert!(
-        stage
+        fixture
             .refused(down(&["10.0.0.7"]))
             .ends_with("is not part of a maintenance schedule")
     );
-    stage.order(at(&["10.0.0.1"]));
+    fixture.order(at(&["10.0.0.1"]));
     assert_eq!(
-        stage.refused(up("10.0.0.1")),
+        fixture.refused(up("10.0.0.1")),
         format!("Machine '{a}' is not in DOWN mode and cannot be brought up")
     );
     let drain = OffersCommand::AgentOrdered(AgentOrder::Drain {
-        agent: stage.agent("a"),
+        agent: fixture.agent("a"),
         grace: None,
         mark_gone: false,
     });
-    let why = stage.apply(drain).0.unwrap_err().to_string();
+    let why = fixture.apply(drain).0.unwrap_err().to_string();
     assert!(
         why.ends_with("is part of a maintenance schedule under Machine 10.0.0.1 (10.0.0.1)"),
         "{why}"
     );
-    stage.order(down(&["10.0.0.1"]));
+    fixture.order(down(&["10.0.0.1"]));
     assert_eq!(
-        stage.refused(MaintenanceOrder::Schedule(Vec::new())),
+        fixture.refused(MaintenanceOrder::Schedule(Vec::new())),
         format!("Machine '{a}' is deactivated and cannot be removed from the schedule")
     );
 }
 
 #[test]
 fn a_machine_that_is_down_has_no_agent_until_it_is_up_again() {
-    let mut stage = Stage::new();
-    stage.run("a", "t");
-    let agent = stage.agent("a");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    let effects = stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    let mut fixture = Fixture::new();
+    fixture.run("a", "t");
+    let agent = fixture.agent("a");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    let effects = fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
     let notices = world::notices(&effects);
     let lost = notices.iter().any(|(_, notice)| match notice {
         Notice::Update(status) => status.state == TaskState::Lost,
@@ -280,46 +280,46 @@ fn a_machine_that_is_down_has_no_agent_until_it_is_up_again() {
     });
     assert!(lost, "{notices:?}");
     assert_eq!(notices.last().unwrap().1, &Notice::Failure { agent });
-    assert!(stage.world.offers.agent(agent).is_none());
+    assert!(fixture.world.offers.agent(agent).is_none());
     // The agent is refused even after it has killed its tasks.
     let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
     for _ in 0..2 {
-        assert_eq!(stage.world.open("a", NodeId(1)).0, refused);
+        assert_eq!(fixture.world.open("a", NodeId(1)).0, refused);
     }
-    stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
-    assert_eq!(stage.world.offers.windows(), []);
-    let opened = stage.world.open("a", NodeId(1)).0;
+    fixture.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+    assert_eq!(fixture.world.offers.windows(), []);
+    let opened = fixture.world.open("a", NodeId(1)).0;
     assert!(opened.is_ok(), "{opened:?}");
-    assert_eq!(stage.agent("a"), agent, "it keeps its id");
-    assert_eq!(stage.world.offers.down_agents().count(), 0);
-    stage.world.offers.check().unwrap();
+    assert_eq!(fixture.agent("a"), agent, "it keeps its id");
+    assert_eq!(fixture.world.offers.down_agents().count(), 0);
+    fixture.world.offers.check().unwrap();
 }
 
 #[test]
 fn from_level_3_a_lost_task_does_not_end_again_after_a_restore() {
     for (level, updates) in [(2, 1), (3, 0)] {
-        let mut stage = Stage::new();
-        stage.world.level = level;
-        stage.run("a", "t");
-        let key = stage.world.offers.tasks().next().unwrap().key.clone();
-        stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-        stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
-        let lost = stage.world.offers.head_update(&key).unwrap();
+        let mut fixture = Fixture::new();
+        fixture.world.level = level;
+        fixture.run("a", "t");
+        let key = fixture.world.offers.tasks().next().unwrap().key.clone();
+        fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+        fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+        let lost = fixture.world.offers.head_update(&key).unwrap();
         assert_eq!(lost.state, TaskState::Lost);
-        stage.acknowledge(stage.agent("a"), &lost);
-        stage.world.progress("a", &key, TaskState::Killed);
-        stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+        fixture.acknowledge(fixture.agent("a"), &lost);
+        fixture.world.progress("a", &key, TaskState::Killed);
+        fixture.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
 
-        stage.world.incarnation += 1;
-        let (opened, effects) = stage.world.open("a", NodeId(1));
+        fixture.world.incarnation += 1;
+        let (opened, effects) = fixture.world.open("a", NodeId(1));
         opened.unwrap();
         let notices = world::notices(&effects);
         assert_eq!(notices.len(), updates, "level {level}: {notices:?}");
-        assert_eq!(stage.world.agents["a"].tasks.len(), updates);
+        assert_eq!(fixture.world.agents["a"].tasks.len(), updates);
     }
 }
 
-impl Stage {
+impl Fixture {
     /// Registers an agent from another address.
     fn open_at(&mut self, name: &str, ip: &str) -> Result<Outcome, Refusal> {
         self.world.agents.get_mut(name).unwrap().host = ip.to_owned();
@@ -334,16 +334,16 @@ fn from_level_3_planned_maintenance_follows_agents_that_swap_addresses() {
     let (a, b) = (("a", "10.0.0.2"), ("b", "10.0.0.1"));
     for (level, order) in [(2, [a, b]), (3, [a, b]), (3, [b, a])] {
         for of_b in [None, Some(2)] {
-            let mut stage = Stage::new();
-            stage.world.level = level;
-            stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+            let mut fixture = Fixture::new();
+            fixture.world.level = level;
+            fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
             if let Some(start) = of_b {
-                stage.order(MaintenanceOrder::Plan(window(start, &["10.0.0.2"])));
+                fixture.order(MaintenanceOrder::Plan(window(start, &["10.0.0.2"])));
             }
             for (name, ip) in order {
-                stage.open_at(name, ip).unwrap();
+                fixture.open_at(name, ip).unwrap();
             }
-            let starts = ["a", "b"].map(|name| stage.offer(name).1.map(|it| it.start.as_nanos()));
+            let starts = ["a", "b"].map(|name| fixture.offer(name).1.map(|it| it.start.as_nanos()));
             let expected = if level == 2 {
                 [of_b, Some(1)]
             } else {
@@ -356,72 +356,72 @@ fn from_level_3_planned_maintenance_follows_agents_that_swap_addresses() {
 
 #[test]
 fn a_machine_stays_down_at_another_address_and_spares_the_agent_that_takes_its_own() {
-    let mut stage = Stage::new();
-    stage.world.level = 3;
-    stage.run("b", "t");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    let mut fixture = Fixture::new();
+    fixture.world.level = 3;
+    fixture.run("b", "t");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
     let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
-    assert_eq!(stage.open_at("a", "10.0.0.3"), refused);
-    stage.open_at("b", "10.0.0.1").unwrap();
-    assert!(stage.world.offers.tasks().next().unwrap().row.holds());
-    assert_eq!(stage.open_at("a", "10.0.0.2"), refused);
-    let (agent, down) = stage.world.offers.down_agents().next().unwrap();
-    stage.order(MaintenanceOrder::Up(vec![down.machine.clone()]));
-    stage.open_at("a", "10.0.0.2").unwrap();
-    assert_eq!(stage.agent("a"), agent);
+    assert_eq!(fixture.open_at("a", "10.0.0.3"), refused);
+    fixture.open_at("b", "10.0.0.1").unwrap();
+    assert!(fixture.world.offers.tasks().next().unwrap().row.holds());
+    assert_eq!(fixture.open_at("a", "10.0.0.2"), refused);
+    let (agent, down) = fixture.world.offers.down_agents().next().unwrap();
+    fixture.order(MaintenanceOrder::Up(vec![down.machine.clone()]));
+    fixture.open_at("a", "10.0.0.2").unwrap();
+    assert_eq!(fixture.agent("a"), agent);
 }
 
 #[test]
 fn an_agent_may_be_gone_while_its_machine_is_down() {
-    let mut stage = Stage::new();
-    let agent = stage.agent("a");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
-    assert!(stage.world.offers.is_down(agent));
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent("a");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    assert!(fixture.world.offers.is_down(agent));
     let gone = OffersCommand::AgentOrdered(AgentOrder::Gone { agent });
-    let (result, effects) = stage.apply(gone);
+    let (result, effects) = fixture.apply(gone);
     assert_eq!(result, Ok(Outcome::Done));
     assert!(effects.contains(&Effect::AgentChanged { agent }));
-    assert!(stage.world.offers.is_gone(agent) && !stage.world.offers.is_down(agent));
-    stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+    assert!(fixture.world.offers.is_gone(agent) && !fixture.world.offers.is_down(agent));
+    fixture.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
     let refused = Err(Refusal::Session(SessionRefusal::Gone(agent)));
-    assert_eq!(stage.world.open("a", NodeId(1)).0, refused);
+    assert_eq!(fixture.world.open("a", NodeId(1)).0, refused);
 }
 
 #[test]
 fn an_agent_wiped_during_maintenance_replaces_its_down_record() {
-    let mut stage = Stage::new();
-    let agent = stage.agent("a");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
-    stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
-    let own = stage.world.agents.get_mut("a").unwrap();
+    let mut fixture = Fixture::new();
+    let agent = fixture.agent("a");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    fixture.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+    let own = fixture.world.agents.get_mut("a").unwrap();
     (own.id, own.node) = (None, NodeId(9));
-    assert!(stage.world.open("a", NodeId(1)).0.is_ok());
-    assert_ne!(stage.agent("a"), agent);
-    assert!(!stage.world.offers.is_down(agent));
+    assert!(fixture.world.open("a", NodeId(1)).0.is_ok());
+    assert_ne!(fixture.agent("a"), agent);
+    assert!(!fixture.world.offers.is_down(agent));
 }
 
 #[test]
 fn an_agent_must_kill_lost_tasks_before_it_returns_from_maintenance() {
-    let mut stage = Stage::new();
-    stage.run("a", "t");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    stage.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
-    stage.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
+    let mut fixture = Fixture::new();
+    fixture.run("a", "t");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    fixture.order(MaintenanceOrder::Down(vec![machine("10.0.0.1")]));
+    fixture.order(MaintenanceOrder::Up(vec![machine("10.0.0.1")]));
     // The agent missed the maintenance, and still runs the task that was reported lost.
     let refused = Err(Refusal::Session(SessionRefusal::MachineDown));
-    assert_eq!(stage.world.open("a", NodeId(1)).0, refused);
-    assert!(stage.world.open("a", NodeId(1)).0.is_ok());
+    assert_eq!(fixture.world.open("a", NodeId(1)).0, refused);
+    assert!(fixture.world.open("a", NodeId(1)).0.is_ok());
     assert_eq!(
-        stage.world.agents["a"].tasks.len(),
+        fixture.world.agents["a"].tasks.len(),
         1,
         "it waits to be acknowledged"
     );
 }
 
-impl Stage {
+impl Fixture {
     /// Makes all due inverse offers.
     fn ask(&mut self) -> Vec<Effect> {
         let now = Instant::from_nanos(self.world.time);
@@ -473,77 +473,81 @@ impl Stage {
 
 #[test]
 fn inverse_offers_repeat_until_the_maintenance_is_cancelled() {
-    let mut stage = Stage::new();
-    stage.run("a", "t");
-    assert_eq!(world::notices(&stage.ask()), []);
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
-    let first = stage.asked();
-    assert_eq!(world::notices(&stage.ask()), [], "only one is outstanding");
-    stage.answer(first, InverseAnswer::Decline);
-    assert_eq!(stage.answers(), [InverseAnswer::Decline]);
-    stage.world.wait(Duration::from_secs(4));
-    assert_eq!(world::notices(&stage.ask()), [], "the filter lasts 5 s");
-    stage.world.wait(Duration::from_secs(1));
-    let second = stage.asked();
-    stage.answer(first, InverseAnswer::Accept);
+    let mut fixture = Fixture::new();
+    fixture.run("a", "t");
+    assert_eq!(world::notices(&fixture.ask()), []);
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
+    let first = fixture.asked();
     assert_eq!(
-        stage.answers(),
+        world::notices(&fixture.ask()),
+        [],
+        "only one is outstanding"
+    );
+    fixture.answer(first, InverseAnswer::Decline);
+    assert_eq!(fixture.answers(), [InverseAnswer::Decline]);
+    fixture.world.wait(Duration::from_secs(4));
+    assert_eq!(world::notices(&fixture.ask()), [], "the filter lasts 5 s");
+    fixture.world.wait(Duration::from_secs(1));
+    let second = fixture.asked();
+    fixture.answer(first, InverseAnswer::Accept);
+    assert_eq!(
+        fixture.answers(),
         [InverseAnswer::Decline],
         "that one was answered"
     );
-    stage.answer(second, InverseAnswer::Accept);
-    assert_eq!(stage.answers(), [InverseAnswer::Accept]);
+    fixture.answer(second, InverseAnswer::Accept);
+    assert_eq!(fixture.answers(), [InverseAnswer::Accept]);
     // REVIVE also clears the filters on inverse offers.
     let revive = OffersCommand::Revived {
-        framework: stage.framework.clone(),
+        framework: fixture.framework.clone(),
         stream: STREAM,
         roles: std::collections::BTreeSet::new(),
     };
-    stage.apply(revive).0.unwrap();
-    let third = stage.asked();
-    let effects = stage.order(MaintenanceOrder::Schedule(Vec::new()));
+    fixture.apply(revive).0.unwrap();
+    let third = fixture.asked();
+    let effects = fixture.order(MaintenanceOrder::Schedule(Vec::new()));
     assert_eq!(
         world::notices(&effects),
         [(STREAM, &Notice::RescindInverse(third))]
     );
-    assert_eq!(stage.answers(), []);
+    assert_eq!(fixture.answers(), []);
 }
 
 #[test]
 fn inverse_offer_filters_apply_per_agent() {
-    let mut stage = Stage::new();
-    stage.run("a", "t");
-    stage.run("b", "u");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
-    let [(a, first), (b, second)] = stage.asked_about()[..] else {
+    let mut fixture = Fixture::new();
+    fixture.run("a", "t");
+    fixture.run("b", "u");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1", "10.0.0.2"])));
+    let [(a, first), (b, second)] = fixture.asked_about()[..] else {
         panic!("expected inverse offers for both agents");
     };
-    assert_eq!([a, b], [stage.agent("a"), stage.agent("b")]);
-    stage.answer_for(second, InverseAnswer::Decline, Duration::from_secs(101));
-    stage.answer_for(first, InverseAnswer::Accept, Duration::ZERO);
+    assert_eq!([a, b], [fixture.agent("a"), fixture.agent("b")]);
+    fixture.answer_for(second, InverseAnswer::Decline, Duration::from_secs(101));
+    fixture.answer_for(first, InverseAnswer::Accept, Duration::ZERO);
     for answer in [InverseAnswer::Decline, InverseAnswer::Accept] {
-        let [(agent, again)] = stage.asked_about()[..] else {
+        let [(agent, again)] = fixture.asked_about()[..] else {
             panic!("the other agent is filtered");
         };
         assert_eq!(agent, a);
-        stage.answer_for(again, answer, Duration::ZERO);
+        fixture.answer_for(again, answer, Duration::ZERO);
     }
-    stage.world.wait(Duration::from_secs(101));
-    assert_eq!(stage.asked_about().len(), 2);
+    fixture.world.wait(Duration::from_secs(101));
+    assert_eq!(fixture.asked_about().len(), 2);
 }
 
 #[test]
 fn inverse_offers_end_with_the_session_and_with_the_stream() {
-    let mut stage = Stage::new();
-    stage.run("a", "t");
-    stage.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
-    let first = stage.asked();
-    stage.answer(first, InverseAnswer::Accept);
-    stage.world.wait(Duration::from_secs(5));
-    let second = stage.asked();
-    let (_, effects) = stage.apply(OffersCommand::SessionClosed {
-        agent: stage.agent("a"),
-        epoch: stage.world.agents["a"].epoch,
+    let mut fixture = Fixture::new();
+    fixture.run("a", "t");
+    fixture.order(MaintenanceOrder::Plan(window(1, &["10.0.0.1"])));
+    let first = fixture.asked();
+    fixture.answer(first, InverseAnswer::Accept);
+    fixture.world.wait(Duration::from_secs(5));
+    let second = fixture.asked();
+    let (_, effects) = fixture.apply(OffersCommand::SessionClosed {
+        agent: fixture.agent("a"),
+        epoch: fixture.world.agents["a"].epoch,
         restarting: None,
     });
     assert_eq!(
@@ -551,22 +555,22 @@ fn inverse_offers_end_with_the_session_and_with_the_stream() {
         [(STREAM, &Notice::RescindInverse(second))]
     );
     assert_eq!(
-        world::notices(&stage.ask()),
+        world::notices(&fixture.ask()),
         [],
         "the agent is disconnected"
     );
-    stage.world.open("a", NodeId(1)).0.unwrap();
-    stage.asked();
-    let (_, effects) = stage.apply(OffersCommand::Disconnected {
-        framework: stage.framework.clone(),
+    fixture.world.open("a", NodeId(1)).0.unwrap();
+    fixture.asked();
+    let (_, effects) = fixture.apply(OffersCommand::Disconnected {
+        framework: fixture.framework.clone(),
         stream: STREAM,
         cause: shoal_offers::DisconnectCause::StreamClosed,
     });
     assert_eq!(world::notices(&effects), []);
     assert_eq!(
-        stage.answers(),
+        fixture.answers(),
         [InverseAnswer::Accept],
         "the response is retained"
     );
-    assert_eq!(world::notices(&stage.ask()), []);
+    assert_eq!(world::notices(&fixture.ask()), []);
 }

@@ -32,22 +32,22 @@ pub fn reserved(text: &str, role: &str) -> Resources {
 }
 
 /// One agent `a` and one framework with an offer of all of it.
-pub struct Stage {
+pub struct Fixture {
     pub world: World,
     pub framework: FrameworkId,
 }
 
-impl Stage {
+impl Fixture {
     /// An agent with disk, too.
-    pub fn new(principal: Option<&str>) -> Stage {
-        Stage::with(principal, "cpus:4;mem:1024;disk:100")
+    pub fn new(principal: Option<&str>) -> Fixture {
+        Fixture::with(principal, "cpus:4;mem:1024;disk:100")
     }
 
-    fn bare(principal: Option<&str>) -> Stage {
-        Stage::with(principal, "cpus:4;mem:1024")
+    fn bare(principal: Option<&str>) -> Fixture {
+        Fixture::with(principal, "cpus:4;mem:1024")
     }
 
-    fn with(principal: Option<&str>, resources: &str) -> Stage {
+    fn with(principal: Option<&str>, resources: &str) -> Fixture {
         let mut world = World::new();
         world.add_agent("a", 1, resources);
         world.open("a", NodeId(1)).0.unwrap();
@@ -62,7 +62,7 @@ impl Stage {
         let Ok(Outcome::Subscribed { framework }) = world.apply(command).0 else {
             panic!("the subscription failed");
         };
-        Stage { world, framework }
+        Fixture { world, framework }
     }
 
     pub fn agent(&self) -> AgentId {
@@ -172,42 +172,42 @@ const WEB: &str = "cpus:3; cpus(reservations: [(DYNAMIC,web)]):1; mem:1024";
 
 #[test]
 fn a_reservation_is_applied_acknowledged_and_unreserved() {
-    let mut stage = Stage::bare(None);
-    let done = stage.operate(Change::Reserve(reserved("cpus:1", "web")));
+    let mut fixture = Fixture::bare(None);
+    let done = fixture.operate(Change::Reserve(reserved("cpus:1", "web")));
     assert_eq!((done.state, &*done.message), (OperationState::Finished, ""));
-    assert_eq!((stage.total(), stage.free()), (WEB.into(), WEB.into()));
+    assert_eq!((fixture.total(), fixture.free()), (WEB.into(), WEB.into()));
     let update = done.update.expect("a finished operation has an update id");
-    let twice = stage.operate(Change::Reserve(reserved("cpus:1", "web")));
+    let twice = fixture.operate(Change::Reserve(reserved("cpus:1", "web")));
     assert!(
         twice.message.contains("not acknowledged"),
         "{}",
         twice.message
     );
     assert_eq!((twice.state, twice.update), (OperationState::Error, None));
-    let dropped = stage.acknowledge("o", UpdateId(update.0 + 1));
+    let dropped = fixture.acknowledge("o", UpdateId(update.0 + 1));
     assert!(matches!(dropped, Outcome::Dropped(_)));
-    assert_eq!(stage.acknowledge("o", update), Outcome::Done);
+    assert_eq!(fixture.acknowledge("o", update), Outcome::Done);
     assert!(matches!(
-        stage.acknowledge("o", update),
+        fixture.acknowledge("o", update),
         Outcome::Dropped(_)
     ));
-    let done = stage.operate(Change::Unreserve(reserved("cpus:1", "web")));
+    let done = fixture.operate(Change::Unreserve(reserved("cpus:1", "web")));
     assert_eq!(done.state, OperationState::Finished);
-    assert_eq!(stage.total(), "cpus:4; mem:1024");
+    assert_eq!(fixture.total(), "cpus:4; mem:1024");
 }
 
 #[test]
 fn a_task_runs_on_what_the_same_accept_reserved() {
-    let mut stage = Stage::bare(None);
-    let offer = stage.offer();
-    let agent = stage.agent();
+    let mut fixture = Fixture::bare(None);
+    let offer = fixture.offer();
+    let agent = fixture.agent();
     let mut spec = (*world::spec("t", "cpus:0.5")).clone();
     spec.resources = reserved("cpus:0.5", "web");
     let launch = Launch::Task {
         agent: AgentName::Id(agent),
         spec: Arc::new(spec),
     };
-    let effects = stage.operated(
+    let effects = fixture.operated(
         offer,
         vec![
             operation(None, Change::Reserve(reserved("cpus:1", "web"))),
@@ -225,50 +225,53 @@ fn a_task_runs_on_what_the_same_accept_reserved() {
     // Converted resources get no decline filter.
     assert_eq!(refused.as_deref(), Some("cpus:3; mem:1024"));
     let left = "cpus:3; cpus(reservations: [(DYNAMIC,web)]):0.5; mem:1024";
-    assert_eq!((stage.total(), stage.free()), (WEB.into(), left.into()));
+    assert_eq!((fixture.total(), fixture.free()), (WEB.into(), left.into()));
     // Allocated resources cannot be unreserved.
-    let refusal = stage.operator(Change::Unreserve(reserved("cpus:1", "web")));
+    let refusal = fixture.operator(Change::Unreserve(reserved("cpus:1", "web")));
     let text = format!("{left} does not contain cpus(reservations: [(DYNAMIC,web)]):1");
     assert_eq!(refusal, Err(Refusal::Conflict(Arc::from(text))));
     // The agent reregisters with its configured resources, without dynamic reservations.
-    stage.world.open("a", NodeId(2)).0.unwrap();
-    stage.world.offers.check().unwrap();
-    assert_eq!((stage.total(), stage.free()), (WEB.into(), left.into()));
-    let agent = stage.world.agents.get_mut("a").unwrap();
+    fixture.world.open("a", NodeId(2)).0.unwrap();
+    fixture.world.offers.check().unwrap();
+    assert_eq!((fixture.total(), fixture.free()), (WEB.into(), left.into()));
+    let agent = fixture.world.agents.get_mut("a").unwrap();
     agent.resources = Resources::parse("cpus:0.7;mem:1024").unwrap();
-    let shrunk = stage.world.open("a", NodeId(2)).0;
+    let shrunk = fixture.world.open("a", NodeId(2)).0;
     assert!(matches!(shrunk, Err(Refusal::Session(_))), "{shrunk:?}");
 }
 
 #[test]
 fn from_level_2_a_smaller_agent_keeps_the_reservations_that_fit() {
-    let mut stage = Stage::bare(None);
-    stage.operate(Change::Reserve(reserved("cpus:3", "web")));
-    let offer = stage.offer();
+    let mut fixture = Fixture::bare(None);
+    fixture.operate(Change::Reserve(reserved("cpus:3", "web")));
+    let offer = fixture.offer();
     let launch = Launch::Task {
-        agent: AgentName::Id(stage.agent()),
+        agent: AgentName::Id(fixture.agent()),
         spec: world::spec("t", "cpus:1"),
     };
-    stage.operated(offer, vec![Step::Launch(Box::new(launch))]);
-    let agent = stage.world.agents.get_mut("a").unwrap();
+    fixture.operated(offer, vec![Step::Launch(Box::new(launch))]);
+    let agent = fixture.world.agents.get_mut("a").unwrap();
     // The launch never reached the agent.
     agent.tasks.clear();
     agent.resources = Resources::parse("cpus:2;mem:512").unwrap();
-    let refused = stage.world.open("a", NodeId(2)).0;
+    let refused = fixture.world.open("a", NodeId(2)).0;
     assert!(matches!(refused, Err(Refusal::Session(_))), "{refused:?}");
-    stage.world.level = 2;
-    stage.world.open("a", NodeId(2)).0.unwrap();
-    stage.world.offers.check().unwrap();
+    fixture.world.level = 2;
+    fixture.world.open("a", NodeId(2)).0.unwrap();
+    fixture.world.offers.check().unwrap();
     let left = "cpus(reservations: [(DYNAMIC,web)]):2; mem:512";
-    assert_eq!((stage.total(), stage.free()), (left.into(), left.into()));
+    assert_eq!(
+        (fixture.total(), fixture.free()),
+        (left.into(), left.into())
+    );
 }
 
 #[test]
 fn after_a_restore_a_task_keeps_what_it_holds() {
-    let mut stage = Stage::bare(None);
-    let saved = stage.world.offers.clone();
-    let offer = stage.offer();
-    let agent = stage.agent();
+    let mut fixture = Fixture::bare(None);
+    let saved = fixture.world.offers.clone();
+    let offer = fixture.offer();
+    let agent = fixture.agent();
     let mut spec = (*world::spec("t", "cpus:0.5")).clone();
     spec.resources = reserved("cpus:0.5", "web");
     let launch = Launch::Task {
@@ -276,49 +279,51 @@ fn after_a_restore_a_task_keeps_what_it_holds() {
         spec: Arc::new(spec),
     };
     let reserve = operation(None, Change::Reserve(reserved("cpus:1", "web")));
-    stage.operated(offer, vec![reserve, Step::Launch(Box::new(launch))]);
-    let key = stage.world.agents["a"]
+    fixture.operated(offer, vec![reserve, Step::Launch(Box::new(launch))]);
+    let key = fixture.world.agents["a"]
         .tasks
         .keys()
         .next()
         .cloned()
         .unwrap();
-    stage.world.progress("a", &key, TaskState::Running);
-    stage.world.offers = saved;
-    stage.world.incarnation += 1;
-    stage.world.open("a", NodeId(1)).0.unwrap();
-    stage.world.offers.check().unwrap();
+    fixture.world.progress("a", &key, TaskState::Running);
+    fixture.world.offers = saved;
+    fixture.world.incarnation += 1;
+    fixture.world.open("a", NodeId(1)).0.unwrap();
+    fixture.world.offers.check().unwrap();
     let total = "cpus:3.5; cpus(reservations: [(DYNAMIC,web)]):0.5; mem:1024";
-    assert_eq!(stage.total(), total);
+    assert_eq!(fixture.total(), total);
 }
 
 #[test]
 fn after_a_restore_a_running_task_outranks_an_idle_reservation() {
-    let mut stage = Stage::bare(None);
-    stage.world.level = 3;
-    let (offer, most) = (stage.offer(), reserved("cpus:3", "web"));
-    stage.operated(offer, vec![operation(None, Change::Reserve(most.clone()))]);
-    let saved = stage.world.offers.clone();
-    let offer = stage.offer();
+    let mut fixture = Fixture::bare(None);
+    fixture.world.level = 3;
+    let (offer, most) = (fixture.offer(), reserved("cpus:3", "web"));
+    fixture.operated(offer, vec![operation(None, Change::Reserve(most.clone()))]);
+    let saved = fixture.world.offers.clone();
+    let offer = fixture.offer();
     let launch = Launch::Task {
-        agent: AgentName::Id(stage.agent()),
+        agent: AgentName::Id(fixture.agent()),
         spec: world::spec("t", "cpus:2"),
     };
     let unreserve = operation(None, Change::Unreserve(most));
-    stage.operated(offer, vec![unreserve, Step::Launch(Box::new(launch))]);
-    let key = stage.world.agents["a"].tasks.keys().next().cloned();
-    stage.world.progress("a", &key.unwrap(), TaskState::Running);
-    stage.world.offers = saved;
-    stage.world.incarnation += 1;
-    stage.world.open("a", NodeId(1)).0.unwrap();
-    stage.world.offers.check().unwrap();
+    fixture.operated(offer, vec![unreserve, Step::Launch(Box::new(launch))]);
+    let key = fixture.world.agents["a"].tasks.keys().next().cloned();
+    fixture
+        .world
+        .progress("a", &key.unwrap(), TaskState::Running);
+    fixture.world.offers = saved;
+    fixture.world.incarnation += 1;
+    fixture.world.open("a", NodeId(1)).0.unwrap();
+    fixture.world.offers.check().unwrap();
     let total = "cpus:2; cpus(reservations: [(DYNAMIC,web)]):2; mem:1024";
-    assert_eq!(stage.total(), total);
+    assert_eq!(fixture.total(), total);
 }
 
 #[test]
 fn invalid_operations_change_nothing_and_are_reported() {
-    let mut stage = Stage::bare(Some("me"));
+    let mut fixture = Fixture::bare(Some("me"));
     let plain = |text: &str| Resources::parse(text).unwrap();
     let by = |all: Resources, name: &str| {
         let own = all.on_terms(|r| {
@@ -331,7 +336,7 @@ fn invalid_operations_change_nothing_and_are_reported() {
     let mine = |role: &str| by(reserved("cpus:1", role), "me");
     let place = format!(
         "; on agent {} at slave(1)@127.0.0.1:5051 (127.0.0.1)",
-        stage.agent()
+        fixture.agent()
     );
     let cases = [
         (
@@ -378,17 +383,17 @@ fn invalid_operations_change_nothing_and_are_reported() {
         ),
     ];
     for (change, why) in cases {
-        let status = stage.operate(change.clone());
+        let status = fixture.operate(change.clone());
         assert_eq!(&*status.message, why, "{change:?}");
         assert_eq!((status.state, status.update), (OperationState::Error, None));
-        assert_eq!(stage.total(), "cpus:4; mem:1024");
+        assert_eq!(fixture.total(), "cpus:4; mem:1024");
     }
 }
 
 /// Source: Mesos's test of reservation updates, and its messages.
 #[test]
 fn an_operator_updates_reservations() {
-    let mut stage = Stage::bare(None);
+    let mut fixture = Fixture::bare(None);
     let exchange = |source: &Resources, target: &Resources| Change::Exchange {
         source: source.clone(),
         target: target.clone(),
@@ -405,7 +410,7 @@ fn an_operator_updates_reservations() {
         terms
     });
     let refined = refined.unwrap();
-    let early = stage.operator(exchange(&web, &db));
+    let early = fixture.operator(exchange(&web, &db));
     let text = "cpus:4; mem:1024 does not contain cpus(reservations: [(DYNAMIC,web)]):1";
     assert_eq!(early, Err(Refusal::Conflict(Arc::from(text))));
     for (source, target, stack) in [
@@ -413,11 +418,11 @@ fn an_operator_updates_reservations() {
         (&refined, &web, "(DYNAMIC,web)"),
         (&web, &db, "(DYNAMIC,db)"),
     ] {
-        let offer = (source == &web).then(|| stage.offer());
-        stage.operator(exchange(source, target)).unwrap();
+        let offer = (source == &web).then(|| fixture.offer());
+        fixture.operator(exchange(source, target)).unwrap();
         let total = format!("cpus:3; cpus(reservations: [{stack}]):1; mem:1024");
-        assert_eq!((stage.total(), stage.free()), (total.clone(), total));
-        let is_out = offer.is_some_and(|offer| stage.world.offers.offer(offer).is_some());
+        assert_eq!((fixture.total(), fixture.free()), (total.clone(), total));
+        let is_out = offer.is_some_and(|offer| fixture.world.offers.offer(offer).is_some());
         assert!(!is_out, "the affected offer is rescinded");
     }
     let both = Resources::from_list(web.iter().chain(&db).cloned()).unwrap();
@@ -446,66 +451,67 @@ fn an_operator_updates_reservations() {
         (&db, &plain, "Resource cpus:1 is not dynamically reserved"),
         (&fixed, &web, "Static reservations are the agent's"),
     ] {
-        let Err(Refusal::InvalidOperation(told)) = stage.operator(exchange(source, target)) else {
+        let Err(Refusal::InvalidOperation(reply)) = fixture.operator(exchange(source, target))
+        else {
             panic!("it is refused: {why}");
         };
-        let (start, end) = told.split_once("): ").expect("the agent comes first");
+        let (start, end) = reply.split_once("): ").expect("the agent comes first");
         assert!(start.starts_with("Invalid RESERVE operation on agent "));
-        assert!(end.starts_with(why), "{told}");
+        assert!(end.starts_with(why), "{reply}");
     }
 }
 
 #[test]
 fn an_operation_on_a_used_offer_fails() {
-    let mut stage = Stage::bare(None);
-    let gone = stage.offer();
-    stage.operated(gone, Vec::new());
+    let mut fixture = Fixture::bare(None);
+    let gone = fixture.offer();
+    fixture.operated(gone, Vec::new());
     let reserve = Change::Reserve(reserved("cpus:1", "web"));
-    let effects = stage.operated(gone, vec![operation(Some("x"), reserve)]);
-    let told = statuses(&effects).remove(0);
+    let effects = fixture.operated(gone, vec![operation(Some("x"), reserve)]);
+    let reply = statuses(&effects).remove(0);
     assert!(
-        told.message.contains("is no longer valid"),
+        reply.message.contains("is no longer valid"),
         "{}",
-        told.message
+        reply.message
     );
-    assert_eq!(told.agent, None);
+    assert_eq!(reply.agent, None);
 }
 
 #[test]
 fn only_a_valid_operator_reservation_rescinds_offers() {
-    let mut stage = Stage::bare(None);
-    let offer = stage.offer();
-    let too_much = stage.operator(Change::Reserve(reserved("cpus:5", "web")));
+    let mut fixture = Fixture::bare(None);
+    let offer = fixture.offer();
+    let too_much = fixture.operator(Change::Reserve(reserved("cpus:5", "web")));
     let text = "cpus:4; mem:1024 does not contain cpus:5";
     assert_eq!(too_much, Err(Refusal::Conflict(Arc::from(text))));
-    assert!(stage.world.offers.offer(offer).is_some());
+    assert!(fixture.world.offers.offer(offer).is_some());
     let plain = Resources::parse("cpus:1").unwrap();
-    let Err(Refusal::InvalidOperation(why)) = stage.operator(Change::Reserve(plain)) else {
+    let Err(Refusal::InvalidOperation(why)) = fixture.operator(Change::Reserve(plain)) else {
         panic!("it is not reserved");
     };
     assert!(
         why.starts_with("Invalid RESERVE operation on agent "),
         "{why}"
     );
-    let agent = stage.agent();
-    let (result, effects) = stage.apply(OffersCommand::AgentOperated {
+    let agent = fixture.agent();
+    let (result, effects) = fixture.apply(OffersCommand::AgentOperated {
         agent,
         change: Change::Reserve(reserved("cpus:1", "web")),
         principal: None,
     });
     assert_eq!(result, Ok(Outcome::Done));
-    assert!(stage.world.offers.offer(offer).is_none());
+    assert!(fixture.world.offers.offer(offer).is_none());
     assert!(
         world::notices(&effects)
             .iter()
             .any(|(_, notice)| **notice == Notice::Rescind(offer))
     );
-    assert_eq!((stage.total(), stage.free()), (WEB.into(), WEB.into()));
+    assert_eq!((fixture.total(), fixture.free()), (WEB.into(), WEB.into()));
     let nobody = AgentId {
         number: 99,
         ..agent
     };
-    let unknown = stage.apply(OffersCommand::AgentOperated {
+    let unknown = fixture.apply(OffersCommand::AgentOperated {
         agent: nobody,
         change: Change::Unreserve(reserved("cpus:1", "web")),
         principal: None,
@@ -515,20 +521,20 @@ fn only_a_valid_operator_reservation_rescinds_offers() {
 
 #[test]
 fn reconciliation_reports_known_and_unknown_operations() {
-    let mut stage = Stage::bare(None);
-    stage.operate(Change::Reserve(reserved("cpus:1", "web")));
-    let agent = AgentName::Id(stage.agent());
+    let mut fixture = Fixture::bare(None);
+    fixture.operate(Change::Reserve(reserved("cpus:1", "web")));
+    let agent = AgentName::Id(fixture.agent());
     let asked = |operation: &str| ReconcileOperation {
         operation: Arc::from(operation),
         agent: Some(agent.clone()),
     };
     let mut ask = |operations: Vec<ReconcileOperation>| {
         let command = OffersCommand::OperationsReconciled {
-            framework: stage.framework.clone(),
+            framework: fixture.framework.clone(),
             stream: StreamId(1),
             operations,
         };
-        let (result, effects) = stage.apply(command);
+        let (result, effects) = fixture.apply(command);
         result.unwrap();
         let all = statuses(&effects).into_iter();
         all.map(|s| (s.operation.to_string(), s.state, s.update))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::world::{self, World};
-use crate::{lending, maintenance, operations, volumes};
+use crate::{maintenance, operations, oversubscription, volumes};
 use shoal_api::call::{AgentName, Filters, InverseAnswer, Launch};
 use shoal_api::notice::Notice;
 use shoal_api::operation::{Change, Operation, Step};
@@ -206,7 +206,7 @@ impl Run {
 
     fn lend(&mut self) {
         if let Some((agent, epoch)) = self.session() {
-            let command = lending::random(&mut self.dice, agent, epoch);
+            let command = oversubscription::random(&mut self.dice, agent, epoch);
             let _ = self.apply(command);
         }
     }
@@ -349,7 +349,7 @@ impl Run {
             .map(|_| {
                 let id = format!("t{}", self.dice.below(25));
                 if self.dice.chance(200) {
-                    return lending::launch(agent, &id, "cpus:0.4");
+                    return oversubscription::launch(agent, &id, "cpus:0.4");
                 }
                 let resources = if self.dice.chance(300) {
                     let port = 31_000 + self.dice.below(10);
@@ -518,9 +518,9 @@ impl Run {
             .find(own)
             .expect("the agent is simulated");
         let name = name.clone();
-        let (told, _) = self.world.open(&name, NodeId(1));
+        let (reply, _) = self.world.open(&name, NodeId(1));
         let refusal = SessionRefusal::Gone(agent);
-        assert_eq!(told, Err(shoal_offers::Refusal::Session(refusal)));
+        assert_eq!(reply, Err(shoal_offers::Refusal::Session(refusal)));
         // The operator wipes the agent, and it returns under a new id.
         let own = self.world.agents.get_mut(&name).expect("it was found");
         (own.id, own.connected) = (None, false);
@@ -621,10 +621,10 @@ impl Run {
             .tasks
             .iter()
             .filter(|(_, known)| !known.state.is_terminal())
-            .map(|(key, known)| (key.clone(), known.told_to_end))
+            .map(|(key, known)| (key.clone(), known.kill_requested))
             .collect();
-        if let Some((key, told_to_end)) = self.pick(&tasks) {
-            let state = if told_to_end && self.dice.chance(700) {
+        if let Some((key, kill_requested)) = self.pick(&tasks) {
+            let state = if kill_requested && self.dice.chance(700) {
                 TaskState::Killed
             } else {
                 self.pick(&STATES).unwrap()

@@ -8,35 +8,37 @@ use shoal_ledger::Module;
 use shoal_offers::allocator::NewOffer;
 use shoal_offers::{Effect, OffersCommand, Outcome, QuotaChange, Refusal};
 
-use crate::operations::{Stage, reserved};
+use crate::operations::{Fixture, reserved};
 
 fn role(name: &str) -> Role {
     Role::new(name).unwrap()
 }
 
-fn weights(stage: &mut Stage, given: &[(&str, f64)]) -> Vec<Effect> {
+fn weights(fixture: &mut Fixture, given: &[(&str, f64)]) -> Vec<Effect> {
     let weight = |(name, value): &(&str, f64)| (role(name), Weight::from_f64(*value).unwrap());
     let weights = given.iter().map(weight).collect();
-    let (result, effects) = stage.world.apply(OffersCommand::WeightsUpdated { weights });
+    let (result, effects) = fixture
+        .world
+        .apply(OffersCommand::WeightsUpdated { weights });
     assert_eq!(result, Ok(Outcome::Done));
-    stage.world.offers.check().unwrap();
+    fixture.world.offers.check().unwrap();
     effects
 }
 
 #[test]
 fn changing_the_weight_of_an_active_role_rescinds_all_offers() {
-    let mut stage = Stage::new(None);
-    stage.offer();
-    let offers = |stage: &Stage| stage.world.offers.offers().count();
-    weights(&mut stage, &[("nobody", 3.0), ("web", 1.0)]);
-    assert_eq!(offers(&stage), 1, "no active role changed its weight");
-    let effects = weights(&mut stage, &[("web", 2.5)]);
+    let mut fixture = Fixture::new(None);
+    fixture.offer();
+    let offers = |fixture: &Fixture| fixture.world.offers.offers().count();
+    weights(&mut fixture, &[("nobody", 3.0), ("web", 1.0)]);
+    assert_eq!(offers(&fixture), 1, "no active role changed its weight");
+    let effects = weights(&mut fixture, &[("web", 2.5)]);
     assert!(effects.contains(&Effect::RolesChanged));
-    assert_eq!(offers(&stage), 0);
-    stage.offer();
-    weights(&mut stage, &[("web", 2.5)]);
-    assert_eq!(offers(&stage), 1, "it had that weight");
-    let all: Vec<(String, String)> = stage
+    assert_eq!(offers(&fixture), 0);
+    fixture.offer();
+    weights(&mut fixture, &[("web", 2.5)]);
+    assert_eq!(offers(&fixture), 1, "it had that weight");
+    let all: Vec<(String, String)> = fixture
         .world
         .offers
         .weights()
@@ -61,23 +63,23 @@ fn quota(guarantees: &[(&str, i64)], limits: &[(&str, i64)]) -> Quota {
     }
 }
 
-fn apply(stage: &mut Stage, command: OffersCommand) -> Result<Outcome, Refusal> {
-    let result = stage.world.apply(command).0;
-    stage.world.offers.check().unwrap();
+fn apply(fixture: &mut Fixture, command: OffersCommand) -> Result<Outcome, Refusal> {
+    let result = fixture.world.apply(command).0;
+    fixture.world.offers.check().unwrap();
     result
 }
 
-fn update(stage: &mut Stage, name: &str, quota: Quota, force: bool) -> Result<(), String> {
+fn update(fixture: &mut Fixture, name: &str, quota: Quota, force: bool) -> Result<(), String> {
     let quotas = vec![(role(name), quota)];
     let result = apply(
-        stage,
+        fixture,
         OffersCommand::QuotasChanged(QuotaChange::Update { quotas, force }),
     );
     result.map(|_| ()).map_err(|why| why.to_string())
 }
 
-fn offered(stage: &Stage) -> Vec<OfferId> {
-    stage
+fn offered(fixture: &Fixture) -> Vec<OfferId> {
+    fixture
         .world
         .offers
         .offers()
@@ -88,35 +90,35 @@ fn offered(stage: &Stage) -> Vec<OfferId> {
 /// The stage's agent has 4 cpus, 1024 MB and 100 MB of disk; its framework has the roles web and db.
 #[test]
 fn invalid_quotas_get_mesos_messages() {
-    let mut stage = Stage::new(None);
+    let mut fixture = Fixture::new(None);
     let capacity = "'cpus:4; disk:100; mem:1024'";
     let much = quota(&[("cpus", 5)], &[]);
     let why = format!(
         "Invalid QuotaConfig: total quota guarantees 'cpus:5' exceed cluster capacity {capacity} (use \
          'force' flag to bypass this check)"
     );
-    assert_eq!(update(&mut stage, "q1", much.clone(), false), Err(why));
-    assert_eq!(update(&mut stage, "q1", much, true), Ok(()));
+    assert_eq!(update(&mut fixture, "q1", much.clone(), false), Err(why));
+    assert_eq!(update(&mut fixture, "q1", much, true), Ok(()));
     let unknown = quota(&[("gpus", 1)], &[]);
     let why = format!(
         "Invalid QuotaConfig: total quota guarantees 'cpus:5; gpus:1' exceed cluster capacity {capacity} \
          (use 'force' flag to bypass this check)"
     );
-    assert_eq!(update(&mut stage, "q2", unknown, false), Err(why));
-    assert_eq!(update(&mut stage, "q1", Quota::default(), false), Ok(()));
-    assert_eq!(stage.world.offers.quotas().count(), 0);
+    assert_eq!(update(&mut fixture, "q2", unknown, false), Err(why));
+    assert_eq!(update(&mut fixture, "q1", Quota::default(), false), Ok(()));
+    assert_eq!(fixture.world.offers.quotas().count(), 0);
 
-    stage
+    fixture
         .operator(Change::Reserve(reserved("cpus:3", "web")))
         .unwrap();
     let little = quota(&[], &[("cpus", 2)]);
     let why = "Invalid QuotaConfig: Role 'web' is already consuming 'cpus:3'; this is more than the \
                requested limits 'cpus:2' (use 'force' flag to bypass this check)";
     assert_eq!(
-        update(&mut stage, "web", little.clone(), false),
+        update(&mut fixture, "web", little.clone(), false),
         Err(why.to_owned())
     );
-    assert_eq!(update(&mut stage, "web", little, true), Ok(()));
+    assert_eq!(update(&mut fixture, "web", little, true), Ok(()));
 
     let set = |name: &str, cpus, force| {
         OffersCommand::QuotasChanged(QuotaChange::Set {
@@ -125,41 +127,41 @@ fn invalid_quotas_get_mesos_messages() {
             force,
         })
     };
-    let twice = apply(&mut stage, set("web", 1, true)).unwrap_err();
+    let twice = apply(&mut fixture, set("web", 1, true)).unwrap_err();
     let why = "Failed to validate set quota request: Cannot set quota for role 'web' which already has \
                quota";
     assert_eq!(twice, Refusal::InvalidOperation(Arc::from(why)));
-    let over = apply(&mut stage, set("old", 9, false)).unwrap_err();
+    let over = apply(&mut fixture, set("old", 9, false)).unwrap_err();
     let why = format!(
         "Quota guarantees overcommit the cluster (use 'force' to bypass this check): Total quota \
          guarantees 'cpus:9' exceed cluster capacity {capacity}"
     );
     assert_eq!(over, Refusal::Conflict(Arc::from(why)));
-    assert_eq!(apply(&mut stage, set("old", 1, false)), Ok(Outcome::Done));
+    assert_eq!(apply(&mut fixture, set("old", 1, false)), Ok(Outcome::Done));
     let remove = || OffersCommand::QuotasChanged(QuotaChange::Remove { role: role("old") });
-    assert_eq!(apply(&mut stage, remove()), Ok(Outcome::Done));
+    assert_eq!(apply(&mut fixture, remove()), Ok(Outcome::Done));
     let why = "Failed to remove quota: Role 'old' has no quota set";
-    let gone = apply(&mut stage, remove()).unwrap_err();
+    let gone = apply(&mut fixture, remove()).unwrap_err();
     assert_eq!(gone, Refusal::InvalidOperation(Arc::from(why)));
 }
 
 #[test]
 fn offers_beyond_a_limit_are_rescinded_or_skipped() {
-    let mut stage = Stage::new(None);
-    let offer = stage.offer();
+    let mut fixture = Fixture::new(None);
+    let offer = fixture.offer();
     assert_eq!(
-        update(&mut stage, "web", quota(&[], &[("cpus", 4)]), false),
+        update(&mut fixture, "web", quota(&[], &[("cpus", 4)]), false),
         Ok(())
     );
-    assert_eq!(offered(&stage), [offer], "the offer is within the limit");
+    assert_eq!(offered(&fixture), [offer], "the offer is within the limit");
     assert_eq!(
-        update(&mut stage, "web", quota(&[], &[("cpus", 3)]), false),
+        update(&mut fixture, "web", quota(&[], &[("cpus", 3)]), false),
         Ok(())
     );
-    assert_eq!(offered(&stage), [], "offers do not block a lower limit");
-    let agent = stage.agent();
-    let resources = stage.world.offers.agent(agent).unwrap().free.clone();
-    let framework = stage.world.offers.frameworks().next().unwrap().0.clone();
+    assert_eq!(offered(&fixture), [], "offers do not block a lower limit");
+    let agent = fixture.agent();
+    let resources = fixture.world.offers.agent(agent).unwrap().free.clone();
+    let framework = fixture.world.offers.frameworks().next().unwrap().0.clone();
     let plan = |name: &str| OffersCommand::OffersMade {
         offers: vec![NewOffer {
             framework: framework.clone(),
@@ -169,31 +171,31 @@ fn offers_beyond_a_limit_are_rescinded_or_skipped() {
         }],
     };
     let made = |made, skipped| Ok(Outcome::OffersMade { made, skipped });
-    assert_eq!(apply(&mut stage, plan("web")), made(0, 1));
-    assert_eq!(apply(&mut stage, plan("db")), made(1, 0));
+    assert_eq!(apply(&mut fixture, plan("web")), made(0, 1));
+    assert_eq!(apply(&mut fixture, plan("db")), made(1, 0));
 }
 
 #[test]
 fn a_guarantee_rescinds_the_offers_of_other_roles() {
-    let mut stage = Stage::new(None);
-    let offer = stage.offer();
+    let mut fixture = Fixture::new(None);
+    let offer = fixture.offer();
     assert_eq!(
-        update(&mut stage, "db", quota(&[("ports", 0)], &[]), false),
+        update(&mut fixture, "db", quota(&[("ports", 0)], &[]), false),
         Ok(())
     );
-    assert_eq!(offered(&stage), [offer]);
+    assert_eq!(offered(&fixture), [offer]);
     assert_eq!(
-        update(&mut stage, "db", quota(&[("cpus", 1)], &[]), false),
+        update(&mut fixture, "db", quota(&[("cpus", 1)], &[]), false),
         Ok(())
     );
-    assert_eq!(offered(&stage), []);
-    let offer = stage.offer();
+    assert_eq!(offered(&fixture), []);
+    let offer = fixture.offer();
     assert_eq!(
-        update(&mut stage, "web", quota(&[("cpus", 1)], &[]), false),
+        update(&mut fixture, "web", quota(&[("cpus", 1)], &[]), false),
         Ok(())
     );
     assert_eq!(
-        offered(&stage),
+        offered(&fixture),
         [offer],
         "a role with a guarantee keeps its offer"
     );
@@ -201,25 +203,25 @@ fn a_guarantee_rescinds_the_offers_of_other_roles() {
 
 #[test]
 fn a_reservation_rescinds_offers_from_a_role_at_its_limit() {
-    let mut stage = Stage::new(None);
+    let mut fixture = Fixture::new(None);
     assert_eq!(
-        update(&mut stage, "web", quota(&[], &[("cpus", 4)]), false),
+        update(&mut fixture, "web", quota(&[], &[("cpus", 4)]), false),
         Ok(())
     );
-    stage.offer();
-    stage.world.add_agent("b", 2, "cpus:4;mem:1024");
-    stage.world.open("b", NodeId(1)).0.unwrap();
-    let other = stage.world.agents["b"].id.unwrap();
+    fixture.offer();
+    fixture.world.add_agent("b", 2, "cpus:4;mem:1024");
+    fixture.world.open("b", NodeId(1)).0.unwrap();
+    let other = fixture.world.agents["b"].id.unwrap();
     let change = Change::Reserve(reserved("cpus:1", "web/x"));
     let command = OffersCommand::AgentOperated {
         agent: other,
         change,
         principal: None,
     };
-    assert_eq!(apply(&mut stage, command), Ok(Outcome::Done));
-    assert_eq!(offered(&stage), []);
+    assert_eq!(apply(&mut fixture, command), Ok(Outcome::Done));
+    assert_eq!(offered(&fixture), []);
     assert_eq!(
-        stage.world.offers.consumed(&role("web")).to_string(),
+        fixture.world.offers.consumed(&role("web")).to_string(),
         "cpus:1"
     );
 }

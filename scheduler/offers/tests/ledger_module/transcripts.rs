@@ -140,7 +140,7 @@ impl Script {
             other => panic!("no such command: {other}"),
         };
         self.world.offers.check().expect(text);
-        self.told(result, &effects)
+        self.reply(result, &effects)
     }
 
     fn run_agent(&mut self, line: &Line<'_>) -> (Result<Outcome, Refusal>, Vec<Effect>) {
@@ -163,10 +163,10 @@ impl Script {
                 agent.tasks.retain(|key, _| key.task.as_str() != lost);
             }
             let master = NodeId(line.number("master").unwrap_or(1).into());
-            let told = self.world.open(name, master);
+            let reply = self.world.open(name, master);
             let agent = self.world.agents.get_mut(name).expect("the agent exists");
             agent.hellos = agent.hellos.max(hellos);
-            return told;
+            return reply;
         }
         let agent = self.agent(name);
         let current = self.world.agents[name].epoch;
@@ -537,7 +537,7 @@ impl Script {
         self.plain(out)
     }
 
-    fn told(&self, result: Result<Outcome, Refusal>, effects: &[Effect]) -> String {
+    fn reply(&self, result: Result<Outcome, Refusal>, effects: &[Effect]) -> String {
         let mut out = match result {
             Ok(outcome) => format!("  = {}\n", short_outcome(&outcome)),
             Err(refusal) => format!("  ! {refusal}\n"),
@@ -802,8 +802,8 @@ fn short_effect(effect: &Effect) -> Option<String> {
 
 #[test]
 fn transcripts_are_as_written() {
-    let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testscripts");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
+    let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/testscripts");
+    let mut files: Vec<PathBuf> = std::fs::read_dir(&directory)
         .expect("the transcript directory")
         .map(|entry| entry.expect("an entry").path())
         .collect();

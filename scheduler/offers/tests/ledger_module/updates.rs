@@ -20,7 +20,7 @@ fn role(name: &str) -> Role {
 }
 
 /// An agent, and a framework in the roles `a` and `b`; `b` is suppressed.
-fn stage() -> (World, FrameworkId, FrameworkInfo) {
+fn fixture() -> (World, FrameworkId, FrameworkInfo) {
     let mut world = World::new();
     world.add_agent("a", 1, "cpus:4;mem:1024");
     world.open("a", NodeId(1)).0.unwrap();
@@ -70,7 +70,7 @@ fn offer(world: &mut World, framework: &FrameworkId, name: &str) {
 
 #[test]
 fn an_update_is_atomic_and_notifies_the_framework() {
-    let (mut world, framework, before) = stage();
+    let (mut world, framework, before) = fixture();
     offer(&mut world, &framework, "a");
     let info = FrameworkInfo {
         name: Arc::from("g"),
@@ -128,7 +128,7 @@ fn an_update_is_atomic_and_notifies_the_framework() {
 
 #[test]
 fn an_identical_update_reports_no_change() {
-    let (mut world, framework, info) = stage();
+    let (mut world, framework, info) = fixture();
     offer(&mut world, &framework, "a");
     let (result, effects) = update(&mut world, &framework, info.clone(), Vec::new());
     assert_eq!(result, Ok(Outcome::Updated(Updated::default())));
@@ -152,7 +152,7 @@ fn an_identical_update_reports_no_change() {
 
 #[test]
 fn invalid_updates_and_changes_to_immutable_fields_are_refused() {
-    let (mut world, framework, info) = stage();
+    let (mut world, framework, info) = fixture();
     let mut refused = |change: &dyn Fn(&mut FrameworkInfo)| {
         let mut changed = info.clone();
         change(&mut changed);
@@ -204,7 +204,7 @@ fn invalid_updates_and_changes_to_immutable_fields_are_refused() {
 /// As in Mesos, a MULTI_ROLE framework may subscribe without roles.
 #[test]
 fn a_framework_without_roles_gets_offers_once_it_has_some() {
-    let (mut world, framework, before) = stage();
+    let (mut world, framework, before) = fixture();
     let none = FrameworkInfo {
         roles: BTreeSet::new(),
         suppressed: BTreeSet::new(),
@@ -243,7 +243,7 @@ fn a_framework_without_roles_gets_offers_once_it_has_some() {
 
 #[test]
 fn each_subscription_replaces_the_offer_constraints() {
-    let (mut world, framework, info) = stage();
+    let (mut world, framework, info) = fixture();
     let constraints = vec![RoleConstraints {
         role: role("a"),
         groups: Vec::new(),

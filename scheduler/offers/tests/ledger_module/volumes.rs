@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::operations::{Stage, operation, reserved, statuses};
+use crate::operations::{Fixture, operation, reserved, statuses};
 use crate::world::{self, World};
 use shoal_api::call::{AgentName, Launch};
 use shoal_api::executor::Hosted;
@@ -35,46 +35,46 @@ pub fn volume_of(disk: &str, role: &str, id: &str, shared: bool) -> Resources {
     bare.on_terms(|r| of(r.terms.as_ref().unwrap())).unwrap()
 }
 
-fn launch(stage: &Stage, id: &str, resources: &Resources) -> Step {
+fn launch(fixture: &Fixture, id: &str, resources: &Resources) -> Step {
     let mut spec = (*world::spec(id, "cpus:0.5")).clone();
     spec.resources.add(resources).unwrap();
     Step::Launch(Box::new(Launch::Task {
-        agent: AgentName::Id(stage.agent()),
+        agent: AgentName::Id(fixture.agent()),
         spec: Arc::new(spec),
     }))
 }
 
-fn with_disk() -> Stage {
-    let mut stage = Stage::new(None);
-    let done = stage.operate(Change::Reserve(reserved("disk:64", "web")));
-    stage.acknowledge("o", done.update.unwrap());
-    stage
+fn with_disk() -> Fixture {
+    let mut fixture = Fixture::new(None);
+    let done = fixture.operate(Change::Reserve(reserved("disk:64", "web")));
+    fixture.acknowledge("o", done.update.unwrap());
+    fixture
 }
 
 /// The numbers of the agent's volumes.
-fn numbers(stage: &Stage) -> Vec<u64> {
-    let row = stage.world.offers.agent(stage.agent()).unwrap();
+fn numbers(fixture: &Fixture) -> Vec<u64> {
+    let row = fixture.world.offers.agent(fixture.agent()).unwrap();
     let terms = row.info.resources.iter().filter_map(|r| r.terms.as_ref());
     terms
         .filter_map(|terms| Some(terms.volume()?.created))
         .collect()
 }
 
-fn does(stage: &mut Stage, change: Change) {
-    let done = stage.operate(change.clone());
+fn does(fixture: &mut Fixture, change: Change) {
+    let done = fixture.operate(change.clone());
     assert_eq!(
         (&*done.message, done.state),
         ("", OperationState::Finished),
         "{change:?}"
     );
-    stage.acknowledge("o", done.update.unwrap());
+    fixture.acknowledge("o", done.update.unwrap());
 }
 
-fn refused(stage: &mut Stage, change: Change) -> String {
-    let before = stage.total();
-    let status = stage.operate(change);
+fn refused(fixture: &mut Fixture, change: Change) -> String {
+    let before = fixture.total();
+    let status = fixture.operate(change);
     assert_eq!(
-        (status.state, stage.total()),
+        (status.state, fixture.total()),
         (OperationState::Error, before)
     );
     status
@@ -87,87 +87,90 @@ fn refused(stage: &mut Stage, change: Change) -> String {
 
 #[test]
 fn a_volume_outlives_its_task_and_goes_when_it_is_destroyed() {
-    let mut stage = with_disk();
-    let offer = stage.offer();
+    let mut fixture = with_disk();
+    let offer = fixture.offer();
     let own = volume("disk:48", "v", false);
     let create = operation(None, Change::Create(own.clone()));
-    let task = launch(&stage, "t", &own);
-    stage.operated(offer, vec![create, task]);
+    let task = launch(&fixture, "t", &own);
+    fixture.operated(offer, vec![create, task]);
     let total = "cpus:4; disk:36; disk(reservations: [(DYNAMIC,web)]):16; \
                  disk(reservations: [(DYNAMIC,web)])[v:data]:48; mem:1024";
-    assert_eq!(stage.total(), total);
-    let number = numbers(&stage);
+    assert_eq!(fixture.total(), total);
+    let number = numbers(&fixture);
     assert_ne!(number, [0]);
-    let key = stage.world.agents["a"]
+    let key = fixture.world.agents["a"]
         .tasks
         .keys()
         .next()
         .cloned()
         .unwrap();
-    let assignment = &stage.world.agents["a"].tasks[&key].assignment;
+    let assignment = &fixture.world.agents["a"].tasks[&key].assignment;
     let mut held = assignment.spec.resources.iter();
     assert!(held.any(|r| {
         r.terms
             .as_ref()
             .is_some_and(|t| t.volume().unwrap().created == number[0])
     }));
-    let destroy = |stage: &mut Stage, volume: Resources| {
-        let refusal = stage.operator(Change::Destroy(volume)).unwrap_err();
+    let destroy = |fixture: &mut Fixture, volume: Resources| {
+        let refusal = fixture.operator(Change::Destroy(volume)).unwrap_err();
         refusal.to_string()
     };
     assert_eq!(
-        destroy(&mut stage, own.clone()),
+        destroy(&mut fixture, own.clone()),
         "Invalid DESTROY operation: Persistent volumes in use"
     );
     assert_eq!(
-        destroy(&mut stage, volume("disk:48", "other", false)),
+        destroy(&mut fixture, volume("disk:48", "other", false)),
         "Invalid DESTROY operation: Persistent volumes not found"
     );
-    stage.world.progress("a", &key, TaskState::Finished);
-    stage.world.send("a").0.unwrap();
-    stage.world.open("a", shoal_api::NodeId(2)).0.unwrap();
-    stage.world.offers.check().unwrap();
-    assert_eq!((stage.total(), stage.free()), (total.into(), total.into()));
+    fixture.world.progress("a", &key, TaskState::Finished);
+    fixture.world.send("a").0.unwrap();
+    fixture.world.open("a", shoal_api::NodeId(2)).0.unwrap();
+    fixture.world.offers.check().unwrap();
     assert_eq!(
-        refused(&mut stage, Change::Create(volume("disk:8", "v", false))),
+        (fixture.total(), fixture.free()),
+        (total.into(), total.into())
+    );
+    assert_eq!(
+        refused(&mut fixture, Change::Create(volume("disk:8", "v", false))),
         { "Persistence ID 'v' is not unique" }
     );
-    let offer = stage.offer();
-    let effects = stage.operated(offer, vec![operation(None, Change::Destroy(own.clone()))]);
+    let offer = fixture.offer();
+    let effects = fixture.operated(offer, vec![operation(None, Change::Destroy(own.clone()))]);
     let gone = effects.iter().find_map(|effect| match effect {
         Effect::VolumeDestroyed { terms, .. } => terms.volume().map(|volume| volume.created),
         _ => None,
     });
     assert_eq!(gone, Some(number[0]));
-    does(&mut stage, Change::Create(own));
-    assert_ne!(numbers(&stage), number, "another volume of that id");
+    does(&mut fixture, Change::Create(own));
+    assert_ne!(numbers(&fixture), number, "another volume of that id");
 }
 
 #[test]
 fn volumes_created_in_one_entry_have_distinct_numbers() {
-    let mut stage = with_disk();
-    let offer = stage.offer();
+    let mut fixture = with_disk();
+    let offer = fixture.offer();
     let make = |id: &str| operation(None, Change::Create(volume("disk:8", id, false)));
     let again = operation(None, Change::Destroy(volume("disk:8", "a", false)));
-    stage.operated(offer, vec![make("a"), again, make("a"), make("b")]);
-    let numbers = numbers(&stage);
+    fixture.operated(offer, vec![make("a"), again, make("a"), make("b")]);
+    let numbers = numbers(&fixture);
     assert_eq!(numbers.len(), 2);
     assert_ne!(numbers[0], numbers[1]);
 }
 
 #[test]
 fn a_volume_on_a_disconnected_agent_cannot_be_destroyed() {
-    let mut stage = with_disk();
+    let mut fixture = with_disk();
     let own = volume("disk:8", "v", false);
-    does(&mut stage, Change::Create(own.clone()));
-    let (agent, epoch) = (stage.agent(), stage.world.agents["a"].epoch);
+    does(&mut fixture, Change::Create(own.clone()));
+    let (agent, epoch) = (fixture.agent(), fixture.world.agents["a"].epoch);
     let closed = OffersCommand::SessionClosed {
         agent,
         epoch,
         restarting: None,
     };
-    stage.world.apply(closed).0.unwrap();
-    let refused = stage.operator(Change::Destroy(own));
+    fixture.world.apply(closed).0.unwrap();
+    let refused = fixture.operator(Change::Destroy(own));
     assert!(matches!(refused, Err(Refusal::Conflict(_))), "{refused:?}");
 }
 
@@ -186,54 +189,61 @@ fn an_agent_cannot_offer_more_than_sums_can_hold() {
 
 #[test]
 fn a_shared_volume_is_used_by_many_and_destroyed_when_none_does() {
-    let mut stage = with_disk();
+    let mut fixture = with_disk();
     let shared = volume("disk:64", "s", true);
-    let alone = refused(&mut stage, Change::Create(shared.clone()));
+    let alone = refused(&mut fixture, Change::Create(shared.clone()));
     assert!(alone.contains("SHARED_RESOURCES"), "{alone}");
-    stage.operator(Change::Create(shared.clone())).unwrap();
-    let offer = stage.offer();
-    let tasks = vec![launch(&stage, "t1", &shared), launch(&stage, "t2", &shared)];
-    stage.operated(offer, tasks);
-    assert_eq!(stage.world.agents["a"].tasks.len(), 2);
-    assert!(stage.free().contains("<SHARED>"), "{}", stage.free());
-    let used = refused(&mut stage, Change::Destroy(shared.clone()));
+    fixture.operator(Change::Create(shared.clone())).unwrap();
+    let offer = fixture.offer();
+    let tasks = vec![
+        launch(&fixture, "t1", &shared),
+        launch(&fixture, "t2", &shared),
+    ];
+    fixture.operated(offer, tasks);
+    assert_eq!(fixture.world.agents["a"].tasks.len(), 2);
+    assert!(fixture.free().contains("<SHARED>"), "{}", fixture.free());
+    let used = refused(&mut fixture, Change::Destroy(shared.clone()));
     assert_eq!(used, "Persistent volumes in use");
-    let keys: Vec<_> = stage.world.agents["a"].tasks.keys().cloned().collect();
+    let keys: Vec<_> = fixture.world.agents["a"].tasks.keys().cloned().collect();
     for key in keys {
-        stage.world.progress("a", &key, TaskState::Finished);
+        fixture.world.progress("a", &key, TaskState::Finished);
     }
-    stage.world.send("a").0.unwrap();
-    let offer = stage.offer();
-    stage.operator(Change::Destroy(shared)).unwrap();
+    fixture.world.send("a").0.unwrap();
+    let offer = fixture.offer();
+    fixture.operator(Change::Destroy(shared)).unwrap();
     assert!(
-        stage.world.offers.offer(offer).is_none(),
+        fixture.world.offers.offer(offer).is_none(),
         "the volume's offer is rescinded"
     );
-    assert!(!stage.total().contains("SHARED"), "{}", stage.total());
-    assert_eq!(stage.total(), stage.free());
+    assert!(!fixture.total().contains("SHARED"), "{}", fixture.total());
+    assert_eq!(fixture.total(), fixture.free());
 }
 
 #[test]
 fn volumes_grow_and_shrink_within_what_is_reserved() {
-    let mut stage = with_disk();
-    does(&mut stage, Change::Create(volume("disk:16", "v", false)));
+    let mut fixture = with_disk();
+    does(&mut fixture, Change::Create(volume("disk:16", "v", false)));
     let grow = |from: &str, by: &str| Change::Grow {
         volume: volume(from, "v", false),
         addition: reserved(by, "web"),
     };
-    does(&mut stage, grow("disk:16", "disk:48"));
-    assert!(stage.total().contains("[v:data]:64"), "{}", stage.total());
-    let number = numbers(&stage);
-    let more = refused(&mut stage, grow("disk:64", "disk:1"));
+    does(&mut fixture, grow("disk:16", "disk:48"));
+    assert!(
+        fixture.total().contains("[v:data]:64"),
+        "{}",
+        fixture.total()
+    );
+    let number = numbers(&fixture);
+    let more = refused(&mut fixture, grow("disk:64", "disk:1"));
     assert!(more.contains("does not contain"), "{more}");
     let shrink = |from: &str, milli: i64| Change::Shrink {
         volume: volume(from, "v", false),
         subtract: Amount(milli),
     };
-    does(&mut stage, shrink("disk:64", 14_000));
+    does(&mut fixture, shrink("disk:64", 14_000));
     let total = "cpus:4; disk:36; disk(reservations: [(DYNAMIC,web)]):14; \
                  disk(reservations: [(DYNAMIC,web)])[v:data]:50; mem:1024";
-    assert_eq!((stage.total(), numbers(&stage)), (total.into(), number));
+    assert_eq!((fixture.total(), numbers(&fixture)), (total.into(), number));
     for (change, why) in [
         (shrink("disk:50", 0), "must be greater than zero"),
         (shrink("disk:50", -1), "must be greater than zero"),
@@ -259,30 +269,30 @@ fn volumes_grow_and_shrink_within_what_is_reserved() {
              resource",
         ),
     ] {
-        let told = refused(&mut stage, change);
-        assert!(told.contains(why), "{told}");
+        let reply = refused(&mut fixture, change);
+        assert!(reply.contains(why), "{reply}");
     }
     // Later steps of the same ACCEPT cannot use a resized volume.
-    let offer = stage.offer();
+    let offer = fixture.offer();
     let steps = vec![
         operation(Some("grow"), grow("disk:50", "disk:14")),
         operation(Some("use"), Change::Destroy(volume("disk:64", "v", false))),
     ];
-    let told = statuses(&stage.operated(offer, steps));
-    assert_eq!(told[0].state, OperationState::Finished);
+    let reply = statuses(&fixture.operated(offer, steps));
+    assert_eq!(reply[0].state, OperationState::Finished);
     assert!(
-        told[1].message.contains("does not contain"),
+        reply[1].message.contains("does not contain"),
         "{}",
-        told[1].message
+        reply[1].message
     );
 }
 
 /// A MULTI_ROLE framework copies the offer's resources, including their allocation role.
 #[test]
 fn a_task_with_an_allocation_role_is_given_its_volume() {
-    let mut stage = with_disk();
-    does(&mut stage, Change::Create(volume("disk:64", "v", false)));
-    let Step::Launch(plain) = launch(&stage, "t", &volume("disk:64", "v", false)) else {
+    let mut fixture = with_disk();
+    does(&mut fixture, Change::Create(volume("disk:64", "v", false)));
+    let Step::Launch(plain) = launch(&fixture, "t", &volume("disk:64", "v", false)) else {
         panic!("it is a launch");
     };
     let Launch::Task { agent, spec } = *plain else {
@@ -290,23 +300,26 @@ fn a_task_with_an_allocation_role_is_given_its_volume() {
     };
     let role = shoal_api::Role::new("web").unwrap();
     let launch = Launch::TaskIn { role, agent, spec };
-    let offer = stage.offer();
-    stage.operated(offer, vec![Step::Launch(Box::new(launch))]);
-    let task = stage.world.offers.tasks().next().expect("it is launched");
+    let offer = fixture.offer();
+    fixture.operated(offer, vec![Step::Launch(Box::new(launch))]);
+    let task = fixture.world.offers.tasks().next().expect("it is launched");
     let mut resources = task.row.assignment.spec.resources.iter();
     let volume = resources.find_map(|r| r.terms.as_ref()?.volume().cloned());
-    assert_eq!(volume.map(|v| v.created), numbers(&stage).first().copied());
+    assert_eq!(
+        volume.map(|v| v.created),
+        numbers(&fixture).first().copied()
+    );
 }
 
 /// In a pod, the executor holds the volumes that the containers share.
 #[test]
 fn an_executor_is_given_its_volume() {
-    let mut stage = with_disk();
+    let mut fixture = with_disk();
     let own = volume("disk:48", "v", false);
     let mut executor = (*world::spec("e", "cpus:0.1")).clone();
     executor.resources.add(&own).unwrap();
     let group = Launch::Hosted(Box::new(Hosted {
-        agent: AgentName::Id(stage.agent()),
+        agent: AgentName::Id(fixture.agent()),
         role: None,
         executor: Arc::new(executor),
         tasks: vec![world::spec("t", "cpus:0.1")],
@@ -314,26 +327,29 @@ fn an_executor_is_given_its_volume() {
         denied: None,
     }));
     let create = operation(None, Change::Create(own));
-    let offer = stage.offer();
-    stage.operated(offer, vec![create, Step::Launch(Box::new(group))]);
-    let mut executors = stage.world.offers.executors();
+    let offer = fixture.offer();
+    fixture.operated(offer, vec![create, Step::Launch(Box::new(group))]);
+    let mut executors = fixture.world.offers.executors();
     let executor = executors.next().expect("it is launched");
     let mut resources = executor.row.assignment.spec.resources.iter();
     let volume = resources.find_map(|r| r.terms.as_ref()?.volume().cloned());
-    assert_eq!(volume.map(|v| v.created), numbers(&stage).first().copied());
+    assert_eq!(
+        volume.map(|v| v.created),
+        numbers(&fixture).first().copied()
+    );
 }
 
 #[test]
 fn a_finished_operation_is_listed_until_it_is_acknowledged() {
-    let mut stage = Stage::new(None);
+    let mut fixture = Fixture::new(None);
     let change = Change::Reserve(reserved("disk:64", "web"));
-    let done = stage.operate(change.clone());
-    let listed: Vec<_> = stage.world.offers.operations().collect();
+    let done = fixture.operate(change.clone());
+    let listed: Vec<_> = fixture.world.offers.operations().collect();
     let (_, id, row, info) = &listed[0];
     assert_eq!((listed.len(), &***id), (1, "o"));
     assert_eq!(Some(row.update), done.update);
     assert_eq!(info.map(|info| &info.change), Some(&change));
-    stage.acknowledge("o", done.update.unwrap());
-    assert_eq!(stage.world.offers.operations().count(), 0);
-    assert_eq!(stage.world.offers.hash(), stage.world.replay().hash());
+    fixture.acknowledge("o", done.update.unwrap());
+    assert_eq!(fixture.world.offers.operations().count(), 0);
+    assert_eq!(fixture.world.offers.hash(), fixture.world.replay().hash());
 }

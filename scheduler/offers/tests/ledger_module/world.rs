@@ -28,7 +28,7 @@ pub struct Known {
     pub state: TaskState,
     pub sequence: u64,
     pub updates: Vec<StatusUpdate>,
-    pub told_to_end: bool,
+    pub kill_requested: bool,
 }
 
 /// An agent that obeys the ledger while it has a session.
@@ -135,7 +135,7 @@ impl World {
                 Effect::AgentRunsChanged { agent, tasks } => {
                     for key in tasks {
                         if let Some(desired) = self.offers.desired_of(*agent, key) {
-                            self.obey(*agent, desired);
+                            self.deliver(*agent, desired);
                         }
                     }
                 }
@@ -180,7 +180,7 @@ impl World {
     }
 
     /// Delivers a desired state to an agent, if it is connected.
-    fn obey(&mut self, agent: AgentId, desired: Desired) {
+    fn deliver(&mut self, agent: AgentId, desired: Desired) {
         let mut own = self.agents.values();
         if !own.any(|own| own.id == Some(agent) && own.connected) {
             return;
@@ -197,7 +197,7 @@ impl World {
                     state: TaskState::Staging,
                     sequence: 0,
                     updates: Vec::new(),
-                    told_to_end: false,
+                    kill_requested: false,
                 };
                 agent.tasks.insert(key, known);
             }
@@ -210,9 +210,9 @@ impl World {
                     state: TaskState::Staging,
                     sequence: 0,
                     updates: Vec::new(),
-                    told_to_end: true,
+                    kill_requested: true,
                 });
-                known.told_to_end = true;
+                known.kill_requested = true;
             }
             Desired::Forget(task) => {
                 let known = self.agent_of(agent).tasks.remove(&task);
@@ -279,7 +279,7 @@ impl World {
         if let Ok(Outcome::Session { agent, .. }) = result {
             let desired: Vec<Desired> = self.offers.desired(agent).collect();
             for desired in desired {
-                self.obey(agent, desired);
+                self.deliver(agent, desired);
             }
         }
         if result == Err(Refusal::Session(SessionRefusal::MachineDown)) {

@@ -39,7 +39,7 @@ impl Scalars {
     }
 
     /// Unlimited.
-    pub(crate) const MOST: Scalars = Scalars([i64::MAX; SCALAR_KINDS]);
+    pub(crate) const MAX: Scalars = Scalars([i64::MAX; SCALAR_KINDS]);
 
     /// The difference, clamped at zero.
     pub(crate) fn less(&self, other: &Scalars) -> Scalars {

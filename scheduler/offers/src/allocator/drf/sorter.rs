@@ -19,24 +19,24 @@ pub(crate) struct Client {
     /// Allocated and offered, according to the ledger.
     pub(crate) used: Scalars,
     /// Planned offers that the ledger does not show yet.
-    pub(crate) promised: Scalars,
+    pub(crate) pending: Scalars,
     /// The number of offers made to it by this leader.
     pub(crate) allocations: u64,
     /// The positions of its ancestors and itself, from the root down.
-    path: Vec<Place>,
+    path: Vec<Position>,
 }
 
 impl Client {
     fn total(&self) -> Scalars {
         let mut total = self.used;
-        total.add(&self.promised);
+        total.add(&self.pending);
         total
     }
 }
 
 /// A member's parent node, and its player number in that node's tournament.
 #[derive(Clone, Copy, Debug, Default)]
-struct Place {
+struct Position {
     node: u32,
     player: u32,
 }
@@ -62,7 +62,7 @@ struct Node {
     allocations: u64,
     weight: Weight,
     /// `None` for the root.
-    place: Option<Place>,
+    position: Option<Position>,
 }
 
 impl Node {
@@ -87,7 +87,7 @@ const ROOT: u32 = 0;
 /// - a node's index is greater than its parent's;
 /// - all hold whenever `stale` is false.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Ranking {
+pub(crate) struct Sorter {
     slots: Vec<Option<Client>>,
     free: Vec<u32>,
     by_name: BTreeMap<(Role, FrameworkId), u32>,
@@ -96,10 +96,10 @@ pub(crate) struct Ranking {
     nodes: Vec<Node>,
     stale: bool,
     /// The keys that a search removed and must restore. A field, to reuse the allocation.
-    scratch: Vec<(Place, Key)>,
+    scratch: Vec<(Position, Key)>,
 }
 
-impl Ranking {
+impl Sorter {
     /// The slot of a client, which is added if it is new.
     pub(crate) fn slot(&mut self, framework: &FrameworkId, role: &Role) -> u32 {
         let name = (role.clone(), framework.clone());
@@ -110,7 +110,7 @@ impl Ranking {
             framework: framework.clone(),
             role: role.clone(),
             used: Scalars::default(),
-            promised: Scalars::default(),
+            pending: Scalars::default(),
             allocations: 0,
             path: Vec::new(),
         };
@@ -183,14 +183,14 @@ impl Ranking {
     }
 
     /// Charges a pending offer to a client.
-    pub(crate) fn promise(&mut self, slot: u32, more: &Scalars, totals: &Totals) {
+    pub(crate) fn charge(&mut self, slot: u32, more: &Scalars, totals: &Totals) {
         assert!(!self.stale, "the order is refreshed before a pass");
         let client = self.slots[slot as usize].as_ref();
-        for place in &client.expect("a slot in use has a client").path {
-            self.nodes[place.node as usize].allocations += 1;
+        for position in &client.expect("a slot in use has a client").path {
+            self.nodes[position.node as usize].allocations += 1;
         }
         self.change(slot, &Scalars::default(), more, totals, |client| {
-            client.promised.add(more);
+            client.pending.add(more);
             client.allocations += 1;
         });
     }
@@ -198,7 +198,7 @@ impl Ranking {
     /// Removes the charge for a pending offer.
     pub(crate) fn settle(&mut self, slot: u32, less: &Scalars, totals: &Totals) {
         self.change(slot, less, &Scalars::default(), totals, |client| {
-            client.promised.subtract(less);
+            client.pending.subtract(less);
         });
     }
 
@@ -221,10 +221,10 @@ impl Ranking {
             true => client_key(client, totals),
             false => Key::OUT,
         };
-        for place in client.path.iter().rev() {
-            let node = &mut self.nodes[place.node as usize];
+        for position in client.path.iter().rev() {
+            let node = &mut self.nodes[position.node as usize];
             node.used.exchange(less, more, totals.kinds());
-            node.tree.set(place.player, key);
+            node.tree.set(position.player, key);
             key = node.key(totals);
         }
     }
@@ -266,14 +266,14 @@ impl Ranking {
                 node = add_node(&mut self.nodes, node, Weight::ONE);
             }
             for &slot in slots {
-                let place = join(&mut self.nodes, node, Member::Client(slot));
+                let position = join(&mut self.nodes, node, Member::Client(slot));
                 let client = self.slots[slot as usize].as_mut();
                 let path = &mut client.expect("a named slot has a client").path;
                 path.clear();
-                let mut above = Some(place);
-                while let Some(place) = above {
-                    path.push(place);
-                    above = self.nodes[place.node as usize].place;
+                let mut above = Some(position);
+                while let Some(position) = above {
+                    path.push(position);
+                    above = self.nodes[position.node as usize].position;
                 }
                 path.reverse();
             }
@@ -335,9 +335,9 @@ impl Ranking {
             let node = &self.nodes[at as usize];
             let Some(player) = node.tree.winner() else {
                 // This subtree is exhausted, so continue with its next sibling.
-                let Some(place) = node.place else { break };
-                self.take_out(place);
-                at = place.node;
+                let Some(position) = node.position else { break };
+                self.take_out(position);
+                at = position.node;
                 continue;
             };
             match node.members[player as usize] {
@@ -349,20 +349,22 @@ impl Ranking {
                 Member::Client(_) if attempts == ORDERED_ATTEMPTS => break,
                 Member::Client(_) => {
                     attempts += 1;
-                    self.take_out(Place { node: at, player });
+                    self.take_out(Position { node: at, player });
                 }
             }
         }
-        for (place, key) in self.scratch.drain(..) {
-            self.nodes[place.node as usize].tree.set(place.player, key);
+        for (position, key) in self.scratch.drain(..) {
+            self.nodes[position.node as usize]
+                .tree
+                .set(position.player, key);
         }
         found
     }
 
-    fn take_out(&mut self, place: Place) {
-        let tree = &mut self.nodes[place.node as usize].tree;
-        self.scratch.push((place, tree.key(place.player)));
-        tree.set(place.player, Key::OUT);
+    fn take_out(&mut self, position: Position) {
+        let tree = &mut self.nodes[position.node as usize].tree;
+        self.scratch.push((position, tree.key(position.player)));
+        tree.set(position.player, Key::OUT);
     }
 
     /// A client's unweighted dominant share.
@@ -387,35 +389,35 @@ impl Ranking {
 
     /// A client's sort key: the keys on its path from the root, compared lexicographically.
     fn order(&self, slot: u32) -> impl Iterator<Item = (Key, u32)> {
-        self.client(slot).path.iter().map(|place| {
-            let tree = &self.nodes[place.node as usize].tree;
-            (tree.key(place.player), place.player)
+        self.client(slot).path.iter().map(|position| {
+            let tree = &self.nodes[position.node as usize].tree;
+            (tree.key(position.player), position.player)
         })
     }
 }
 
 fn client_key(client: &Client, totals: &Totals) -> Key {
     Key {
-        share: totals.share_of_both(&client.used, &client.promised),
+        share: totals.share_of_both(&client.used, &client.pending),
         allocations: client.allocations,
     }
 }
 
 fn add_node(nodes: &mut Vec<Node>, above: u32, weight: Weight) -> u32 {
     let node = nodes.len() as u32;
-    let place = join(nodes, above, Member::Node(node));
+    let position = join(nodes, above, Member::Node(node));
     nodes.push(Node {
         weight,
-        place: Some(place),
+        position: Some(position),
         ..Node::default()
     });
     node
 }
 
-fn join(nodes: &mut [Node], node: u32, member: Member) -> Place {
+fn join(nodes: &mut [Node], node: u32, member: Member) -> Position {
     let members = &mut nodes[node as usize].members;
     members.push(member);
-    Place {
+    Position {
         node,
         player: members.len() as u32 - 1,
     }
@@ -434,41 +436,41 @@ mod tests {
         let mut totals = Totals::default();
         let (all, _) = totals.scalars(&Resources::parse("cpus:1000").unwrap());
         totals.replace(&Scalars::default(), &all);
-        let mut ranking = Ranking::default();
+        let mut sorter = Sorter::default();
         let slots: Vec<u32> = (0..200)
             .map(|i| {
                 let framework = FrameworkId::new(&format!("f{i}")).unwrap();
                 let below = ["", "/a", "/b", "/a/c"][dice.below(4) as usize];
                 let role = Role::new(&format!("r{}{below}", dice.below(9))).unwrap();
-                ranking.slot(&framework, &role)
+                sorter.slot(&framework, &role)
             })
             .collect();
         for &slot in &slots {
-            ranking.set_active(slot, dice.chance(800));
+            sorter.set_active(slot, dice.chance(800));
         }
         for _ in 0..1_000 {
-            ranking.refresh(&totals);
-            let mut eligible = ranking.active().clone();
+            sorter.refresh(&totals);
+            let mut eligible = sorter.active().clone();
             let odds = dice.below(1_000) as u16;
             for &slot in &slots {
                 if dice.chance(odds) {
                     eligible.remove(slot);
                 }
             }
-            let compared = ranking.compare(&eligible);
-            if let Some(found) = ranking.search(&eligible) {
+            let compared = sorter.compare(&eligible);
+            if let Some(found) = sorter.search(&eligible) {
                 assert_eq!(Some(found), compared);
             }
-            assert_eq!(ranking.first(&eligible), compared);
+            assert_eq!(sorter.first(&eligible), compared);
             if let Some(slot) = compared {
                 let amount = dice.below(3);
                 let text = format!("cpus:{amount}.5");
                 let (more, _) = totals.scalars(&Resources::parse(&text).unwrap());
-                ranking.promise(slot, &more, &totals);
+                sorter.charge(slot, &more, &totals);
             }
             if dice.chance(50) {
                 let slot = slots[dice.below(200) as usize];
-                ranking.set_active(slot, dice.chance(500));
+                sorter.set_active(slot, dice.chance(500));
             }
         }
     }

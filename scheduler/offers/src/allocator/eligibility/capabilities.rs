@@ -10,7 +10,7 @@ const SITE_AWARE: [&str; 4] = ["shoal-services", "shoal-runs", JOBS, PINS_FRAMEW
 
 /// The clients that have each capability. Source: Mesos.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Abilities {
+pub(crate) struct Capabilities {
     gpus: Bitset,
     shared: Bitset,
     revocable: Bitset,
@@ -19,7 +19,7 @@ pub(crate) struct Abilities {
     sites: Bitset,
 }
 
-impl Abilities {
+impl Capabilities {
     /// Sets a client's capabilities. `info` is `None` while its framework is disconnected.
     pub(crate) fn set(&mut self, client: u32, id: &FrameworkId, info: Option<&FrameworkInfo>) {
         self.sites.set(client, SITE_AWARE.contains(&id.as_str()));

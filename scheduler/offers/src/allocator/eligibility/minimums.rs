@@ -78,7 +78,7 @@ impl Minimums {
     }
 
     /// Whether the resources meet the client's minimum, or the default if it has none.
-    pub(crate) fn suits(&self, client: u32, resources: &Resources) -> bool {
+    pub(crate) fn is_met_for(&self, client: u32, resources: &Resources) -> bool {
         match self.kind_of(client) {
             Some(at) => self.kinds[at].is_met(resources),
             None => is_offerable(resources),
@@ -86,7 +86,7 @@ impl Minimums {
     }
 
     /// Whether the resources meet any client's own minimum.
-    pub(crate) fn suits_own(&self, resources: &Resources) -> bool {
+    pub(crate) fn is_any_met(&self, resources: &Resources) -> bool {
         self.kinds.iter().any(|kind| kind.is_met(resources))
     }
 
@@ -104,7 +104,11 @@ impl Minimums {
     }
 
     /// Applies a rule that assumes the default minimum, exempting the clients with their own.
-    pub(crate) fn spare<T>(&self, eligible: &mut Bitset, rule: impl FnOnce(&mut Bitset) -> T) -> T {
+    pub(crate) fn exempt_own<T>(
+        &self,
+        eligible: &mut Bitset,
+        rule: impl FnOnce(&mut Bitset) -> T,
+    ) -> T {
         let mut own = self.own.clone();
         own.intersect(eligible);
         let result = rule(eligible);

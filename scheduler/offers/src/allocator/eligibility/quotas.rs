@@ -12,7 +12,7 @@ use crate::allocator::bitset::Bitset;
 use crate::allocator::drf::share::{Scalars, Totals};
 use crate::allocator::limits::{MIN_CPUS, MIN_MEM};
 use crate::allocator::view::QuotaView;
-use crate::resources::is_apart;
+use crate::resources::is_uncharged;
 
 /// The bound that reduced an offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl RoleQuota {
 /// # Invariants
 /// - a client with a quota is in exactly one role's `clients`, and `of` says which;
 /// - a role's `unreserved` is the sum of its clients' `used` and pending offers;
-/// - `required`, `owed`, `full` and `with_quota` follow the roles whenever `stale` is false.
+/// - `required`, `unmet`, `full` and `with_quota` follow the roles whenever `stale` is false.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Quotas {
     given: Vec<QuotaView>,
@@ -75,7 +75,7 @@ pub(crate) struct Quotas {
     free: Scalars,
     /// The required headroom: the sum of all unmet guarantees.
     required: Scalars,
-    owed: Bitset,
+    unmet: Bitset,
     full: Bitset,
     with_quota: Bitset,
     stale: bool,
@@ -158,7 +158,7 @@ impl Quotas {
     }
 
     /// Charges the unreserved part of a pending offer.
-    pub(crate) fn promise(&mut self, client: u32, more: &Scalars) {
+    pub(crate) fn charge(&mut self, client: u32, more: &Scalars) {
         let Some(&at) = self.of.get(&client) else {
             return;
         };
@@ -184,7 +184,7 @@ impl Quotas {
     }
 
     /// An agent's headroom before a change, for [`Quotas::free_changed`]; `None` without quotas.
-    pub(crate) fn counts_free(&self, agent: &Agent) -> Option<Scalars> {
+    pub(crate) fn headroom_of(&self, agent: &Agent) -> Option<Scalars> {
         (!self.is_empty()).then(|| agent.headroom())
     }
 
@@ -202,7 +202,7 @@ impl Quotas {
             return;
         }
         self.required = Scalars::default();
-        self.owed.clear();
+        self.unmet.clear();
         self.full.clear();
         self.with_quota.clear();
         for quota in &self.roles {
@@ -210,7 +210,7 @@ impl Quotas {
             let missing = quota.missing();
             if !missing.is_zero() {
                 self.required.add(&missing);
-                self.owed.union(&quota.clients);
+                self.unmet.union(&quota.clients);
             }
             if !is_offerable(&quota.room(), totals) {
                 self.full.union(&quota.clients);
@@ -219,14 +219,14 @@ impl Quotas {
     }
 
     /// Finds the clients whose role has an unmet guarantee for any resource in `free`.
-    pub(crate) fn owed_here(&self, free: &Scalars, owed: &mut Bitset) {
-        owed.clear();
+    pub(crate) fn unmet_for(&self, free: &Scalars, unmet: &mut Bitset) {
+        unmet.clear();
         if self.required.is_zero() {
             return;
         }
         for quota in &self.roles {
             if quota.missing().meets(free) {
-                owed.union(&quota.clients);
+                unmet.union(&quota.clients);
             }
         }
     }
@@ -237,7 +237,7 @@ impl Quotas {
         eligible.subtract(&self.full);
         let beyond = self.free.less(&self.required).least(free);
         if !is_offerable(&beyond, totals) {
-            eligible.intersect(&self.owed);
+            eligible.intersect(&self.unmet);
         }
         eligible.len() < before
     }
@@ -255,7 +255,7 @@ impl Quotas {
         let beyond = self.free.less(&self.required);
         let (room, mut unheld) = match self.of.get(&client) {
             Some(&at) => (self.roles[at].room(), self.roles[at].missing()),
-            None => (Scalars::MOST, Scalars::default()),
+            None => (Scalars::MAX, Scalars::default()),
         };
         unheld.add(&beyond);
         let limited = free.least(&room);
@@ -278,14 +278,14 @@ fn is_offerable(scalars: &Scalars, totals: &Totals) -> bool {
 
 /// The resources that are neither reserved nor revocable.
 pub(crate) fn unreserved(resources: &Resources) -> Resources {
-    resources.filter(|resource| !is_apart(resource))
+    resources.filter(|resource| !is_uncharged(resource))
 }
 
 /// Shrinks the unreserved scalars to `allowed`. An indivisible resource is omitted if it is too large.
 pub(crate) fn cut(resources: &Resources, allowed: &Scalars, totals: &Totals) -> Resources {
     let mut left = *allowed;
     let cut_one = |resource: &Resource| {
-        let (Value::Scalar(amount), false) = (&resource.value, is_apart(resource)) else {
+        let (Value::Scalar(amount), false) = (&resource.value, is_uncharged(resource)) else {
             return Some(resource.clone());
         };
         let whole = resource

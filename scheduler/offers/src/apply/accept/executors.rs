@@ -10,13 +10,13 @@ use shoal_api::executor::{Group, Host, Hosted};
 use shoal_api::task::Demand;
 use shoal_api::{FrameworkInfo, LaunchIndex, Reason, TaskId, TaskSpec};
 
-use crate::apply::accept::validation::{Pool, Rejection, admit_hosted};
+use crate::apply::accept::validation::{Pool, Rejection, validate_hosted};
 use crate::model::{Context, Effect};
 use crate::state::Offers;
 
 impl Offers {
     /// Launches tasks atomically, and their executor first if it is not running.
-    pub(crate) fn place_hosted(
+    pub(crate) fn launch_hosted(
         &mut self,
         context: &Context<'_>,
         info: &FrameworkInfo,
@@ -25,7 +25,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         let framework = info.id.as_ref().expect("a row's framework has an id");
-        if let Err(mut rejection) = admit_hosted(&self.tasks, framework, hosted, pool) {
+        if let Err(mut rejection) = validate_hosted(&self.tasks, framework, hosted, pool) {
             if hosted.grouped && rejection.reason == Reason::TaskInvalid {
                 rejection.reason = Reason::TaskGroupInvalid;
             }

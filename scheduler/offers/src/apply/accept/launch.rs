@@ -13,7 +13,7 @@ use crate::state::Offers;
 
 impl Offers {
     /// Validates a launch and adds its tasks.
-    pub(crate) fn place(
+    pub(crate) fn apply_launch(
         &mut self,
         context: &Context<'_>,
         info: &FrameworkInfo,
@@ -22,7 +22,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         if let Launch::Hosted(hosted) = launch {
-            return self.place_hosted(context, info, hosted, pool, effects);
+            return self.launch_hosted(context, info, hosted, pool, effects);
         }
         pool.check_count(launch.tasks())?;
         let framework = info.id.as_ref().expect("a row's framework has an id");
@@ -68,9 +68,9 @@ impl Offers {
             standing: Standing::Launched,
             launched: context.wall(),
         };
-        match &mut pool.counted {
+        match &mut pool.surplus {
             None => self.allocations.charge_task(&row),
-            Some(over) => *over -= 1,
+            Some(surplus) => *surplus -= 1,
         }
         self.tasks.insert(key.clone(), row);
         notices::runs_changed(pool.agent, key.clone(), effects);

@@ -73,7 +73,9 @@ impl Offers {
                 Step::Launch(launch) => {
                     let resolved = with_volumes(launch, &pool.left);
                     let launch = resolved.as_ref().unwrap_or(launch);
-                    if let Err(rejection) = self.place(context, info, launch, &mut pool, effects) {
+                    if let Err(rejection) =
+                        self.apply_launch(context, info, launch, &mut pool, effects)
+                    {
                         refused += launch.tasks() as u32;
                         self.reject(context, framework, launch, rejection, effects);
                     }
@@ -92,14 +94,14 @@ impl Offers {
                 running: None,
             });
         }
-        if let Some(over) = pool.counted {
+        if let Some(surplus) = pool.surplus {
             self.allocations
-                .discharge(framework, role, &pool.left, over);
+                .discharge(framework, role, &pool.left, surplus);
         }
         let (rest, fresh) = converted.split(pool.left);
-        self.give_back(framework, agent, role, &rest, filters, effects);
+        self.recover(framework, agent, role, &rest, filters, effects);
         for resources in [fresh, converted.later] {
-            self.give_back(framework, agent, role, &resources, UNFILTERED, effects);
+            self.recover(framework, agent, role, &resources, UNFILTERED, effects);
         }
         Outcome::Accepted { launched, refused }
     }
@@ -130,7 +132,7 @@ impl Offers {
                         role: offer.role,
                         left: offer.resources,
                         launched: Vec::with_capacity(steps.len()),
-                        counted: stay_charged.then_some(offers.len() as i64),
+                        surplus: stay_charged.then_some(offers.len() as i64),
                     });
                 }
                 Some(pool) => pool
@@ -204,7 +206,7 @@ impl Offers {
         });
         match done {
             Ok((converted, usable)) => {
-                if usable == Usable::Afterwards {
+                if usable == Usable::NextOffer {
                     let later = &mut results.later;
                     later
                         .add(&converted)

@@ -22,7 +22,7 @@ pub(crate) struct Pool {
     pub(crate) left: Resources,
     pub(crate) launched: Vec<TaskKey>,
     /// Set if the offers are still charged to the framework: their number minus the number of launches.
-    pub(crate) counted: Option<i64>,
+    pub(crate) surplus: Option<i64>,
 }
 
 impl Pool {
@@ -37,7 +37,7 @@ impl Pool {
 
     /// Checks that the pool contains `wanted`, and has `role` if the framework named one. `who` is the subject of the
     /// error message.
-    fn check_room(
+    fn check_fits(
         &self,
         wanted: &Resources,
         role: Option<&Role>,
@@ -108,7 +108,7 @@ pub(crate) fn validate_task(
                 .to_owned(),
         ));
     }
-    pool.check_room(&spec.resources, role, TASK)?;
+    pool.check_fits(&spec.resources, role, TASK)?;
     if tasks.len() >= limits::TASKS {
         return Err(Rejection::full());
     }
@@ -154,7 +154,7 @@ fn agent_text(agent: &AgentName) -> String {
 }
 
 /// Validates tasks and their executor, in the same order as Mesos.
-pub(crate) fn admit_hosted(
+pub(crate) fn validate_hosted(
     tasks: &Tasks,
     framework: &FrameworkId,
     hosted: &Hosted,
@@ -202,8 +202,8 @@ pub(crate) fn admit_hosted(
         true => "task group and its executor are",
         false => TASK,
     };
-    pool.check_room(&wanted, hosted.role.as_ref(), who)?;
-    if hosted.grouped && !are_held_alike(tasks, framework, hosted, pool.agent) {
+    pool.check_fits(&wanted, hosted.role.as_ref(), who)?;
+    if hosted.grouped && !cgroups_match(tasks, framework, hosted, pool.agent) {
         return Err(Rejection::invalid(
                 "If set, the value of 'share_cgroups' must be the same for all tasks in each task group and \
                  under a single executor"
@@ -217,7 +217,7 @@ pub(crate) fn admit_hosted(
 }
 
 /// Whether a group has the same `share_cgroups` setting as its executor's existing tasks. Source: Mesos.
-fn are_held_alike(tasks: &Tasks, framework: &FrameworkId, hosted: &Hosted, agent: AgentId) -> bool {
+fn cgroups_match(tasks: &Tasks, framework: &FrameworkId, hosted: &Hosted, agent: AgentId) -> bool {
     let executor = hosted.executor.id.executor();
     if tasks.executor(framework, &executor, agent).is_none() {
         return true;

@@ -103,14 +103,14 @@ impl Offers {
         let tasks: Vec<(TaskKey, KillOrder)> = self
             .tasks_of_agent(agent)
             .filter(|task| task.row.holds())
-            .map(|task| (task.key.clone(), kill_by(&drain, task.row)))
+            .map(|task| (task.key.clone(), drain_kill(&drain, task.row)))
             .filter(|(key, kill)| {
                 let ordered = self.tasks.get(key).and_then(TaskRow::kill_order);
                 ordered != Some(*kill)
             })
             .collect();
         for (key, kill) in tasks {
-            self.change_task(&key, |row| row.kill = Some(Box::new(kill)));
+            self.update_task(&key, |row| row.kill = Some(Box::new(kill)));
             notices::runs_changed(agent, key, effects);
         }
     }
@@ -118,7 +118,7 @@ impl Offers {
 
 /// The kill order for a task on a draining agent. An earlier order keeps its time, and so its reason, but the drain
 /// still caps its grace period.
-fn kill_by(drain: &Drain, row: &TaskRow) -> KillOrder {
+fn drain_kill(drain: &Drain, row: &TaskRow) -> KillOrder {
     let ordered = row.kill_order();
     let own = ordered.and_then(|kill| kill.grace);
     let grace = match drain.grace {

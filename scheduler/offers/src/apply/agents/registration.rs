@@ -14,7 +14,7 @@ use shoal_api::{
 };
 use shoal_ledger::{Header, Sealed};
 
-use crate::apply::tasks::status_updates::ending;
+use crate::apply::tasks::status_updates::terminal_report;
 use crate::compat::{level1, level2};
 use crate::limits;
 use crate::model::{AgentRow, Context, Effect, KillOrder, Report, Standing, TaskRow, notices};
@@ -23,7 +23,7 @@ use crate::state::Offers;
 use crate::state::tasks::Tasks;
 
 /// The validated plan for a hello.
-pub(crate) struct Merge {
+pub(crate) struct Registration {
     /// `None` if the agent needs a new id.
     pub(crate) agent: Option<AgentId>,
     pub(crate) epoch: Epoch,
@@ -33,7 +33,7 @@ pub(crate) struct Merge {
     /// Whether its outstanding offers stay valid.
     pub(crate) keeps_offers: bool,
     /// The positions in the hello of the tasks that need a new row, in ascending order.
-    pub(crate) strangers: Vec<usize>,
+    pub(crate) unknown: Vec<usize>,
     /// Whether launches that never reached the agent are dropped.
     drops_launches: bool,
     /// Whether this is the agent's first session since a restore or a recovery.
@@ -75,19 +75,19 @@ impl Offers {
                 origin,
                 plants: Plants::NONE,
             };
-            self.plan_merge(&context, hello)
+            self.plan_hello(&context, hello)
         };
         level < FormatLevel::NEWEST
             && matches!(plan(level), Err(SessionRefusal::ResourcesShrunk(_)))
-            && plan(FormatLevel::NEWEST).is_ok_and(|merge| merge.restored)
+            && plan(FormatLevel::NEWEST).is_ok_and(|plan| plan.restored)
     }
 
     /// Checks a hello against the ledger.
-    pub(crate) fn plan_merge(
+    pub(crate) fn plan_hello(
         &self,
         context: &Context<'_>,
         hello: &Hello,
-    ) -> Result<Merge, SessionRefusal> {
+    ) -> Result<Registration, SessionRefusal> {
         match self.plan_fit(context, hello, Fit::Strict) {
             Err(SessionRefusal::ResourcesShrunk(_))
                 if !level1::refuses_shrunk_agents(context.header.level()) =>
@@ -103,7 +103,7 @@ impl Offers {
         context: &Context<'_>,
         hello: &Hello,
         fit: Fit,
-    ) -> Result<Merge, SessionRefusal> {
+    ) -> Result<Registration, SessionRefusal> {
         if let Some(id) = hello.agent.filter(|id| self.agents.gone().contains(id)) {
             return Err(SessionRefusal::Gone(id));
         }
@@ -125,21 +125,21 @@ impl Offers {
             (None, Some(down)) => down.incarnation < context.incarnation,
             (None, None) => hello.agent.is_some_and(|id| id.origin != context.origin),
         };
-        let strangers = self.find_strangers(agent, hello, restored, context.header.level())?;
+        let unknown = self.find_unknown(agent, hello, restored, context.header.level())?;
         let drops_launches = restored || fit == Fit::Shrink;
         let mut held = Resources::new();
         if let Some(agent) = agent {
-            hold_after(&self.tasks, agent, hello, drops_launches, &mut held)?;
+            add_surviving(&self.tasks, agent, hello, drops_launches, &mut held)?;
         }
-        let new = strangers.iter().map(|at| &hello.tasks[*at]);
+        let new = unknown.iter().map(|at| &hello.tasks[*at]);
         for report in new.filter(|report| !report.state.is_terminal()) {
             hold(&mut held, &report.assignment.spec.resources)?;
         }
         let configured = &hello.info.resources.lasting();
         let before = down.map_or(configured, |row| &row.resources);
         let before = row.map_or(before, |row| &row.info.resources);
-        let (lasting, borrowed) = (held.lasting(), held.revocable());
-        check_amounts(&borrowed)?;
+        let (lasting, revocable) = (held.lasting(), held.revocable());
+        check_amounts(&revocable)?;
         let before = &without_resized(before, &lasting, context.header.level());
         let total = match fit {
             Fit::Strict => carried_over(configured, before, &lasting),
@@ -147,7 +147,7 @@ impl Offers {
         };
         let total = total.and_then(|total| {
             total.clone().subtract(&lasting)?;
-            total.clone().add(&borrowed)?;
+            total.clone().add(&revocable)?;
             Ok(total)
         });
         let total =
@@ -158,14 +158,14 @@ impl Offers {
                 && before.attributes == after.attributes
                 && before.http == after.http
         };
-        Ok(Merge {
+        Ok(Registration {
             agent,
             epoch: self.agents.last_epoch(context, hello, row).next(),
             registered: row.map_or(context.wall(), |row| row.registered),
             // Unknown tasks may hold offered resources, which invalidates the offers.
-            keeps_offers: row.is_some_and(same) && strangers.is_empty(),
+            keeps_offers: row.is_some_and(same) && unknown.is_empty(),
             total,
-            strangers,
+            unknown,
             drops_launches,
             restored,
         })
@@ -175,7 +175,7 @@ impl Offers {
     ///
     /// A terminal task without a row was already acknowledged, and the agent should forget it. After a restore the
     /// framework may not have seen its update, so it gets a row unless the ledger lists it as completed.
-    fn find_strangers(
+    fn find_unknown(
         &self,
         agent: Option<AgentId>,
         hello: &Hello,
@@ -188,7 +188,7 @@ impl Offers {
         if let Some(twice) = keys.windows(2).find(|pair| pair[0] == pair[1]) {
             return invalid(format!("task {} is reported twice", twice[0]));
         }
-        let mut strangers = Vec::new();
+        let mut unknown = Vec::new();
         for (at, report) in hello.tasks.iter().enumerate() {
             let key = &report.assignment.key;
             let row = self.tasks.get(key);
@@ -200,22 +200,22 @@ impl Offers {
             }
             let ended = report.state.is_terminal();
             // The exit of an unknown executor is not reported.
-            let news = restored
+            let must_report = restored
                 && !key.task.is_executor()
                 && !self.frameworks.completed().contains(&key.framework);
             let is_completed = || {
                 !level2::ends_completed_tasks_again(level)
                     && (self.tasks.completed().iter()).any(|(_, task)| task.assignment.key == *key)
             };
-            if row.is_none() && (!ended || (news && !is_completed())) {
-                strangers.push(at);
+            if row.is_none() && (!ended || (must_report && !is_completed())) {
+                unknown.push(at);
             }
         }
         // The agent can retry after other tasks have completed.
-        if self.tasks.len() + strangers.len() > limits::TASKS {
+        if self.tasks.len() + unknown.len() > limits::TASKS {
             return Err(SessionRefusal::Unavailable);
         }
-        Ok(strangers)
+        Ok(unknown)
     }
 
     /// Reconciles all tasks except those that need a new row.
@@ -224,34 +224,34 @@ impl Offers {
         context: &Context<'_>,
         agent: AgentId,
         hello: &Hello,
-        merge: &Merge,
+        plan: &Registration,
         effects: &mut Vec<Effect>,
     ) {
-        self.merge_missing(context, agent, hello, merge.drops_launches, effects);
+        self.merge_missing(context, agent, hello, plan.drops_launches, effects);
         for (at, report) in hello.tasks.iter().enumerate() {
-            if merge.strangers.binary_search(&at).is_err() {
+            if plan.unknown.binary_search(&at).is_err() {
                 self.merge_report(context, agent, report, effects);
             }
         }
     }
 
     /// Adds the unknown tasks. Their resources must be free.
-    pub(crate) fn merge_strangers(
+    pub(crate) fn merge_unknown(
         &mut self,
         context: &Context<'_>,
         agent: AgentId,
         tasks: &[TaskReport],
-        strangers: &[usize],
+        unknown: &[usize],
         effects: &mut Vec<Effect>,
     ) {
-        for report in strangers.iter().map(|at| &tasks[*at]) {
+        for report in unknown.iter().map(|at| &tasks[*at]) {
             if !report.state.is_terminal() {
                 let fits = self
                     .agents
                     .allocate(agent, &report.assignment.spec.resources);
                 assert!(fits, "the validated total covers unknown tasks");
             }
-            self.add_stranger(context, agent, report, effects);
+            self.add_unknown(context, agent, report, effects);
             self.merge_report(context, agent, report, effects);
         }
     }
@@ -260,7 +260,7 @@ impl Offers {
     ///
     /// The caller then applies a live task's updates as usual. A terminal task gets a row only to deliver its last
     /// update.
-    fn add_stranger(
+    fn add_unknown(
         &mut self,
         context: &Context<'_>,
         agent: AgentId,
@@ -299,13 +299,13 @@ impl Offers {
                 confirmed
             };
         } else {
-            queue_end(context, report, &mut row);
+            queue_terminal(context, report, &mut row);
         }
         let (state, over) = (row.reported, !row.holds());
         self.allocations.charge_task(&row);
         self.tasks.insert(key.clone(), row);
         if over {
-            self.tell_head(&key, effects);
+            self.send_pending(&key, effects);
         }
         notices::task_changed(agent, &key, state, None, effects);
     }
@@ -323,14 +323,14 @@ impl Offers {
         let mut ends = Vec::new();
         for task in self.tasks.live_on(agent) {
             if !reports.contains_key(task.key)
-                && let Some(state) = end_of_missing(task.row, drops_launches)
+                && let Some(state) = state_of_missing(task.row, drops_launches)
             {
                 ends.push((task.key.clone(), state));
             }
         }
         for (key, state) in ends {
-            self.change_task(&key, |row| row.unreachable_since = None);
-            let end = ending(context, &key, state);
+            self.update_task(&key, |row| row.unreachable_since = None);
+            let end = terminal_report(context, &key, state);
             self.advance(context, &key, end, effects);
         }
     }
@@ -350,12 +350,12 @@ impl Offers {
         };
         let was_unreachable = row.unreachable_since.is_some();
         if was_unreachable {
-            self.change_task(key, |row| row.unreachable_since = None);
+            self.update_task(key, |row| row.unreachable_since = None);
         }
         for update in &report.updates {
-            self.take_update(context, agent, update, effects);
+            self.apply_update(context, agent, update, effects);
         }
-        self.believe(context, report, effects);
+        self.adopt_state(context, report, effects);
         let Some(row) = self.tasks.get(key) else {
             return;
         };
@@ -368,28 +368,33 @@ impl Offers {
     }
 
     /// Adopts the agent's state of a task. After a restore, the row may lack updates that were already confirmed.
-    fn believe(&mut self, context: &Context<'_>, report: &TaskReport, effects: &mut Vec<Effect>) {
+    fn adopt_state(
+        &mut self,
+        context: &Context<'_>,
+        report: &TaskReport,
+        effects: &mut Vec<Effect>,
+    ) {
         let key = &report.assignment.key;
         let Some(row) = self.tasks.get(key).filter(|row| row.holds()) else {
             return;
         };
         if report.state.is_terminal() {
-            let end = confirmed_end(context, report);
+            let end = confirmed_terminal(context, report);
             self.advance(context, key, end, effects);
         } else if row.sequence == 0 && report.state != TaskState::Staging {
-            self.change_task(key, |row| {
+            self.update_task(key, |row| {
                 row.sequence = 1;
                 row.reported = report.state;
             });
         } else if (row.reported, report.state) == (TaskState::Starting, TaskState::Running)
             && !level1::keeps_stale_starting_state(context.header.level())
         {
-            self.change_task(key, |row| row.reported = report.state);
+            self.update_task(key, |row| row.reported = report.state);
         } else if (row.reported, report.state) == (TaskState::Running, TaskState::Starting)
             && report.assignment.spec.is_standby()
         {
             // Only a standby goes back to STARTING, when it returns to idle.
-            self.change_task(key, |row| row.reported = TaskState::Starting);
+            self.update_task(key, |row| row.reported = TaskState::Starting);
         }
     }
 }
@@ -402,7 +407,7 @@ fn by_key(tasks: &[TaskReport]) -> BTreeMap<&TaskKey, &TaskReport> {
 ///
 /// A task that has run, or was killed or unreachable meanwhile, must never be launched again. After a restore it is
 /// unknown whether a task ran, and after a shrink it may not fit: both set `drops_launches`.
-fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
+fn state_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
     let never_ran = row.sequence == 0;
     if !never_ran {
         Some(TaskState::Gone)
@@ -416,9 +421,9 @@ fn end_of_missing(row: &TaskRow, drops_launches: bool) -> Option<TaskState> {
 }
 
 /// Queues the terminal update of a task that ended before the ledger knew it.
-fn queue_end(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
+fn queue_terminal(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
     let end = report.updates.last().filter(|u| u.state.is_terminal());
-    let end = end.map_or_else(|| confirmed_end(context, report), Report::from);
+    let end = end.map_or_else(|| confirmed_terminal(context, report), Report::from);
     row.reported = end.state;
     row.sequence = end.sequence;
     row.statuses.push(end.clone());
@@ -426,11 +431,11 @@ fn queue_end(context: &Context<'_>, report: &TaskReport, row: &mut TaskRow) {
 }
 
 /// A terminal report for a task whose own update an earlier incarnation confirmed.
-fn confirmed_end(context: &Context<'_>, report: &TaskReport) -> Report {
+fn confirmed_terminal(context: &Context<'_>, report: &TaskReport) -> Report {
     Report {
         reason: None,
         message: Arc::from("Found after its end was confirmed"),
-        ..ending(context, &report.assignment.key, report.state)
+        ..terminal_report(context, &report.assignment.key, report.state)
     }
 }
 
@@ -459,7 +464,7 @@ fn hold(held: &mut Resources, more: &Resources) -> Result<(), SessionRefusal> {
 }
 
 /// Adds to `held` the resources of the known tasks that stay live after the registration.
-fn hold_after(
+fn add_surviving(
     tasks: &Tasks,
     agent: AgentId,
     hello: &Hello,
@@ -470,7 +475,7 @@ fn hold_after(
     for task in tasks.live_on(agent) {
         let ends = match reports.get(task.key) {
             Some(report) => report.state.is_terminal(),
-            None => end_of_missing(task.row, drops_launches).is_some(),
+            None => state_of_missing(task.row, drops_launches).is_some(),
         };
         if !ends {
             hold(held, &task.row.assignment.spec.resources)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use shoal_api::{AgentId, Reason, Source, TaskKey, TaskState, UpdateId};
 
-use crate::apply::tasks::status_updates::keep_status;
+use crate::apply::tasks::status_updates::record_status;
 use crate::model::{
     AgentRow, Context, Effect, GoneAgent, Outcome, Presence, Refusal, Report, Standing, notices,
 };
@@ -35,9 +35,9 @@ impl Offers {
             self.agents.registered(agent)?;
             self.rescind_offers_on(agent, effects);
             for key in self.tasks.live_keys_on(agent) {
-                self.end_with_agent(context, &key, effects);
+                self.mark_task_gone(context, &key, effects);
             }
-            let row = self.forget_agent(agent, effects);
+            let row = self.unregister(agent, effects);
             self.frameworks.notify_agent_lost(agent, effects);
             (row.info.node, row.info.name.clone(), row.info.http.clone())
         };
@@ -53,7 +53,7 @@ impl Offers {
     }
 
     /// Completes a task as GONE_BY_OPERATOR.
-    fn end_with_agent(&mut self, context: &Context<'_>, key: &TaskKey, effects: &mut Vec<Effect>) {
+    fn mark_task_gone(&mut self, context: &Context<'_>, key: &TaskKey, effects: &mut Vec<Effect>) {
         let (state, reason) = (TaskState::GoneByOperator, Reason::AgentRemovedByOperator);
         let report = Report {
             sequence: 0,
@@ -65,11 +65,11 @@ impl Offers {
             timestamp: context.wall(),
             exit: None,
         };
-        self.change_task(key, |row| {
+        self.update_task(key, |row| {
             row.unreachable_since = None;
             row.reported = state;
             row.pending.clear();
-            keep_status(row, &report);
+            record_status(row, &report);
         });
         let row = self.tasks.get(key).expect("the caller found the task");
         let (agent, abandoned) = (row.assignment.agent, row.standing == Standing::Abandoned);
@@ -87,7 +87,7 @@ impl Offers {
     }
 
     /// Removes an agent that has no offers or live tasks, and emits the effects.
-    pub(crate) fn forget_agent(&mut self, agent: AgentId, effects: &mut Vec<Effect>) -> AgentRow {
+    pub(crate) fn unregister(&mut self, agent: AgentId, effects: &mut Vec<Effect>) -> AgentRow {
         let row = self.agents.remove(agent);
         self.inverse.remove_agent(agent);
         effects.push(Effect::SessionChanged { agent });
@@ -95,14 +95,14 @@ impl Offers {
         row
     }
 
-    /// If the registry has `most` agents, evicts the longest-unreachable one without tasks. That agent keeps its id if
+    /// If the registry has `limit` agents, evicts the longest-unreachable one without tasks. That agent keeps its id if
     /// it returns.
-    pub(crate) fn make_room_among(
+    pub(crate) fn evict_if_full(
         &mut self,
-        most: usize,
+        limit: usize,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refusal> {
-        if self.agents.len() < most {
+        if self.agents.len() < limit {
             return Ok(());
         }
         let idle = |id: AgentId| self.held_on(id).next().is_none();
@@ -113,9 +113,9 @@ impl Offers {
             idle(*id).then_some((since, *id))
         });
         let Some((_, agent)) = away.min() else {
-            return Err(Refusal::too_many("agents", most));
+            return Err(Refusal::too_many("agents", limit));
         };
-        self.forget_agent(agent, effects);
+        self.unregister(agent, effects);
         Ok(())
     }
 }
@@ -175,8 +175,8 @@ mod tests {
         for (index, (agent, epoch)) in [(10, agents[1]), (20, agents[0])] {
             lose(&mut offers, index, agent, epoch);
         }
-        let mut left = |most| {
-            let made = offers.make_room_among(most, &mut Vec::new());
+        let mut left = |limit| {
+            let made = offers.evict_if_full(limit, &mut Vec::new());
             let agents: Vec<AgentId> = offers.agents().map(|(id, _)| id).collect();
             (made.is_ok(), agents)
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use shoal_api::{AgentId, Reason, Source, TaskState};
 
-use crate::apply::tasks::status_updates::ending;
+use crate::apply::tasks::status_updates::terminal_report;
 use crate::compat::level2;
 use crate::model::{Context, Effect, Report};
 use crate::state::Offers;
@@ -83,12 +83,12 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) {
         for key in self.tasks.live_keys_on(agent) {
-            self.change_task(&key, |row| row.unreachable_since = None);
+            self.update_task(&key, |row| row.unreachable_since = None);
             let end = Report {
                 source: Source::Master,
                 reason: Some(Reason::AgentRemoved),
                 message: Arc::from(why),
-                ..ending(context, &key, TaskState::Lost)
+                ..terminal_report(context, &key, TaskState::Lost)
             };
             self.advance(context, &key, end, effects);
         }

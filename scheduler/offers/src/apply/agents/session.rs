@@ -20,17 +20,17 @@ impl Offers {
         master: NodeId,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        let merge = self.plan_merge(context, &hello).map_err(Refusal::Session)?;
-        let known = merge.agent.is_some_and(|id| self.agents.contains(&id));
+        let plan = self.plan_hello(context, &hello).map_err(Refusal::Session)?;
+        let known = plan.agent.is_some_and(|id| self.agents.contains(&id));
         if !known {
-            self.make_room_among(limits::AGENTS, effects)?;
+            self.evict_if_full(limits::AGENTS, effects)?;
         }
-        let agent = merge.agent.unwrap_or_else(|| AgentId {
+        let agent = plan.agent.unwrap_or_else(|| AgentId {
             origin: context.origin,
             number: self.counters.take(1, |next| &mut next.agent),
         });
         let moved = |row: &AgentRow| row.info.http != hello.info.http;
-        if !merge.keeps_offers {
+        if !plan.keeps_offers {
             self.rescind_offers_on(agent, effects);
             if self.agents.get(&agent).is_some_and(moved) {
                 self.inverse.remove_agent(agent);
@@ -39,9 +39,9 @@ impl Offers {
         if !level2::ties_maintenance_to_addresses(context.header.level()) {
             self.move_maintenance(&hello, effects);
         }
-        self.keep_lending(agent, &hello, &merge, effects);
+        self.expire_estimate(agent, &hello, &plan, effects);
         effects.push(Effect::SessionChanged { agent });
-        self.merge_known(context, agent, &hello, &merge, effects);
+        self.merge_known(context, agent, &hello, &plan, effects);
         let Hello {
             mut info,
             generation,
@@ -49,11 +49,11 @@ impl Offers {
             tasks,
             ..
         } = hello;
-        let epoch = merge.epoch;
-        let newcomers = merge.strangers.iter().map(|at| &tasks[*at]);
-        info.resources = self.with_borrowed(agent, merge.total, newcomers);
+        let epoch = plan.epoch;
+        let unknown = plan.unknown.iter().map(|at| &tasks[*at]);
+        info.resources = self.with_revocable(agent, plan.total, unknown);
         let row = AgentRow {
-            free: self.rest_of(agent, &info.resources),
+            free: self.free_after(agent, &info.resources),
             info: Sealed::new(Arc::new(info)),
             generation,
             hello: number,
@@ -63,11 +63,11 @@ impl Offers {
                 master,
                 since: context.wall(),
             },
-            registered: merge.registered,
+            registered: plan.registered,
         };
         self.agents.register(agent, row);
-        self.merge_strangers(context, agent, &tasks, &merge.strangers, effects);
-        self.agents.fit_lent(agent);
+        self.merge_unknown(context, agent, &tasks, &plan.unknown, effects);
+        self.agents.sync_revocable(agent);
         self.drain_tasks(agent, effects);
         effects.push(Effect::AgentChanged { agent });
         self.remove_replaced_by(context, agent, effects);
@@ -76,7 +76,7 @@ impl Offers {
     }
 
     /// `total` minus the resources of the agent's offers and live tasks.
-    fn rest_of(&self, agent: AgentId, total: &Resources) -> Resources {
+    fn free_after(&self, agent: AgentId, total: &Resources) -> Resources {
         let mut rest = total.clone();
         for held in self.held_resources(agent) {
             rest.subtract(held)
@@ -110,7 +110,7 @@ impl Offers {
     }
 
     /// Records whether an agent can start tasks, and rescinds its offers if it cannot. Running tasks continue.
-    pub(crate) fn room(
+    pub(crate) fn set_room(
         &mut self,
         agent: AgentId,
         epoch: Epoch,
@@ -145,7 +145,7 @@ impl Offers {
 
     /// Marks an agent and its tasks as unreachable, and notifies all frameworks. Removes the agent if another has
     /// replaced it.
-    pub(crate) fn end_lease(
+    pub(crate) fn expire_lease(
         &mut self,
         context: &Context<'_>,
         agent: AgentId,
@@ -166,7 +166,7 @@ impl Offers {
         effects.push(Effect::SessionChanged { agent });
         effects.push(Effect::AgentChanged { agent });
         for key in self.tasks.live_keys_on(agent) {
-            self.change_task(&key, |row| row.unreachable_since = Some(since));
+            self.update_task(&key, |row| row.unreachable_since = Some(since));
             if key.task.is_executor() {
                 continue;
             }

@@ -9,7 +9,7 @@ use crate::model::{
 use crate::state::Offers;
 
 impl Offers {
-    pub(crate) fn end_framework(
+    pub(crate) fn remove_framework(
         &mut self,
         context: &Context<'_>,
         framework: &FrameworkId,
@@ -81,7 +81,7 @@ impl Offers {
                 self.finish(context, &key, effects);
                 continue;
             }
-            self.change_task(&key, |row| {
+            self.update_task(&key, |row| {
                 row.standing = Standing::Abandoned;
                 row.pending.clear();
             });

@@ -52,16 +52,16 @@ impl Offers {
             info: Sealed::new(Arc::new(info)),
             ..before
         };
-        let told = Arc::clone(row.info.content());
+        let info = Arc::clone(row.info.content());
         self.frameworks.insert(framework, row);
         self.frameworks.set_constraints(framework, constraints);
         self.frameworks
-            .notify(framework, effects, |_| Notice::Changed(Arc::clone(&told)));
-        let has_left_role = |offer: &Offer| !told.roles.contains(&offer.role);
+            .notify(framework, effects, |_| Notice::Changed(Arc::clone(&info)));
+        let has_left_role = |offer: &Offer| !info.roles.contains(&offer.role);
         for id in offer_ids(self.offers_of(framework), has_left_role) {
             self.rescind_one(id, effects);
         }
-        let revived: BTreeSet<Role> = revived.intersection(&told.roles).cloned().collect();
+        let revived: BTreeSet<Role> = revived.intersection(&info.roles).cloned().collect();
         if !revived.is_empty() {
             effects.push(Effect::Revived {
                 framework: framework.clone(),

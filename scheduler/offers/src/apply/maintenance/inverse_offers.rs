@@ -28,13 +28,13 @@ impl Offers {
                 let keys = users
                     .into_iter()
                     .map(|framework| (agent, framework.clone()));
-                all.extend(keys.filter(|key| self.may_ask(key, now)));
+                all.extend(keys.filter(|key| self.can_inverse_offer(key, now)));
             }
         }
         all
     }
 
-    fn may_ask(&self, key: &InverseKey, now: Instant) -> bool {
+    fn can_inverse_offer(&self, key: &InverseKey, now: Instant) -> bool {
         let agent = self.agents.get(&key.0);
         let framework = self.frameworks.get(&key.1);
         agent.is_some_and(|row| row.is_connected())
@@ -54,7 +54,7 @@ impl Offers {
         let mut batches: Vec<(FrameworkId, Vec<InverseOffer>)> = Vec::new();
         let mut made = 0;
         for key in to.into_iter().take(limits::OFFERS_PER_COMMAND) {
-            if !self.may_ask(&key, context.now()) {
+            if !self.can_inverse_offer(&key, context.now()) {
                 continue;
             }
             let id = OfferId {

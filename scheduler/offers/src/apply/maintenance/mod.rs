@@ -106,7 +106,7 @@ impl Offers {
                 self.rescind_offers_on(agent, effects);
                 let why = "Agent was removed: Operator initiated 'Machine DOWN'";
                 self.lose_tasks(context, agent, why, effects);
-                let row = self.forget_agent(agent, effects);
+                let row = self.unregister(agent, effects);
                 self.frameworks.notify_agent_lost(agent, effects);
                 effects.push(Effect::AgentGone { agent, by: None });
                 let down = DownAgent {
@@ -162,8 +162,8 @@ impl Offers {
         }
         let down = hello.agent.and_then(|id| self.agents.down().get(&id));
         // After a restore, the agent may have had later sessions that this ledger does not know.
-        let obeyed = (hello.fence.incarnation, hello.fence.epoch);
-        let owes = down.is_some_and(|row| obeyed <= (row.incarnation, row.epoch));
-        owes && hello.tasks.iter().any(|report| !report.state.is_terminal())
+        let fenced = (hello.fence.incarnation, hello.fence.epoch);
+        let is_stale = down.is_some_and(|row| fenced <= (row.incarnation, row.epoch));
+        is_stale && hello.tasks.iter().any(|report| !report.state.is_terminal())
     }
 }

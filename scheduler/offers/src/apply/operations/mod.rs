@@ -13,17 +13,17 @@ use shoal_api::offer::Offer;
 use shoal_api::operation::{Change, Operation};
 use shoal_api::{AgentId, FrameworkInfo, OfferId, Principal, Resource, Resources, Role};
 
-use crate::apply::operations::validation::{Asker, check};
+use crate::apply::operations::validation::{Caller, check};
 use crate::model::{AgentRow, Context, Effect, Operated, Outcome, Refusal, notices};
 use crate::resources::{Conversion, resolved};
 use crate::state::Offers;
 use crate::state::offers::offer_ids;
 
 /// The duration of the decline filter on an offer that was rescinded for an operator's operation.
-const RESCINDED: Duration = Duration::from_secs(5);
+const RESCIND_FILTER: Duration = Duration::from_secs(5);
 
 /// Formats an agent as Mesos does in messages.
-fn place(agent: AgentId, row: &AgentRow) -> String {
+fn describe_agent(agent: AgentId, row: &AgentRow) -> String {
     let http = &row.info.http;
     format!("agent {agent} at slave(1)@{http} ({})", http.host)
 }
@@ -46,18 +46,18 @@ impl Offers {
         let named = operation.allocated.as_deref().map(Role::new).transpose();
         let named = named.map_err(|error| error.to_string())?;
         let own = named.as_ref().unwrap_or(role);
-        let asker = Asker::Framework { info, role: own };
-        let checked = check(change, &asker, &row.info.resources)
+        let caller = Caller::Framework { info, role: own };
+        let checked = check(change, &caller, &row.info.resources)
             .and_then(|()| self.check_unused(agent, change));
-        checked.map_err(|why| format!("{why}; on {}", place(agent, row)))?;
+        checked.map_err(|why| format!("{why}; on {}", describe_agent(agent, row)))?;
         let change = resolved(change, left);
         let number = self.counters.peek_launch(context);
         let conversion = Conversion::of(&change, number).map_err(|why| why.to_string())?;
         let usable = Usable::of(&change);
         if own != role || !left.contains(&conversion.consumed) {
             let invalid = match usable {
-                Usable::Afterwards => format!("Invalid {} operation: ", operation.kind().as_str()),
-                Usable::AtOnce => String::new(),
+                Usable::NextOffer => format!("Invalid {} operation: ", operation.kind().as_str()),
+                Usable::Immediately => String::new(),
             };
             return Err(format!(
                 "{invalid}{} does not contain {}",
@@ -71,7 +71,7 @@ impl Offers {
         let (consumed, converted) = (conversion.consumed, conversion.converted);
         left.remove(&consumed)
             .expect("the pool contains the consumed resources");
-        if usable == Usable::AtOnce {
+        if usable == Usable::Immediately {
             left.add(&converted)
                 .expect("converted resources do not overlap existing ones");
         }
@@ -150,12 +150,15 @@ impl Offers {
                 | Change::Create(_)
                 | Change::Grow { .. }
                 | Change::Shrink { .. } => {
-                    format!("Invalid {name} operation on {}: {why}", place(agent, row))
+                    format!(
+                        "Invalid {name} operation on {}: {why}",
+                        describe_agent(agent, row)
+                    )
                 }
             };
             Refusal::InvalidOperation(Arc::from(text))
         };
-        check(change, &Asker::Operator(principal), &row.info.resources)
+        check(change, &Caller::Operator(principal), &row.info.resources)
             .and_then(|()| self.check_unused(agent, change))
             .map_err(bad)?;
         let change = &resolved(change, &row.info.resources);
@@ -166,7 +169,7 @@ impl Offers {
         let conflict = |why: String| Refusal::Conflict(Arc::from(why));
         self.agents.convert(agent, &conversion).map_err(conflict)?;
         for id in offers {
-            self.take_back(id, effects);
+            self.rescind_and_filter(id, effects);
         }
         self.agents
             .update(agent, |row| conversion.convert(&mut row.free))
@@ -186,7 +189,7 @@ impl Offers {
         Ok(Outcome::Done)
     }
 
-    fn take_back(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
+    fn rescind_and_filter(&mut self, id: OfferId, effects: &mut Vec<Effect>) {
         let row = self.offers.get(&id).expect("the offer is outstanding");
         let offer = row.offer.clone();
         self.rescind_one(id, effects);
@@ -195,7 +198,7 @@ impl Offers {
             role: offer.role,
             agent: offer.agent,
             resources: offer.resources,
-            refuse: RESCINDED,
+            refuse: RESCIND_FILTER,
         });
     }
 }
@@ -204,20 +207,20 @@ impl Offers {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Usable {
     /// By the next step of the same accept.
-    AtOnce,
+    Immediately,
     /// When it is offered again. Mesos does this for resized volumes.
-    Afterwards,
+    NextOffer,
 }
 
 impl Usable {
     fn of(change: &Change) -> Usable {
         match change {
-            Change::Grow { .. } | Change::Shrink { .. } => Usable::Afterwards,
+            Change::Grow { .. } | Change::Shrink { .. } => Usable::NextOffer,
             Change::Reserve(_)
             | Change::Unreserve(_)
             | Change::Create(_)
             | Change::Destroy(_)
-            | Change::Exchange { .. } => Usable::AtOnce,
+            | Change::Exchange { .. } => Usable::Immediately,
         }
     }
 }

@@ -13,7 +13,7 @@ use shoal_api::{
 use crate::model::notices;
 
 /// The origin of an operation.
-pub(crate) enum Asker<'a> {
+pub(crate) enum Caller<'a> {
     /// A framework, with resources allocated to a role.
     Framework {
         info: &'a FrameworkInfo,
@@ -23,25 +23,25 @@ pub(crate) enum Asker<'a> {
     Operator(Option<&'a Principal>),
 }
 
-impl Asker<'_> {
+impl Caller<'_> {
     fn principal(&self) -> Option<&Principal> {
         match self {
-            Asker::Framework { info, .. } => info.principal.as_ref(),
-            Asker::Operator(principal) => *principal,
+            Caller::Framework { info, .. } => info.principal.as_ref(),
+            Caller::Operator(principal) => *principal,
         }
     }
 
     /// Formats a resource as Mesos does for this kind of caller.
-    fn shown(&self, resource: &Resource) -> String {
+    fn display(&self, resource: &Resource) -> String {
         match self {
-            Asker::Framework { role, .. } => notices::allocated_one(resource, role),
-            Asker::Operator(_) => resource.to_string(),
+            Caller::Framework { role, .. } => notices::allocated_one(resource, role),
+            Caller::Operator(_) => resource.to_string(),
         }
     }
 }
 
 /// Validates an operation on an agent whose resources are `total`, and returns the first error.
-pub(crate) fn check(change: &Change, asker: &Asker<'_>, total: &Resources) -> Result<(), String> {
+pub(crate) fn check(change: &Change, caller: &Caller<'_>, total: &Resources) -> Result<(), String> {
     let (Change::Reserve(all)
     | Change::Unreserve(all)
     | Change::Create(all)
@@ -57,19 +57,19 @@ pub(crate) fn check(change: &Change, asker: &Asker<'_>, total: &Resources) -> Re
         return Err("Resource providers are not supported".to_owned());
     }
     match change {
-        Change::Reserve(all) => all.iter().try_for_each(|r| check_reserve(r, asker)),
+        Change::Reserve(all) => all.iter().try_for_each(|r| check_reserve(r, caller)),
         Change::Unreserve(all) => all
             .iter()
-            .try_for_each(|r| reserved(r, asker, "unreserve").map(|_| ())),
-        Change::Create(all) => check_create(all, asker, total),
+            .try_for_each(|r| reserved(r, caller, "unreserve").map(|_| ())),
+        Change::Create(all) => check_create(all, caller, total),
         Change::Destroy(all) => all
             .iter()
-            .try_for_each(|r| check_volume(r, asker).map(|_| ())),
-        Change::Grow { volume, addition } => check_grow(volume, addition, asker),
-        Change::Shrink { volume, subtract } => check_shrink(volume, *subtract, asker),
+            .try_for_each(|r| check_volume(r, caller).map(|_| ())),
+        Change::Grow { volume, addition } => check_grow(volume, addition, caller),
+        Change::Shrink { volume, subtract } => check_shrink(volume, *subtract, caller),
         Change::Exchange { source, target } => {
             check_exchange(source, target)?;
-            target.iter().try_for_each(|r| check_reserve(r, asker))
+            target.iter().try_for_each(|r| check_reserve(r, caller))
         }
     }
 }
@@ -77,7 +77,7 @@ pub(crate) fn check(change: &Change, asker: &Asker<'_>, total: &Resources) -> Re
 /// The topmost dynamic reservation of a resource, which must not be a volume. `verb` is for the error message.
 fn reserved<'a>(
     resource: &'a Resource,
-    asker: &Asker<'_>,
+    caller: &Caller<'_>,
     verb: &str,
 ) -> Result<&'a Reservation, String> {
     let terms = resource.terms.as_deref().filter(|terms| terms.is_dynamic());
@@ -85,23 +85,23 @@ fn reserved<'a>(
     else {
         return Err(format!(
             "Resource {} is not dynamically reserved",
-            asker.shown(resource)
+            caller.display(resource)
         ));
     };
     if terms.volume().is_some() {
         return Err(format!(
             "A dynamically reserved persistent volume {} cannot be {verb}d directly. Please destroy the \
              persistent volume first then {verb} the resource",
-            asker.shown(resource)
+            caller.display(resource)
         ));
     }
     Ok(top)
 }
 
 /// Checks that the caller may add the topmost reservation.
-fn check_reserve(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
-    let top = reserved(resource, asker, "reserve")?;
-    if let Some(principal) = asker.principal() {
+fn check_reserve(resource: &Resource, caller: &Caller<'_>) -> Result<(), String> {
+    let top = reserved(resource, caller, "reserve")?;
+    if let Some(principal) = caller.principal() {
         let Some(own) = &top.principal else {
             return Err(format!(
                 "A reserve operation was attempted by principal '{principal}', but there is a reserved \
@@ -115,7 +115,7 @@ fn check_reserve(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
             ));
         }
     }
-    let Asker::Framework { info, role } = asker else {
+    let Caller::Framework { info, role } = caller else {
         return Ok(());
     };
     if top.role != **role {
@@ -179,12 +179,12 @@ fn stack(resource: &Resource) -> &[Reservation] {
 }
 
 /// The terms of a resource, which must be a persistent volume.
-fn volume_terms<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Terms, String> {
+fn volume_terms<'a>(resource: &'a Resource, caller: &Caller<'_>) -> Result<&'a Terms, String> {
     let terms = resource.terms.as_deref();
     let Some(terms) = terms.filter(|terms| terms.disk.is_some()) else {
         return Err(format!(
             "Resource {} does not have DiskInfo",
-            asker.shown(resource)
+            caller.display(resource)
         ));
     };
     if terms.volume().is_none() {
@@ -194,8 +194,8 @@ fn volume_terms<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Ter
 }
 
 /// The terms of a resource, which must be a persistent volume on a reserved, usable disk.
-fn check_volume<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Terms, String> {
-    let terms = volume_terms(resource, asker);
+fn check_volume<'a>(resource: &'a Resource, caller: &Caller<'_>) -> Result<&'a Terms, String> {
+    let terms = volume_terms(resource, caller);
     let terms = terms.map_err(|why| format!("Not a persistent volume: {why}"))?;
     if terms.reservations.is_empty() {
         return Err(
@@ -212,31 +212,31 @@ fn check_volume<'a>(resource: &'a Resource, asker: &Asker<'_>) -> Result<&'a Ter
     if !usable {
         return Err(format!(
             "Persistent volume {} is on a disk without a root",
-            asker.shown(resource)
+            caller.display(resource)
         ));
     }
     Ok(terms)
 }
 
-fn check_create(all: &Resources, asker: &Asker<'_>, total: &Resources) -> Result<(), String> {
+fn check_create(all: &Resources, caller: &Caller<'_>, total: &Resources) -> Result<(), String> {
     let named = |terms: &Terms| Some((terms.role()?.clone(), Arc::clone(&terms.volume()?.id)));
     let of = |r: &Resource| r.terms.as_deref().and_then(named);
     let mut known: Vec<_> = total.iter().filter_map(of).collect();
     for resource in all {
-        let name = named(check_volume(resource, asker)?);
+        let name = named(check_volume(resource, caller)?);
         let name = name.expect("a volume has a role and an id");
         if known.contains(&name) {
             return Err(format!("Persistence ID '{}' is not unique", name.1));
         }
         known.push(name);
     }
-    all.iter().try_for_each(|r| check_creator(r, asker))
+    all.iter().try_for_each(|r| check_creator(r, caller))
 }
 
 /// Checks that the caller may create this volume.
-fn check_creator(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
-    let terms = check_volume(resource, asker)?;
-    if let Asker::Framework { info, .. } = asker
+fn check_creator(resource: &Resource, caller: &Caller<'_>) -> Result<(), String> {
+    let terms = check_volume(resource, caller)?;
+    if let Caller::Framework { info, .. } = caller
         && terms.shared
         && !info.can(Capability::SharedResources)
     {
@@ -244,10 +244,10 @@ fn check_creator(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
         return Err(format!(
             "Create volume operation for '{}' has been attempted by framework '{id}' with no SHARED_RESOURCES \
              capability",
-            asker.shown(resource)
+            caller.display(resource)
         ));
     }
-    let Some(principal) = asker.principal() else {
+    let Some(principal) = caller.principal() else {
         return Ok(());
     };
     let volume = terms.volume().expect("it was checked");
@@ -268,21 +268,21 @@ fn check_creator(resource: &Resource, asker: &Asker<'_>) -> Result<(), String> {
 fn check_resized<'a>(
     volume: &'a Resources,
     field: &str,
-    asker: &Asker<'_>,
+    caller: &Caller<'_>,
 ) -> Result<&'a Terms, String> {
     let mut all = volume.iter();
     let (Some(one), None) = (all.next(), all.next()) else {
         return Err("Exactly one volume is expected".to_owned());
     };
-    let terms = volume_terms(one, asker);
+    let terms = volume_terms(one, caller);
     terms.map_err(|why| format!("Invalid persistent volume in the '{field}' field: {why}"))
 }
 
-fn check_grow(volume: &Resources, addition: &Resources, asker: &Asker<'_>) -> Result<(), String> {
+fn check_grow(volume: &Resources, addition: &Resources, caller: &Caller<'_>) -> Result<(), String> {
     if addition.is_empty() {
         return Err("The size of 'GrowVolume.addition' field must be greater than zero".to_owned());
     }
-    let terms = check_resized(volume, "GrowVolume.volume", asker)?;
+    let terms = check_resized(volume, "GrowVolume.volume", caller)?;
     if terms.shared {
         return Err("Growing a shared persistent volume is not supported".to_owned());
     }
@@ -297,7 +297,7 @@ fn check_grow(volume: &Resources, addition: &Resources, asker: &Asker<'_>) -> Re
     Ok(())
 }
 
-fn check_shrink(volume: &Resources, subtract: Amount, asker: &Asker<'_>) -> Result<(), String> {
+fn check_shrink(volume: &Resources, subtract: Amount, caller: &Caller<'_>) -> Result<(), String> {
     if subtract.0 <= 0 {
         return Err("Value of 'ShrinkVolume.subtract' must be greater than zero".to_owned());
     }
@@ -307,7 +307,7 @@ fn check_shrink(volume: &Resources, subtract: Amount, asker: &Asker<'_>) -> Resu
                 .to_owned(),
         );
     }
-    let terms = check_resized(volume, "ShrinkVolume.volume", asker)?;
+    let terms = check_resized(volume, "ShrinkVolume.volume", caller)?;
     if terms.without_volume().is_whole() {
         return Err("Shrinking a volume on a MOUNT disk is not supported".to_owned());
     }

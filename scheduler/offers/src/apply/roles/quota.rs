@@ -14,12 +14,12 @@ use crate::state::Offers;
 use crate::state::offers::offer_ids;
 
 /// Checks the offers of one command against quota limits.
-pub(crate) struct Ceilings {
+pub(crate) struct QuotaLimits {
     /// Each role's limits and consumption.
     roles: BTreeMap<Role, (Amounts, Amounts)>,
 }
 
-impl Ceilings {
+impl QuotaLimits {
     /// Whether the role stays within its limits with these additional resources.
     pub(crate) fn admit(&self, role: &Role, resources: &Resources) -> bool {
         if self.roles.is_empty() {
@@ -45,13 +45,13 @@ impl Ceilings {
 }
 
 impl Offers {
-    pub(crate) fn ceilings(&self) -> Ceilings {
+    pub(crate) fn quota_limits(&self) -> QuotaLimits {
         let consumption = self.consumption().into_iter();
         let roles = consumption.filter_map(|(role, consumed)| {
             let limits = &self.quotas.get(&role)?.quota.limits;
             (!limits.is_empty()).then(|| (role, (limits.clone(), consumed)))
         });
-        Ceilings {
+        QuotaLimits {
             roles: roles.collect(),
         }
     }
@@ -77,7 +77,7 @@ impl Offers {
         }
         if !is_removal {
             self.enforce_limits(effects);
-            self.make_room(effects);
+            self.free_headroom(effects);
         }
         effects.push(Effect::RolesChanged);
         Ok(Outcome::Done)
@@ -109,7 +109,7 @@ impl Offers {
     }
 
     /// Rescinds offers from roles without a guarantee until the free resources cover all unmet guarantees.
-    fn make_room(&mut self, effects: &mut Vec<Effect>) {
+    fn free_headroom(&mut self, effects: &mut Vec<Effect>) {
         let mut missing = Amounts::new();
         for (role, consumed) in self.consumption() {
             let quota = &self.quotas.get(&role).expect("the role has a quota").quota;

@@ -44,7 +44,7 @@ impl Offers {
         if !found.row.holds() {
             let key = found.key.clone();
             if context.plants.has(Plant::KillOverwritesEnd) {
-                self.change_task(&key, |row| row.reported = TaskState::Killed);
+                self.update_task(&key, |row| row.reported = TaskState::Killed);
             }
             return Ok(Outcome::Dropped(Dropped::AlreadyEnded));
         }

@@ -27,13 +27,13 @@ impl Offers {
     ) -> Result<Outcome, Refusal> {
         self.agents.in_session(agent, epoch)?;
         for update in updates {
-            self.take_update(context, agent, update, effects);
+            self.apply_update(context, agent, update, effects);
         }
         Ok(Outcome::Done)
     }
 
     /// Applies one update. A duplicate is only confirmed again.
-    pub(crate) fn take_update(
+    pub(crate) fn apply_update(
         &mut self,
         context: &Context<'_>,
         agent: AgentId,
@@ -63,7 +63,7 @@ impl Offers {
         if counts {
             self.advance(context, key, Report::from(update), effects);
         } else {
-            self.change_task(key, |row| row.sequence = update.sequence);
+            self.update_task(key, |row| row.sequence = update.sequence);
         }
     }
 
@@ -81,7 +81,7 @@ impl Offers {
         let framework = self.frameworks.get(&key.framework);
         let knows_killing = framework.is_none_or(|f| f.info.can(Capability::TaskKillingState));
         let is_executor = key.task.is_executor();
-        let told =
+        let forwards =
             !abandoned && !is_executor && (report.state != TaskState::Killing || knows_killing);
         if abandoned && report.state == TaskState::Killed {
             report.reason = Some(Reason::FrameworkRemoved);
@@ -95,28 +95,28 @@ impl Offers {
             }
         }
         let (state, exit) = (report.state, report.exit);
-        let mut is_out = false;
+        let mut is_first = false;
         let running = (state == TaskState::Running).then(|| Box::new(brief(&report)));
-        self.change_task(key, |row| {
+        self.update_task(key, |row| {
             row.reported = state;
             row.sequence = row.sequence.max(report.sequence);
-            keep_status(row, &report);
-            if told {
-                is_out = row.pending.is_empty();
-                keep_pending(row, report);
+            record_status(row, &report);
+            if forwards {
+                is_first = row.pending.is_empty();
+                queue_pending(row, report);
             }
         });
         notices::task_changed(agent, key, state, running, effects);
         if state.is_terminal() {
-            self.misaccount(context, key);
+            self.inject_accounting_bug(context, key);
             effects.push(Effect::AgentChanged { agent });
             effects.push(Effect::framework_changed(&key.framework));
         }
-        if is_out {
-            self.tell_head(key, effects);
+        if is_first {
+            self.send_pending(key, effects);
         }
         if is_executor && state.is_terminal() {
-            self.tell_executor_ended(key, exit, effects);
+            self.send_executor_exit(key, exit, effects);
         }
         if (abandoned || is_executor) && state.is_terminal() {
             self.finish(context, key, effects);
@@ -124,7 +124,7 @@ impl Offers {
     }
 
     /// Injected bugs: releases a terminal task's resources twice, or never.
-    fn misaccount(&mut self, context: &Context<'_>, key: &TaskKey) {
+    fn inject_accounting_bug(&mut self, context: &Context<'_>, key: &TaskKey) {
         let plants = context.plants;
         if !plants.has(Plant::FreeTwice) && !plants.has(Plant::NeverFree) {
             return;
@@ -140,7 +140,7 @@ impl Offers {
     }
 
     /// Sends the first unacknowledged update of a task to its framework.
-    pub(crate) fn tell_head(&self, key: &TaskKey, effects: &mut Vec<Effect>) {
+    pub(crate) fn send_pending(&self, key: &TaskKey, effects: &mut Vec<Effect>) {
         let task = self.tasks.get(key).expect("the caller found the task");
         let head = task.pending.first().expect("the caller saw an update");
         self.frameworks.notify(&key.framework, effects, |info| {
@@ -149,7 +149,7 @@ impl Offers {
     }
 
     /// Sends a FAILURE event for an executor.
-    fn tell_executor_ended(&self, key: &TaskKey, exit: Option<Exit>, effects: &mut Vec<Effect>) {
+    fn send_executor_exit(&self, key: &TaskKey, exit: Option<Exit>, effects: &mut Vec<Effect>) {
         let row = self.tasks.get(key).expect("the caller found the executor");
         if row.standing == Standing::Abandoned {
             return;
@@ -188,21 +188,21 @@ impl Offers {
         update: UpdateId,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
-        let is_meant = |row: &TaskRow| {
+        let matches = |row: &TaskRow| {
             AgentName::Id(row.assignment.agent) == *agent
                 && row.pending.first().is_some_and(|head| head.id == update)
         };
         let key = TaskId::new(task).ok().and_then(|id| {
             self.tasks
                 .with_id(framework, &id)
-                .find(|task| is_meant(task.row))
+                .find(|task| matches(task.row))
                 .map(|task| task.key.clone())
         });
         let Some(key) = key else {
             return Ok(Outcome::Dropped(Dropped::NotOutstanding));
         };
         let (mut ended, mut waits) = (false, false);
-        self.change_task(&key, |row| {
+        self.update_task(&key, |row| {
             let head = row.pending.remove(0);
             if context.plants.has(Plant::AcknowledgeAll) {
                 row.pending.clear();
@@ -215,7 +215,7 @@ impl Offers {
         if ended {
             self.finish(context, &key, effects);
         } else if waits {
-            self.tell_head(&key, effects);
+            self.send_pending(&key, effects);
         }
         Ok(Outcome::Done)
     }
@@ -242,7 +242,7 @@ fn is_reportable(state: TaskState) -> bool {
 }
 
 /// Keeps one status per distinct consecutive state: a repeated state replaces the last.
-pub(crate) fn keep_status(row: &mut TaskRow, report: &Report) {
+pub(crate) fn record_status(row: &mut TaskRow, report: &Report) {
     let mut report = brief(report);
     // Consecutive reports usually have equal sources, which then share one allocation.
     if let Some(last) = (row.statuses.last()).filter(|last| last.source == report.source) {
@@ -269,7 +269,7 @@ fn brief(report: &Report) -> Report {
 
 /// Queues a report for the framework. In a full queue it replaces the last one, which is neither outstanding (that is
 /// the first) nor terminal (nothing follows a terminal report).
-fn keep_pending(row: &mut TaskRow, report: Report) {
+fn queue_pending(row: &mut TaskRow, report: Report) {
     if row.pending.len() == limits::PENDING_PER_TASK {
         row.pending.pop();
     }
@@ -284,7 +284,7 @@ fn push_tight(reports: &mut Vec<Report>, report: Report) {
 
 /// A terminal report for a task that its agent does not report. It is delivered reliably, like an agent's update, under
 /// an id that is the same on every replica.
-pub(crate) fn ending(context: &Context<'_>, key: &TaskKey, state: TaskState) -> Report {
+pub(crate) fn terminal_report(context: &Context<'_>, key: &TaskKey, state: TaskState) -> Report {
     let (reason, message) = if state == TaskState::Killed {
         let reason = Reason::TaskKilledDuringLaunch;
         (reason, "Killed before it was launched")

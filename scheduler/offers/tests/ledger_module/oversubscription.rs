@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::operations::Stage;
+use crate::operations::Fixture;
 use crate::world;
 use shoal_api::call::{AgentName, Filters, Launch};
 use shoal_api::notice::Notice;
@@ -14,7 +14,7 @@ use shoal_ledger::Module;
 use shoal_offers::{Lent, OffersCommand, Outcome, Refusal};
 
 /// Parses resources and marks them revocable.
-fn borrowed(text: &str) -> Resources {
+fn revocable(text: &str) -> Resources {
     let revocable = |_: &_| Terms {
         revocable: true,
         ..Terms::default()
@@ -26,7 +26,7 @@ fn borrowed(text: &str) -> Resources {
 /// Launches a task on revocable resources.
 pub fn launch(agent: AgentId, id: &str, resources: &str) -> Launch {
     let mut spec = (*world::spec(id, "mem:32")).clone();
-    spec.resources.add(&borrowed(resources)).expect(resources);
+    spec.resources.add(&revocable(resources)).expect(resources);
     Launch::Task {
         agent: AgentName::Id(agent),
         spec: Arc::new(spec),
@@ -46,19 +46,19 @@ pub fn random(dice: &mut Dice, agent: AgentId, epoch: Epoch) -> OffersCommand {
 }
 
 /// Reports an estimate, and returns the number of offers that it rescinds.
-fn lend(stage: &mut Stage, resources: &str) -> usize {
+fn lend(fixture: &mut Fixture, resources: &str) -> usize {
     let resources = match resources {
         "" => Resources::new(),
         some => Resources::parse(some).expect(some),
     };
-    let own = &stage.world.agents["a"];
+    let own = &fixture.world.agents["a"];
     let command = OffersCommand::Lends(Lent {
         agent: own.id.unwrap(),
         epoch: own.epoch,
         resources,
     });
-    let (result, effects) = stage.world.apply(command);
-    stage.world.offers.check().unwrap();
+    let (result, effects) = fixture.world.apply(command);
+    fixture.world.offers.check().unwrap();
     let notices = world::notices(&effects);
     let rescinded = notices
         .iter()
@@ -68,83 +68,83 @@ fn lend(stage: &mut Stage, resources: &str) -> usize {
 }
 
 /// Accepts an offer with a revocable task.
-fn borrow(stage: &mut Stage, offer: OfferId, resources: &str) -> TaskKey {
+fn borrow(fixture: &mut Fixture, offer: OfferId, resources: &str) -> TaskKey {
     let command = OffersCommand::Accepted {
-        framework: stage.framework.clone(),
+        framework: fixture.framework.clone(),
         stream: StreamId(1),
         offers: vec![Ok(offer)],
-        launches: vec![launch(stage.agent(), "t", resources)],
+        launches: vec![launch(fixture.agent(), "t", resources)],
         filters: Filters::default(),
         claim: None,
     };
-    let Ok(Outcome::Accepted { launched, .. }) = stage.world.apply(command).0 else {
+    let Ok(Outcome::Accepted { launched, .. }) = fixture.world.apply(command).0 else {
         panic!("a framework may accept");
     };
-    stage.world.offers.check().unwrap();
+    fixture.world.offers.check().unwrap();
     launched[0].clone()
 }
 
 #[test]
 fn revocable_resources_follow_the_estimate() {
-    let mut stage = Stage::new(None);
+    let mut fixture = Fixture::new(None);
     let own = "cpus:4; disk:100; mem:1024";
-    assert_eq!(lend(&mut stage, "cpus:2;mem:64"), 0);
+    assert_eq!(lend(&mut fixture, "cpus:2;mem:64"), 0);
     let all = "cpus:4; cpus{REV}:2; disk:100; mem:1024; mem{REV}:64";
-    assert_eq!((&*stage.total(), &*stage.free()), (all, all));
+    assert_eq!((&*fixture.total(), &*fixture.free()), (all, all));
 
-    stage.offer();
+    fixture.offer();
     assert_eq!(
-        lend(&mut stage, "cpus:3;mem:64"),
+        lend(&mut fixture, "cpus:3;mem:64"),
         0,
         "a higher estimate rescinds nothing"
     );
-    assert_eq!(stage.free(), "cpus{REV}:1");
+    assert_eq!(fixture.free(), "cpus{REV}:1");
     assert_eq!(
-        lend(&mut stage, "cpus:3"),
+        lend(&mut fixture, "cpus:3"),
         1,
         "a lower estimate rescinds the offer"
     );
-    assert_eq!(stage.free(), "cpus:4; cpus{REV}:3; disk:100; mem:1024");
+    assert_eq!(fixture.free(), "cpus:4; cpus{REV}:3; disk:100; mem:1024");
 
-    let offer = stage.offer();
-    let task = borrow(&mut stage, offer, "cpus:2");
-    assert_eq!(lend(&mut stage, "cpus:0.5"), 0);
+    let offer = fixture.offer();
+    let task = borrow(&mut fixture, offer, "cpus:2");
+    assert_eq!(lend(&mut fixture, "cpus:0.5"), 0);
     let total = "cpus:4; cpus{REV}:2; disk:100; mem:1024";
     assert_eq!(
-        stage.total(),
+        fixture.total(),
         total,
         "allocated resources stay in the total"
     );
-    assert_eq!(stage.free(), "cpus:4; disk:100; mem:992");
+    assert_eq!(fixture.free(), "cpus:4; disk:100; mem:992");
 
-    stage.world.progress("a", &task, TaskState::Gone);
-    stage.world.send("a").0.unwrap();
-    stage.world.offers.check().unwrap();
+    fixture.world.progress("a", &task, TaskState::Gone);
+    fixture.world.send("a").0.unwrap();
+    fixture.world.offers.check().unwrap();
     let after = "cpus:4; cpus{REV}:0.5; disk:100; mem:1024";
-    assert_eq!((&*stage.total(), &*stage.free()), (after, after));
-    lend(&mut stage, "");
-    assert_eq!((&*stage.total(), &*stage.free()), (own, own));
+    assert_eq!((&*fixture.total(), &*fixture.free()), (after, after));
+    lend(&mut fixture, "");
+    assert_eq!((&*fixture.total(), &*fixture.free()), (own, own));
 }
 
 #[test]
 fn the_estimate_survives_a_reconnect_but_not_a_restart() {
-    let mut stage = Stage::new(None);
-    lend(&mut stage, "cpus:2");
-    let offer = stage.offer();
-    borrow(&mut stage, offer, "cpus:0.5");
-    stage.offer();
-    let offers = |stage: &Stage| stage.world.offers.offers().count();
-    stage.world.open("a", NodeId(2)).0.unwrap();
-    stage.world.offers.check().unwrap();
-    assert_eq!(offers(&stage), 1, "another session changes nothing");
+    let mut fixture = Fixture::new(None);
+    lend(&mut fixture, "cpus:2");
+    let offer = fixture.offer();
+    borrow(&mut fixture, offer, "cpus:0.5");
+    fixture.offer();
+    let offers = |fixture: &Fixture| fixture.world.offers.offers().count();
+    fixture.world.open("a", NodeId(2)).0.unwrap();
+    fixture.world.offers.check().unwrap();
+    assert_eq!(offers(&fixture), 1, "another session changes nothing");
 
-    stage.world.agents.get_mut("a").unwrap().generation = Generation(2);
-    stage.world.open("a", NodeId(2)).0.unwrap();
-    stage.world.offers.check().unwrap();
-    assert_eq!(offers(&stage), 0);
-    assert_eq!(stage.free(), "cpus:4; disk:100; mem:992");
+    fixture.world.agents.get_mut("a").unwrap().generation = Generation(2);
+    fixture.world.open("a", NodeId(2)).0.unwrap();
+    fixture.world.offers.check().unwrap();
+    assert_eq!(offers(&fixture), 0);
+    assert_eq!(fixture.free(), "cpus:4; disk:100; mem:992");
     assert_eq!(
-        stage.total(),
+        fixture.total(),
         "cpus:4; cpus{REV}:0.5; disk:100; mem:1024",
         "what the task holds"
     );
@@ -152,17 +152,17 @@ fn the_estimate_survives_a_reconnect_but_not_a_restart() {
 
 #[test]
 fn estimates_are_capped_and_stale_ones_refused() {
-    let mut stage = Stage::new(None);
-    lend(&mut stage, "cpus:9;gpus:1;ports:[1-9]");
+    let mut fixture = Fixture::new(None);
+    lend(&mut fixture, "cpus:9;gpus:1;ports:[1-9]");
     let all = "cpus:4; cpus{REV}:4; disk:100; mem:1024";
-    assert_eq!(stage.total(), all);
-    let (agent, epoch) = (stage.agent(), Epoch(0));
+    assert_eq!(fixture.total(), all);
+    let (agent, epoch) = (fixture.agent(), Epoch(0));
     let command = OffersCommand::Lends(Lent {
         agent,
         epoch,
         resources: Resources::new(),
     });
-    let refused = stage.world.apply(command).0.unwrap_err();
+    let refused = fixture.world.apply(command).0.unwrap_err();
     assert!(matches!(refused, Refusal::OldSession { .. }), "{refused}");
-    assert_eq!(stage.total(), all);
+    assert_eq!(fixture.total(), all);
 }
