@@ -148,7 +148,7 @@ impl Offers {
         for (role, consumed) in self.consumption() {
             let quota = &self.quotas.get(&role).expect("the role has a quota").quota;
             let over = exceeded(&quota.limits, &consumed);
-            let offers = self.offers.iter().map(|(_, row)| &row.offer);
+            let offers = self.offers().map(|row| &row.offer);
             let mut own = offers.filter(|offer| offer.role.top() == role);
             let bad = own.find(|offer| has_any(&offer.resources, &over));
             ensure(

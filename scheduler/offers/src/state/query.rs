@@ -16,9 +16,8 @@ use shoal_api::{
 };
 
 use crate::model::{
-    AgentRow, ChangeRow, CompletedFramework, CompletedTask, Connection, DownAgent, FrameworkRow,
-    GoneAgent, InverseRow, MachineRow, OfferRow, OperationRow, OrdersRow, Refusal, TaskRow,
-    notices,
+    AgentRow, ChangeRow, CompletedFramework, CompletedTask, DownAgent, FrameworkRow, GoneAgent,
+    InverseRow, MachineRow, OfferRow, OperationRow, OrdersRow, Refusal, TaskRow, notices,
 };
 use crate::resources::{Quantities, add_all, subtract_all, subtract_counted};
 use crate::state::Offers;
@@ -222,8 +221,8 @@ impl Offers {
 
     /// Completed tasks, oldest first.
     pub fn completed_tasks(&self) -> impl DoubleEndedIterator<Item = &CompletedTask> {
-        let all: Vec<&CompletedTask> = self.tasks.completed().iter().map(|(_, row)| row).collect();
-        all.into_iter()
+        let rows = self.tasks.completed().iter();
+        rows.map(|(_, row)| row).collect::<Vec<_>>().into_iter()
     }
 
     /// The desired state of all live tasks on an agent.
@@ -288,14 +287,10 @@ impl Offers {
         &self,
         master: NodeId,
     ) -> impl Iterator<Item = (&FrameworkId, StreamId, &FrameworkRow)> {
-        self.frameworks
-            .iter()
-            .filter_map(move |(id, row)| match row.connection {
-                Connection::Connected { stream, holder } if holder == master => {
-                    Some((id, stream, row))
-                }
-                Connection::Connected { .. } | Connection::Disconnected { .. } => None,
-            })
+        self.frameworks.iter().filter_map(move |(id, row)| {
+            let (stream, holder) = row.stream()?;
+            (holder == master).then_some((id, stream, row))
+        })
     }
 
     /// All live executors, in order of agent.

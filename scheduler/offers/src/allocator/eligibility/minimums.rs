@@ -124,16 +124,13 @@ fn quantity(resources: &Resources, name: &str) -> Amount {
         Value::Ranges(ranges) => {
             let lengths = ranges.iter().map(|range| range.end - range.begin);
             lengths.fold(0, |sum, length| {
-                add(sum, thousands(length).saturating_add(1_000))
+                i64::saturating_add(sum, thousands(length).saturating_add(1_000))
             })
         }
         Value::Set(words) => thousands(words.len() as u64),
     };
-    Amount(resources.named(name).map(one).fold(0, add))
-}
-
-fn add(sum: i64, more: i64) -> i64 {
-    sum.saturating_add(more)
+    let amounts = resources.named(name).map(one);
+    Amount(amounts.fold(0, i64::saturating_add))
 }
 
 fn thousands(count: u64) -> i64 {

@@ -42,21 +42,15 @@ impl Offers {
         self.expire_estimate(agent, &hello, &plan, effects);
         effects.push(Effect::SessionChanged { agent });
         self.merge_known(context, agent, &hello, &plan, effects);
-        let Hello {
-            mut info,
-            generation,
-            number,
-            tasks,
-            ..
-        } = hello;
+        let (mut info, tasks) = (hello.info, hello.tasks);
         let epoch = plan.epoch;
         let unknown = plan.unknown.iter().map(|at| &tasks[*at]);
         info.resources = self.with_revocable(agent, plan.total, unknown);
         let row = AgentRow {
             free: self.free_after(agent, &info.resources),
             info: Sealed::new(Arc::new(info)),
-            generation,
-            hello: number,
+            generation: hello.generation,
+            hello: hello.number,
             epoch,
             incarnation: context.incarnation,
             presence: Presence::Connected {
