@@ -9,6 +9,7 @@ mod operations;
 mod roles;
 mod tasks;
 
+use shoal_api::call::Launch;
 use shoal_api::notice::Notice;
 use shoal_api::operation::Step;
 
@@ -39,9 +40,7 @@ impl Offers {
             OffersCommand::LeaseEnded { agent, epoch } => {
                 self.expire_lease(context, agent, epoch, effects)
             }
-            OffersCommand::Room { agent, epoch, room } => {
-                self.set_room(agent, epoch, room, effects)
-            }
+            OffersCommand::Room { agent, epoch, room } => self.room(agent, epoch, room, effects),
             OffersCommand::Lends(lent) => self.oversubscribe(&lent, effects),
             OffersCommand::Subscribed { subscribe, holder } => {
                 self.subscribe(context, *subscribe, holder, Vec::new(), effects)
@@ -78,9 +77,7 @@ impl Offers {
             OffersCommand::Operated { .. }
             | OffersCommand::OperationAcknowledged { .. }
             | OffersCommand::OperationsReconciled { .. }
-            | OffersCommand::AgentOperated { .. } => {
-                self.apply_operation(context, command, effects)
-            }
+            | OffersCommand::AgentOperated { .. } => self.apply_offer_op(context, command, effects),
             OffersCommand::Declined {
                 framework,
                 stream,
@@ -113,11 +110,7 @@ impl Offers {
                 ..
             } => {
                 let info = self.check_stream(&framework, stream)?.info.clone();
-                let steps: Vec<_> = launches
-                    .into_iter()
-                    .map(Box::new)
-                    .map(Step::Launch)
-                    .collect();
+                let steps = launch_steps(launches);
                 Ok(self.accept(context, &info, &offers, &steps, filters, effects))
             }
             OffersCommand::Suppressed {
@@ -143,11 +136,8 @@ impl Offers {
                 stream,
                 agent,
                 task,
-                update,
-            } => {
-                self.check_stream(&framework, stream)?;
-                self.acknowledge(context, &framework, &agent, &task, update, effects)
-            }
+                update: id,
+            } => self.acknowledge(context, (&framework, stream), &agent, &task, id, effects),
             OffersCommand::SessionOpened { .. }
             | OffersCommand::SessionClosed { .. }
             | OffersCommand::LeaseEnded { .. }
@@ -174,7 +164,7 @@ impl Offers {
     }
 
     /// Dispatches the commands that concern offer operations.
-    fn apply_operation(
+    fn apply_offer_op(
         &mut self,
         context: &Context<'_>,
         call: OffersCommand,
@@ -244,4 +234,9 @@ impl Offers {
             | OffersCommand::QuotasChanged(_) => unreachable!("no call about operations"),
         }
     }
+}
+
+fn launch_steps(launches: Vec<Launch>) -> Vec<Step> {
+    let boxed = launches.into_iter().map(Box::new);
+    boxed.map(Step::Launch).collect()
 }

@@ -1,6 +1,6 @@
-//! What applying a command changed, as data, in order: for sessions, streams and the allocator.
+//! The ordered consequences of a command, for sessions, streams and the allocator.
 //!
-//! Effects are consequences; a new leader recomputes what it needs from the state.
+//! Effects are not stored. A new leader derives its work from the state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

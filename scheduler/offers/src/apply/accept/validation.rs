@@ -191,7 +191,7 @@ pub(crate) fn validate_hosted(
         Some(running) if running.row.assignment.spec.raw != executor.raw => {
             return Err(Rejection::invalid(format!(
                 "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID. Executor \
-                     '{}' runs on agent {}",
+                 '{}' runs on agent {}",
                 executor.id, pool.agent
             )));
         }
@@ -205,10 +205,10 @@ pub(crate) fn validate_hosted(
     pool.check_fits(&wanted, hosted.role.as_ref(), who)?;
     if hosted.grouped && !cgroups_match(tasks, framework, hosted, pool.agent) {
         return Err(Rejection::invalid(
-                "If set, the value of 'share_cgroups' must be the same for all tasks in each task group and \
-                 under a single executor"
-                    .to_owned(),
-            ));
+            "If set, the value of 'share_cgroups' must be the same for all tasks in each task group and \
+             under a single executor"
+                .to_owned(),
+        ));
     }
     if tasks.len() + hosted.tasks.len() >= limits::TASKS {
         return Err(Rejection::full());

@@ -111,9 +111,8 @@ impl Offers {
         if self.must_wait(hello, context.header.level()) {
             return Err(SessionRefusal::MachineDown);
         }
-        let (agent, row) = self
-            .agents
-            .identify(context, hello, self.counters.peek().agent)?;
+        let next = self.counters.peek().agent;
+        let (agent, row) = self.agents.identify(context, hello, next)?;
         if let Some(row) = row
             && (row.generation, row.hello) >= (hello.generation, hello.number)
         {
@@ -150,8 +149,7 @@ impl Offers {
             total.clone().add(&revocable)?;
             Ok(total)
         });
-        let total =
-            total.map_err(|why| SessionRefusal::ResourcesShrunk(Arc::from(why.to_string())))?;
+        let total = total.map_err(|why| SessionRefusal::ResourcesShrunk(why.to_string().into()))?;
         let same = |row: &AgentRow| {
             let (before, after) = (&*row.info, &hello.info);
             before.resources.lasting() == total

@@ -104,7 +104,7 @@ impl Offers {
     }
 
     /// Records whether an agent can start tasks, and rescinds its offers if it cannot. Running tasks continue.
-    pub(crate) fn set_room(
+    pub(crate) fn room(
         &mut self,
         agent: AgentId,
         epoch: Epoch,

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Capability, Epoch, Exit, FrameworkId, Plant, Reason, Source, StatusUpdate, TaskId,
-    TaskKey, TaskState, UpdateId,
+    AgentId, Capability, Epoch, Exit, FrameworkId, Plant, Reason, Source, StatusUpdate, StreamId,
+    TaskId, TaskKey, TaskState, UpdateId,
 };
 use shoal_ledger::StateHash;
 
@@ -182,12 +182,13 @@ impl Offers {
     pub(crate) fn acknowledge(
         &mut self,
         context: &Context<'_>,
-        framework: &FrameworkId,
+        (framework, stream): (&FrameworkId, StreamId),
         agent: &AgentName,
         task: &str,
         update: UpdateId,
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
+        self.check_stream(framework, stream)?;
         let matches = |row: &TaskRow| {
             AgentName::Id(row.assignment.agent) == *agent
                 && row.pending.first().is_some_and(|head| head.id == update)
