@@ -6,7 +6,7 @@ use shoal_api::{FormatLevel, Resource, Resources, Value};
 use crate::compat::level2;
 use crate::resources::{dynamic_resources, is_dynamic};
 
-/// The resources of an agent whose reservations may exceed its configuration.
+/// An agent's new total: `configured`, with the dynamic reservations and volumes of `before`, which may exceed it.
 ///
 /// Reservations that no task uses are cut to what is left. Persistent volumes, and the labelled reservations that
 /// they belong to, stay whole even if the result exceeds `configured`: a framework that found them changed would

@@ -1,5 +1,10 @@
 //! ACCEPT: merges the offers into a pool, applies launches and operations to it in order, and frees the rest.
 //!
+//! - The dispatcher refuses a call that is not on the framework's current stream, and nothing changes.
+//! - If `OutstandingOffers::validate` rejects the offers, every launch and operation fails. Those of the offers that
+//!   the framework holds are declined without a filter.
+//! - Otherwise, an invalid launch (see `validation`) or operation fails alone, and the later steps still run.
+//!
 //! Behaviour and messages follow Mesos.
 
 mod executors;
@@ -108,7 +113,7 @@ impl Offers {
 
     /// Removes validated offers and merges their resources.
     ///
-    /// For launches on plain resources, the offers stay charged to the framework and are settled once at the end,
+    /// For launches on plain resources, the offers stay charged to the framework and the charge is adjusted at the end,
     /// which usually changes nothing. Other resources cannot take this shortcut, because a volume can be shared.
     fn pool(&mut self, offers: &[Result<OfferId, Arc<str>>], steps: &[Step]) -> Pool {
         let is_plain = |id| {
