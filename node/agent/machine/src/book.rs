@@ -1,7 +1,6 @@
-//! What the agent knows and must not lose: the sum of its records.
+//! The state that the checkpoint log describes.
 //!
-//! The book changes only by [`Book::apply`], both while records are replayed at the start and while
-//! they are minted later, so that what survives a crash cannot differ from what was believed before.
+//! Recovery and normal operation both go through [`Book::apply`], so the recovered state equals the one before a crash.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ use crate::limits;
 use crate::quota::Excess;
 use crate::record::{BootId, Record};
 
-/// The sum of all records.
+/// The result of applying all records.
 ///
 /// # Invariants
 /// - `fence` never falls;
@@ -31,7 +30,7 @@ pub(crate) struct Book {
     pub boot: Option<BootId>,
     pub bound: Option<(ClusterId, AgentId)>,
     pub fence: Fence,
-    /// The last time that was noted.
+    /// See [`Record::Time`].
     pub time: Option<Timestamp>,
     pub tasks: BTreeMap<TaskKey, Standing>,
     /// The encoded plan of the agent's site.
@@ -52,18 +51,18 @@ pub(crate) struct Book {
     pub dependencies: Dependencies,
 }
 
-/// One task that is not forgotten.
+/// The checkpointed state of a task, from its launch until it is forgotten.
 #[derive(Clone, Debug)]
 pub(crate) struct Standing {
     pub assignment: Arc<Assignment>,
     pub container: ContainerId,
-    /// The grace of the latest kill, if there was one.
+    /// The shortest grace period of its kills, if there were any.
     pub kill: Option<Duration>,
-    /// It ran for as long as it may, and is being ended for that.
+    /// See [`Record::Overdue`].
     pub overdue: bool,
-    /// It has to give back what it borrowed, and is being ended for that.
+    /// See [`Record::Preempted`].
     pub preempted: bool,
-    /// It took what it does not have, and is being ended for that; with a word for people.
+    /// The violation for which it is being killed, with the message.
     pub exceeded: Option<(Excess, Arc<str>)>,
     /// The latest update that the ledger has.
     pub durable: Option<StatusUpdate>,
@@ -78,7 +77,6 @@ pub(crate) struct Standing {
 }
 
 impl Standing {
-    /// Of a task of which nothing was said.
     fn new(assignment: &Arc<Assignment>, container: ContainerId) -> Standing {
         Standing {
             assignment: Arc::clone(assignment),
@@ -95,7 +93,7 @@ impl Standing {
         }
     }
 
-    /// Whether an executor's process does its work.
+    /// Whether it runs inside a custom executor, without a process of its own.
     pub fn is_hosted(&self) -> bool {
         let spec = &self.assignment.spec;
         spec.command.is_none() && spec.host().is_some()
@@ -114,7 +112,7 @@ impl Standing {
         self.pending.back().or(self.durable.as_ref())
     }
 
-    /// How far the agent is with the job that this is the pin of, by what it told last.
+    /// For the pin of a local job: the progress in its latest report.
     pub fn progress(&self) -> Option<Progress> {
         let job = self.assignment.spec.local_job()?;
         let mut updates = self.pending.iter().rev().chain(&self.durable);
@@ -144,7 +142,7 @@ impl Standing {
         self.latest().map_or(1, |u| u.sequence + 1)
     }
 
-    /// Takes an update in, leaving out a middle one where there are too many.
+    /// Appends an update. At the limit, an intermediate one is dropped.
     fn update(&mut self, update: &StatusUpdate) {
         if update.sequence < self.next_sequence() {
             return;
@@ -163,7 +161,7 @@ impl Standing {
             None => limits::UPDATES_PER_TASK,
         };
         if self.pending.len() >= most {
-            // Neither the head, which may be on its way, nor a terminal one, which is always last.
+            // This spares the head, which may be in flight, and a terminal update, which is always last.
             self.pending.remove(1);
         }
         self.pending.push_back(update.clone());
@@ -177,20 +175,19 @@ impl Standing {
 }
 
 impl Book {
-    /// The book of these records.
     pub fn replay(records: &[Record]) -> Book {
         let mut book = Book::default();
         for record in records {
             book.apply(record);
         }
-        // Each launch of a process is followed by an update. Where the disk lost that, nothing has been done
-        // for the task and nothing said: it is as if the command had never come, and it comes again.
+        // An update follows each launch of a process. If a crash lost it, the task was neither started nor reported,
+        // and the master repeats the launch.
         book.tasks
             .retain(|_, standing| standing.latest().is_some() || standing.is_hosted());
         book
     }
 
-    /// Adds one record; one that is already in changes nothing.
+    /// Applies one record. It is idempotent.
     pub fn apply(&mut self, record: &Record) {
         match record {
             Record::Booted(boot) => self.boot = Some(*boot),
@@ -219,7 +216,7 @@ impl Book {
             }
             Record::Updated(update) => {
                 self.change(&update.task, |task| task.update(update));
-                // What its pin says of a run takes the place of it.
+                // The pin's report replaces the run.
                 if let Source::Ran(report) = &update.source
                     && let Some(run) = &report.run
                 {
@@ -258,7 +255,7 @@ impl Book {
         }
     }
 
-    /// The last time that the agent knows of: one that it noted, or took of a job.
+    /// The latest recorded wall-clock time or claimed time of a job.
     pub fn last_time(&self) -> Timestamp {
         let taken = self.tasks.values().filter_map(|standing| {
             let run = standing.assignment.spec.local_run();
@@ -267,7 +264,7 @@ impl Book {
         taken.chain(self.time).max().unwrap_or_default()
     }
 
-    /// A planted bug: how far the agent is with jobs that it runs by itself is gone.
+    /// An injected bug: loses the progress of local jobs.
     pub fn forget_times(&mut self) {
         for standing in self.tasks.values_mut() {
             let known = standing.pending.iter_mut().chain(&mut standing.durable);
@@ -338,7 +335,7 @@ impl Book {
         self.fence = self.fence.max(fence);
     }
 
-    /// Records that give this book back.
+    /// The records that reproduce this state.
     pub fn image(&self) -> Vec<Record> {
         let mut image = Vec::with_capacity(3 + self.tasks.len());
         image.extend(self.boot.map(Record::Booted));
@@ -387,7 +384,7 @@ impl Book {
         image
     }
 
-    /// What tasks that have not ended hold, as the agent's configuration says it.
+    /// The resources of the tasks that have not ended, in the form of the agent's configuration.
     pub fn allocated(&self) -> Resources {
         let mut sum = Resources::new();
         for standing in self.tasks.values().filter(|s| !s.is_ended()) {

@@ -50,7 +50,7 @@ enum Progress {
 }
 
 impl Agent {
-    /// Returns whether a task is now held instead of starting. A takeover is never held.
+    /// Holds a task that must wait, and returns whether it did. A takeover is never held.
     pub(crate) fn hold_for_dependencies(&mut self, task: &TaskKey, start: Start) -> bool {
         if self.boot_order.services.is_empty() || self.is_standby(task) {
             return false;

@@ -1,4 +1,4 @@
-//! What executors of frameworks say to the agent machine, and what they are told.
+//! The calls and events of Mesos' executor API, without their wire format.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,88 +9,78 @@ use shoal_api::executor::ExecutorUpdate;
 use shoal_api::task::Assignment;
 use shoal_api::{ExecutorId, FrameworkId, TaskId, UpdateId};
 
-/// One request of an executor, numbered by the driver; never used again.
+/// Identifies an executor's request. The shell assigns it, and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestNumber(pub u64);
 
 /// A request of an executor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExecutorRequest {
-    /// Its number; of a subscription it stands for the stream, too.
+    /// For a subscription, it also identifies the event stream.
     pub number: RequestNumber,
-    /// Whose executor it says to be.
+    /// As claimed by the caller.
     pub framework: FrameworkId,
-    /// Which.
     pub executor: ExecutorId,
-    /// What it wants.
     pub call: ExecutorCall,
 }
 
-/// What an executor wants.
+/// Source: Mesos, `executor::Call`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecutorCall {
-    /// To be told of its tasks from here on.
+    /// Opens the event stream.
     Subscribe {
-        /// Those that it knows, and of which no update was acknowledged.
+        /// The tasks that it has received, and for which no update was acknowledged.
         tasks: BTreeSet<TaskId>,
         /// Updates that were not acknowledged, in order.
         updates: Vec<ExecutorUpdate>,
     },
-    /// That a task's state is told.
+    /// Reports a task's status.
     Update(ExecutorUpdate),
-    /// That its framework is told this.
+    /// A message for its framework.
     Say(Bytes),
-    /// To be known to live.
     Heartbeat,
 }
 
 /// The answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExecutorAnswer {
-    /// It is taken in.
     Accepted,
     /// The stream is open: [`crate::Output::ToExecutor`] follows.
     Subscribed,
-    /// The agent does not know so far what it runs, or too much waits for its disk. It will soon be ready.
+    /// The agent is still recovering, or too many updates wait for its disk. The executor should retry.
     Recovering,
     /// The agent runs nothing of that framework.
     UnknownFramework,
     /// The framework has no such executor here.
     UnknownExecutor,
-    /// Only who is subscribed may say so.
+    /// The call requires a subscription.
     NotSubscribed,
 }
 
-/// What an executor is told on its stream.
+/// Source: Mesos, `executor::Event`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecutorEvent {
-    /// It is subscribed. With itself, as the agent was told to start it.
+    /// Carries the executor's own assignment.
     Subscribed(Arc<Assignment>),
-    /// Run this.
     Launch(Arc<Assignment>),
-    /// Run these, which were launched as one.
+    /// Starts a task group.
     LaunchGroup {
-        /// The executor itself, as the agent was told to start it.
+        /// The executor's own assignment.
         own: Arc<Assignment>,
-        /// What to run.
         tasks: Vec<Arc<Assignment>>,
     },
-    /// End this.
     Kill {
-        /// Which.
         task: TaskId,
         /// Overrides the task's own.
         grace: Option<Duration>,
     },
     /// An update is on disk.
     Acknowledged {
-        /// Of which task.
         task: TaskId,
-        /// Which.
         update: UpdateId,
     },
-    /// Its framework says something.
+    /// A message from its framework.
     Words(Bytes),
-    /// End, with all that runs.
+    /// The executor must kill its tasks and exit.
     Shutdown,
 }

@@ -1,8 +1,8 @@
-//! What time it is, for jobs that the agent runs by itself, and whether its own clock may be believed.
+//! Estimates the wall-clock time for local jobs, and decides whether to trust the machine's clock.
 //!
-//! Machines without a battery start in the past, and clocks are set by mistake. A clock is *trusted* unless it is before
-//! the last time that the agent knew, or far from what most *witnesses* say: other members, and while no master is
-//! reached also what they said last, counted on by the monotonic clock. Nothing here sets any clock.
+//! Machines without a clock battery start in the past, and clocks are set by mistake. A clock is *trusted* unless it is
+//! before the last known time, or far from the majority of *witnesses*: clock samples from other members. While the
+//! agent is disconnected, the last agreed time also votes, advanced by the monotonic clock. Nothing here sets a clock.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;
@@ -12,7 +12,7 @@ use shoal_api::{Instant, NodeId, Timestamp};
 
 use crate::limits;
 
-/// A time of the calendar, and when it was so.
+/// A wall-clock time, and the instant at which it was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Reading {
     at: Instant,
@@ -25,26 +25,26 @@ impl Reading {
     }
 }
 
-/// Whether a master commands the agent. Then the time of the cluster is right, whatever was known before.
+/// Whether the agent has a session. With one, the cluster's time overrides the last known time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Company {
     Masters,
     CutOff,
 }
 
-/// The agent's clock, and what it knows of others.
+/// The machine's wall clock, and samples of other members' clocks.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     own: Reading,
     /// The latest last.
     witnesses: VecDeque<(NodeId, Reading)>,
-    /// What time it is, if anybody has confirmed that in this life.
+    /// The agreed time, if a witness has contributed to it since the agent started.
     witnessed: Option<Reading>,
-    /// It is not earlier than this.
+    /// A lower bound for the time.
     floor: Reading,
     /// When the agent started.
     began: Instant,
-    /// Since when a master commands it.
+    /// Since when the agent has had a session.
     joined: Option<Instant>,
     is_trusted: bool,
 }
@@ -54,7 +54,7 @@ fn is_near(one: Timestamp, other: Timestamp) -> bool {
 }
 
 impl Clock {
-    /// Of an agent that starts, and once knew that it was so late.
+    /// `known` is the latest time in the checkpoint log.
     pub fn new(now: Instant, known: Timestamp) -> Clock {
         let reading = |time| Reading { at: now, time };
         Clock {
@@ -68,12 +68,12 @@ impl Clock {
         }
     }
 
-    /// What the machine's own clock says.
+    /// The time on the machine's own clock.
     pub fn own(&self, now: Instant) -> Timestamp {
         self.own.by(now)
     }
 
-    /// The same if it is trusted, and else the best that is known.
+    /// The machine's time if it is trusted, and otherwise the best estimate.
     pub fn best(&self, now: Instant) -> Timestamp {
         match self.is_trusted {
             true => self.own(now),
@@ -90,26 +90,25 @@ impl Clock {
         self.is_trusted
     }
 
-    /// Whether anybody has said in this life what time it is.
     pub fn is_witnessed(&self) -> bool {
         self.witnessed.is_some()
     }
 
-    /// Until when no run is to begin, as a witness may yet say that the clock has leapt ahead. Times that were
-    /// taken do not come again. It is at least as late as `known`.
+    /// Until when runs must wait for a witness, because the clock may have jumped ahead and a claimed time never
+    /// repeats. `known` is another lower bound for the time.
     pub fn doubted_until(&self, now: Instant, known: Timestamp) -> Option<Instant> {
         let until = self.began + limits::WITNESS_WAIT;
         let has_leapt = self.own(now) > self.floor.by(now).max(known) + limits::CLOCK_LEAP;
         (now < until && self.witnessed.is_none() && has_leapt).then_some(until)
     }
 
-    /// The machine's own clock is read.
+    /// Takes a reading of the machine's clock.
     pub fn read(&mut self, now: Instant, time: Timestamp, company: Company) {
         self.own = Reading { at: now, time };
         self.judge(now, company);
     }
 
-    /// That of another member is.
+    /// Takes a sample of another member's clock.
     pub fn hear(&mut self, now: Instant, node: NodeId, time: Timestamp, company: Company) {
         self.witnesses.retain(|(other, _)| *other != node);
         if self.witnesses.len() >= limits::WITNESSES {
@@ -119,7 +118,7 @@ impl Clock {
         self.judge(now, company);
     }
 
-    /// Jobs go by the best time: it will not be earlier, once witnesses had their chance to say otherwise.
+    /// Raises the lower bound to the time that jobs are using, once witnesses have had time to contradict it.
     pub fn rely(&mut self, now: Instant) {
         if now.since(self.began) >= limits::WITNESS_WAIT {
             let time = self.best(now).max(self.floor.by(now));
@@ -127,7 +126,7 @@ impl Clock {
         }
     }
 
-    /// Masters count once there was time to hear a clock beside them.
+    /// A session counts only after a clock sample has had time to arrive.
     fn settled(&mut self, now: Instant, company: Company) -> Company {
         self.joined = (company == Company::Masters).then(|| self.joined.unwrap_or(now));
         match self.joined {
@@ -152,8 +151,8 @@ impl Clock {
             .filter(is_possible)
             .chain(others.clone());
         let side = |one: &Timestamp| all.clone().filter(|other| is_near(*one, *other)).count();
-        // Of those with as many on their side the earliest wins, as times that were taken do not come again; but
-        // not the clock in question against that of its master.
+        // The earliest time wins a tie, because a claimed time never repeats. With a session, the agent's own clock
+        // loses it.
         let yields = |one: &Timestamp| company == Company::Masters && *one == own;
         let winner = all
             .clone()
@@ -173,13 +172,13 @@ impl Clock {
         }
     }
 
-    /// How long it is until that time, by the best that is known.
+    /// The wait until `time`, by the best estimate.
     pub fn until(&self, now: Instant, time: Timestamp) -> Duration {
         let ahead = time.as_nanos().saturating_sub(self.best(now).as_nanos());
         Duration::from_nanos(u64::try_from(ahead).unwrap_or(0))
     }
 
-    /// What time it was when the machine's own clock said that.
+    /// Converts a time of the machine's clock to the best estimate.
     pub fn corrected(&self, now: Instant, own: Timestamp) -> Timestamp {
         let off = (self.best(now).as_nanos()).saturating_sub(self.own(now).as_nanos());
         Timestamp::from_nanos(own.as_nanos().saturating_add(off))
@@ -197,7 +196,7 @@ mod tests {
         Timestamp::from_nanos(seconds * 1_000_000_000)
     }
 
-    /// Whether a clock is trusted, and the best time, after the own one and then these were read.
+    /// Returns the trust and the best estimate after these readings.
     fn judged(own: i64, others: &[i64], company: Company) -> (bool, Timestamp) {
         let now = Instant::ZERO + limits::WITNESS_WAIT;
         let mut clock = Clock::new(now, time(KNOWN));
@@ -220,13 +219,13 @@ mod tests {
             (0, &[0, 0, later], CutOff, false, later),
             (later, &[0, 0], CutOff, true, later),
             (far, &[later], CutOff, false, later),
-            // One other is not enough to take times that may not have come.
+            // One witness is not enough to claim times that may be in the future.
             (later, &[far], CutOff, true, later),
             (later, &[far, later, later], CutOff, true, later),
             (later, &[far, far], CutOff, false, far),
             (later, &[far], Masters, false, far),
             (later, &[later + 9, far], CutOff, true, later),
-            // What it knew was wrong.
+            // The recorded time was wrong.
             (7, &[8], Masters, true, 7),
             (7, &[], Masters, true, 7),
             (later, &[7, 7], Masters, false, 7),
@@ -267,7 +266,7 @@ mod tests {
             clock.corrected(at(200), time(KNOWN * 5 - 1)),
             time(KNOWN + 199)
         );
-        // A session is there sooner than the time of its master.
+        // A session opens before its master's clock sample arrives.
         clock.read(at(250), time(KNOWN * 5), Masters);
         assert!(!clock.is_trusted());
         clock.read(at(300), time(KNOWN + 301), CutOff);

@@ -1,36 +1,35 @@
-//! What the agent machine is given at its start, and why it may refuse to.
+//! The arguments of [`crate::Agent::new`].
 
 use shoal_api::local::Calendar;
 use shoal_api::{AgentInfo, Generation, Plants};
 
 use crate::record::{BootId, Record};
 
-/// Fixed for one life of the agent.
+/// Settings that are fixed until the agent restarts.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// What it is and has.
+    /// Its identity, resources and attributes.
     pub info: AgentInfo,
-    /// Its life.
+    /// Increases with each start of the agent.
     pub generation: Generation,
-    /// The life of the kernel under it.
+    /// The current boot of the machine.
     pub boot: BootId,
-    /// For everything that is left to chance: update ids, containers, waits. Must differ between two
-    /// lives of one agent.
+    /// Seeds update ids, local launch numbers and jitter. It must differ between generations of one agent.
     pub seed: u64,
-    /// How much it lends of what its tasks hold and do not use; nothing without it.
+    /// The share of allocated but unused resources to offer as revocable. `None` disables oversubscription.
     pub lends: Option<Share>,
-    /// Deliberate defects, for the simulator's teeth; none in a real node.
+    /// The simulator's injected bugs; none in a real node.
     pub plants: Plants,
-    /// When jobs are due that it runs by itself.
+    /// Evaluates the schedules of local jobs.
     pub calendar: Calendar,
 }
 
-/// A part in hundredths, 1 to 100.
+/// A percentage from 1 to 100.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share(u8);
 
 impl Share {
-    /// So many hundredths; `None` for nothing and for more than all.
+    /// `None` outside that range.
     pub fn new(hundredths: u8) -> Option<Share> {
         (1..=100).contains(&hundredths).then_some(Share(hundredths))
     }
@@ -41,7 +40,7 @@ impl Share {
     }
 }
 
-/// What the agent's disk held at its start.
+/// The checkpoint log at the agent's start.
 #[derive(Clone, Debug, Default)]
 pub struct Recovered {
     /// All records, in order.

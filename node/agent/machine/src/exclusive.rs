@@ -233,7 +233,7 @@ impl Agent {
         )
     }
 
-    /// Ends the waits of tasks that should no longer start.
+    /// Ends the waits of tasks that must not start, or that need no lease.
     fn cancel_waits(&mut self) {
         for task in Vec::from_iter(self.exclusive.waiting.keys().cloned()) {
             let Some(runtime) = self

@@ -1,8 +1,7 @@
-//! Executors of frameworks: what they are told, what they say, and what their end means for their tasks.
+//! Serves the executor API, and ends an executor's tasks with it.
 //!
-//! An executor is a task with a process; the tasks that it runs have none. It is believed about its own tasks
-//! only, and about each only until that has ended. What it reports goes the way of every update: on disk, then
-//! acknowledged and sent. Source: facts 11 and 14.
+//! A custom executor is a task with a process, and the tasks that it *hosts* have none. It may report only on its own
+//! live tasks. Its updates are checkpointed, and then acknowledged and forwarded. Source: Mesos.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -31,21 +30,20 @@ use crate::updates::Minted;
 /// An executor that has not ended.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Executor {
-    /// Its stream.
     stream: Option<RequestNumber>,
-    /// It had one in this life of the agent.
+    /// Whether it has subscribed since the agent started.
     was_here: bool,
-    /// It was started in an earlier life of the agent.
+    /// Whether a previous generation of the agent started it.
     inherited: bool,
     /// Its tasks that have not ended, in the order of their launches.
     pub tasks: BTreeMap<LaunchIndex, TaskKey>,
-    /// What of its groups has not arrived, by the first launch of each.
+    /// The incomplete task groups, by the first launch of each.
     pub missing: BTreeMap<LaunchIndex, Missing>,
-    /// The agent ends it for this.
+    /// Why the agent is killing it.
     fault: Option<Reason>,
 }
 
-/// An update that its executor is to be told of once it is on disk.
+/// An acknowledgement that waits for its update to be on disk.
 #[derive(Clone, Debug)]
 struct Receipt {
     ticket: Ticket,
@@ -57,13 +55,13 @@ struct Receipt {
 /// All executors that have not ended.
 ///
 /// # Invariants
-/// - each task of the book that has not ended and has a host is among the tasks of that one.
+/// - Each live task with an executor is listed under that executor.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Executors {
     all: BTreeMap<TaskKey, Executor>,
     /// In order of ticket.
     receipts: VecDeque<Receipt>,
-    /// Those of whom an update was refused: they tell it again only when they subscribe once more.
+    /// The executors whose update was refused. They resend it only when they resubscribe.
     refused: BTreeSet<TaskKey>,
 }
 
@@ -73,7 +71,6 @@ impl Executors {
         !self.receipts.is_empty()
     }
 
-    /// Those of a book.
     pub fn recovered(book: &Book) -> Executors {
         let mut executors = Executors::default();
         let live = book.tasks.iter().filter(|(_, task)| !task.is_ended());
@@ -86,7 +83,7 @@ impl Executors {
         executors
     }
 
-    /// Takes a task in, if it is an executor or has one.
+    /// Registers a task if it is an executor or has one.
     pub fn add(&mut self, key: &TaskKey, assignment: &Assignment) {
         if key.task.is_executor() {
             self.all.entry(key.clone()).or_default();
@@ -113,7 +110,7 @@ impl Executors {
 }
 
 impl Agent {
-    /// A command to run a task of an executor; its fence has been checked.
+    /// Launches or rejects a task of a custom executor. The fence has been checked.
     pub(crate) fn launch_hosted(
         &mut self,
         fence: Fence,
@@ -145,7 +142,7 @@ impl Agent {
         self.hold(&key);
     }
 
-    /// What the processes of an executor may use: what it holds, and what its tasks do.
+    /// The resources of an executor and its tasks together.
     pub(crate) fn holds(&self, task: &TaskKey) -> Resources {
         let mut sum = self.book.tasks[task].assignment.spec.resources.clone();
         let own = self.executors.all.get(task);
@@ -157,7 +154,7 @@ impl Agent {
         sum
     }
 
-    /// What the processes of a task may use at most; those of an executor with all that its tasks may.
+    /// A task's hard limits. An executor's include those of its tasks.
     pub(crate) fn limits(&self, task: &TaskKey) -> ResourceLimits {
         let spec = |task: &TaskKey| &*self.book.tasks[task].assignment.spec;
         let own = self.executors.all.get(task);
@@ -165,7 +162,7 @@ impl Agent {
         ResourceLimits::together(std::iter::once(task).chain(hosted).map(spec))
     }
 
-    /// Something came to an executor, or left it.
+    /// Updates the limits of a task's executor, if that is running.
     fn hold(&mut self, task: &TaskKey) {
         let executor = self.book.tasks[task].assignment.process();
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
@@ -179,7 +176,7 @@ impl Agent {
         }
     }
 
-    /// Why an executor runs nothing more, or nothing more of a group, as the update that says so.
+    /// Counts a task's arrival. Returns its terminal update if its executor is stopping or its group has failed.
     pub(crate) fn host_refusal(&mut self, assignment: &Assignment) -> Option<Minted> {
         let host = assignment.host()?;
         let group = assignment.spec.host().and_then(|host| host.group);
@@ -196,7 +193,7 @@ impl Agent {
         })
     }
 
-    /// Does for a task without a process what waited for its launch or its kill to be on disk.
+    /// Delivers a hosted task's launch or kill once it is on disk.
     pub(crate) fn advance_hosted(&mut self, task: &TaskKey) {
         let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
@@ -221,14 +218,14 @@ impl Agent {
         }
     }
 
-    /// Ends a task that its executor never heard of; of a group all of them.
+    /// Ends a task that never reached its executor, and the rest of its group.
     pub(crate) fn end_undelivered(&mut self, task: &TaskKey) {
         let assignment = Arc::clone(&self.book.tasks[task].assignment);
         self.end_unlaunched(task);
         self.end_group(&assignment);
     }
 
-    /// Ends what arrived of a group that never reaches its executor.
+    /// Ends the received tasks of a group that cannot be delivered.
     fn end_group(&mut self, assignment: &Assignment) {
         let Some(host) = assignment.host() else {
             return;
@@ -258,7 +255,7 @@ impl Agent {
         self.output(Output::ToExecutor { stream, event });
     }
 
-    /// Hands a task to its executor if that is there; a group once all of it is.
+    /// Delivers a task if its executor is subscribed. A group is delivered only when it is complete.
     fn hand_over(&mut self, task: &TaskKey) {
         let assignment = Arc::clone(&self.book.tasks[task].assignment);
         let host = assignment.host().expect("a task without a process has one");
@@ -288,7 +285,7 @@ impl Agent {
         runtime.stage = Stage::Running;
     }
 
-    /// An executor is about to be started: none of its tasks ever reached one.
+    /// Marks the recovered tasks of an executor that is about to start as undelivered.
     pub(crate) fn begin_executor(&mut self, executor: &TaskKey) {
         let Some(own) = self.executors.all.get_mut(executor) else {
             return;
@@ -302,7 +299,7 @@ impl Agent {
         }
     }
 
-    /// An executor's process runs: it has a while to subscribe.
+    /// Starts the subscription timeout of an executor whose process runs.
     pub(crate) fn expect_executor(&mut self, executor: &TaskKey, before: Stage) {
         if !executor.task.is_executor() {
             return;
@@ -312,7 +309,7 @@ impl Agent {
             Stage::Writing | Stage::Asked => limits::EXECUTOR_THERE,
             Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => return,
         };
-        // More may have come while it was being started.
+        // More tasks may have arrived while it started.
         self.hold(executor);
         if self.executors.stream_of(executor).is_none() {
             let at = self.now + wait;
@@ -327,7 +324,7 @@ impl Agent {
             return;
         };
         if is_stand_in {
-            // What has not come by now never will.
+            // The missing tasks will not arrive.
             own.missing.clear();
             self.settle_stand_in(executor);
             return;
@@ -359,7 +356,6 @@ impl Agent {
         found.map(|(key, standing)| (key, standing.container))
     }
 
-    /// Something that an executor wants.
     pub(crate) fn executor_request(&mut self, request: ExecutorRequest) {
         let ExecutorRequest {
             number,
@@ -423,7 +419,7 @@ impl Agent {
         }
     }
 
-    /// A framework says something to an executor; if that is not there, it is lost.
+    /// Forwards a framework's message. It is dropped if the executor is not subscribed.
     pub(crate) fn framework_says(&mut self, words: Words) {
         let of = |key: &TaskKey| {
             key.framework == words.framework && key.task.executor() == words.executor
@@ -439,7 +435,7 @@ impl Agent {
         }
     }
 
-    /// An executor has a stream, which takes the place of an older one.
+    /// Opens an executor's event stream, which replaces any older one.
     fn subscribed(
         &mut self,
         executor: &TaskKey,
@@ -468,7 +464,7 @@ impl Agent {
         let Some(own) = self.executors.all.get(executor) else {
             return;
         };
-        // Before anything is handed over, which makes a whole group look as if it had been told before.
+        // Partition first, because delivering one task marks its whole group as delivered.
         let is_new = |task: &TaskKey| self.runtime[task].stage == Stage::Asked;
         let (new, told): (Vec<TaskKey>, Vec<TaskKey>) =
             own.tasks.values().cloned().partition(is_new);
@@ -480,7 +476,7 @@ impl Agent {
         }
     }
 
-    /// Goes on with a task that an executor was told of before it subscribed once more.
+    /// Reconciles a delivered task with an executor that has resubscribed.
     fn resume(&mut self, task: &TaskKey, known: &BTreeSet<TaskId>) {
         let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
@@ -492,7 +488,7 @@ impl Agent {
                 }
                 let silent = self.book.tasks[task].state() == TaskState::Staging;
                 if silent && !known.contains(&task.task) {
-                    // Whether it ever reached the executor nobody knows: it must not run twice.
+                    // It may have reached the executor, and must not run twice.
                     let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
                         .because(Reason::AgentRestarted)
                         .saying("Task was lost on its way to the executor");
@@ -505,7 +501,7 @@ impl Agent {
         }
     }
 
-    /// Tells an executor once more to end a task, also by the word of an earlier life.
+    /// Repeats a kill that is on disk, including a recovered one.
     fn kill_again(&mut self, task: &TaskKey, written: Ticket) {
         let standing = self.book.tasks[task].kill;
         let kill = self.runtime[task].kill;
@@ -522,8 +518,7 @@ impl Agent {
         }
     }
 
-    /// An executor reports a task's state. What it says of others', or of one that has ended, is acknowledged
-    /// and forgotten.
+    /// Handles an executor's status update. One about a foreign or terminal task is acknowledged and dropped.
     fn told(&mut self, executor: &TaskKey, update: ExecutorUpdate) {
         let key = |launch| TaskKey {
             framework: executor.framework.clone(),
@@ -566,7 +561,8 @@ impl Agent {
         }
     }
 
-    /// Tells executors which of their updates are on disk.
+    /// Acknowledges the updates that are on disk. Once none is left, disconnects the refused executors so that they
+    /// resend.
     pub(crate) fn acknowledge_executors(&mut self) {
         while let Some(receipt) = self.executors.receipts.front() {
             if receipt.ticket > self.written {
@@ -588,7 +584,7 @@ impl Agent {
         }
     }
 
-    /// Asks an executor to end; false if it cannot be asked.
+    /// Sends SHUTDOWN. Returns `false` unless the task is a subscribed executor.
     pub(crate) fn dismiss(&mut self, executor: &TaskKey) -> bool {
         let stream = self.executors.stream_of(executor);
         if let Some(stream) = stream {
@@ -597,8 +593,7 @@ impl Agent {
         stream.is_some()
     }
 
-    /// An executor is about to be said to have ended: before that its tasks are, so that no crash leaves any
-    /// behind.
+    /// Ends an executor's tasks before the executor itself, so that a crash cannot orphan them.
     pub(crate) fn end_tasks_of(&mut self, executor: &TaskKey, end: &Minted) {
         let Some(own) = self.executors.all.remove(executor) else {
             return;
@@ -633,7 +628,7 @@ impl Agent {
             return;
         }
         self.hold(task);
-        // Nobody needs an executor whose first tasks were killed before it was there.
+        // An executor is not needed if all its tasks were killed before it subscribed.
         if needless && self.book.tasks[&host].kill.is_none() {
             self.kill(self.book.fence, &host, None, Saying::Nothing);
         }

@@ -54,7 +54,6 @@ enum Phase {
 }
 
 impl Follower {
-    /// Those of a book.
     pub fn recovered(book: &Book) -> BTreeMap<TaskKey, Follower> {
         let all = book.tasks.iter();
         all.filter_map(|(key, it)| Some((key.clone(), Follower::of(&it.launched.spec)?)))
@@ -288,7 +287,7 @@ impl Agent {
         })
     }
 
-    /// The process of a task has ended or could not start. Returns whether the task is now parked.
+    /// Handles an exit or a failed start. Returns whether it has parked the task.
     pub(crate) fn park_if_overridden(&mut self, task: &TaskKey) -> bool {
         if !self.followers.contains_key(task) || self.book.tasks[task].kill.is_some() {
             return false;
@@ -301,7 +300,8 @@ impl Agent {
         parks
     }
 
-    /// Ends a task that is not restarted. A failed one stays until a master hears of it, if it can be rolled back.
+    /// Ends a task that is not restarted. If a failed one can be rolled back, it stays until the ledger confirms the
+    /// failure.
     pub(crate) fn end_or_keep_for_rollback(&mut self, task: &TaskKey, end: Minted) {
         let has_previous = self
             .followers

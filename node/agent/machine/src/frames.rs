@@ -1,31 +1,27 @@
-//! The checkpoint log as bytes: frames of records, each whole or not there.
+//! The byte format of the checkpoint log: checksummed frames of records. The shell owns the file.
 //!
-//! A frame is one append and one sync. Before its body it has its length, a sum of the body and a sum
-//! of both, so that a frame which a crash tore is told from one that was damaged later: nothing whole
-//! can follow a torn frame, as the next one is written only once the last is on disk. What deliberately
-//! does not live here: files, and who may write them.
+//! A frame is one append and one sync. Its header has the body's length, the body's CRC, and a CRC of both. A frame is
+//! written only after the previous one is on disk, so an invalid frame is a torn write if no valid one follows, and
+//! corruption otherwise.
 
 use thiserror::Error;
 
 use crate::limits;
 use crate::record::Record;
 
-/// What a checkpoint log begins with.
+/// The first bytes of a checkpoint log.
 pub const MAGIC: &[u8; 8] = b"shoalcp1";
 const HEADER: usize = 12;
 
 /// Why bytes are not a checkpoint log that can be continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FramesError {
-    /// They do not begin as one, or an intact frame holds a record that this build cannot decode.
+    /// The magic is wrong, or an intact frame holds a record that this build cannot decode.
     #[error("not a checkpoint log of this version")]
     Unknown,
-    /// Something that was on disk is not what was written.
+    /// Synced data is corrupt or missing.
     #[error("damaged at byte {offset}")]
-    Damaged {
-        /// Where.
-        offset: usize,
-    },
+    Damaged { offset: usize },
 }
 
 /// Collects records into frames.
@@ -53,22 +49,21 @@ impl Frames {
         }
     }
 
-    /// Whether there is nothing.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Bytes.
+    /// In bytes.
     pub fn len(&self) -> usize {
         self.bytes.len()
     }
 
-    /// Whether there is so much that it should be written.
+    /// Whether a full frame is ready to be written.
     pub fn is_long(&self) -> bool {
         self.bytes.len() >= limits::FRAME_BYTES
     }
 
-    /// The frames so far.
+    /// Closes the open frame, and drains the buffer.
     pub fn take(&mut self) -> Vec<u8> {
         self.close();
         std::mem::take(&mut self.bytes)
@@ -85,7 +80,7 @@ impl Frames {
     }
 }
 
-/// The first of whole frames that follow each other, and the rest of them.
+/// Splits the first frame from a sequence of complete frames.
 ///
 /// # Panics
 /// If the bytes are not what [`Frames::take`] gave.
@@ -94,12 +89,11 @@ pub fn split_first(frames: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(frames.split_at(HEADER + u32::from_le_bytes(*length) as usize))
 }
 
-/// All records of a log, the magic in front, and where its last whole frame ends: what follows was torn
-/// by a crash and is to be cut. `synced` is how long the log is known to have been on disk, 0 if that is
-/// not known.
+/// Returns the records of a log, and the end of its last complete frame. The caller truncates the torn tail after it.
+/// `synced` is the length that is known to have reached the disk, or 0.
 ///
 /// # Errors
-/// [`FramesError`]; nothing of it may be relied on then.
+/// After a [`FramesError`], no part of the log is reliable.
 pub fn read(bytes: &[u8], synced: u64) -> Result<(Vec<Record>, usize), FramesError> {
     if (bytes.len() as u64) < synced {
         let offset = bytes.len();

@@ -1,9 +1,8 @@
-//! Tasks that were launched as one, and the executor that the agent stands for itself.
+//! Task groups, and Mesos' default executor.
 //!
-//! A group reaches an executor whole or not at all. Where the framework brings no program for its executor
-//! (Mesos' default executor), the tasks have processes of their own, and the agent does the rest: a task that
-//! does not finish well takes its group along, and the executor ends once all that it had has ended.
-//! Source: facts 12.5.
+//! A custom executor receives a group whole or not at all. An executor without a command is a *default executor*, which
+//! the agent implements itself: each task has its own process, a task that does not succeed kills its group, and the
+//! executor ends after its last task. Source: Mesos.
 
 use shoal_api::executor::Group;
 use shoal_api::task::{Assignment, Exit};
@@ -16,16 +15,16 @@ use crate::process::{Saying, Stage};
 use crate::timer::Timer;
 use crate::updates::Minted;
 
-/// Those of a group that have not arrived.
+/// The tasks of a group that have not arrived.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Missing {
     count: u32,
-    /// One of it has ended, so that the others must not begin.
+    /// A member has failed, so they must not start.
     broken: bool,
 }
 
 impl Agent {
-    /// A task of a group arrives; whether it may not begin.
+    /// Counts the arrival of a group's task. Returns whether the group has failed already.
     pub(crate) fn joins_broken(&mut self, host: &TaskKey, group: Option<Group>) -> bool {
         let (Some(group), Some(own)) = (group, self.executors.of_mut(host)) else {
             return false;
@@ -44,13 +43,13 @@ impl Agent {
         broken
     }
 
-    /// What is missing has a while to arrive.
+    /// Starts the timeout for a default executor's missing tasks.
     fn expect_group(&mut self, host: &TaskKey) {
         let at = self.now + limits::EXECUTOR_THERE;
         self.timers.set(Timer::Executor(host.clone()), at);
     }
 
-    /// A task is turned away: if it is of a group, the others must not go on without it.
+    /// Kills the rest of a rejected task's group.
     pub(crate) fn lacks(&mut self, assignment: &Assignment) {
         let group = assignment.spec.host().and_then(|host| host.group);
         let Some(host) = assignment.host().filter(|_| group.is_some()) else {
@@ -78,7 +77,7 @@ impl Agent {
         members.map(|(_, key)| key.clone()).collect()
     }
 
-    /// One of a group ended otherwise than well: those that have not arrived must not begin.
+    /// Marks a group as failed, so that its missing tasks do not start.
     pub(crate) fn break_group(&mut self, host: &TaskKey, group: Option<Group>) {
         let own = self.executors.of_mut(host);
         if let (Some(Group { first, .. }), Some(own)) = (group, own)
@@ -88,13 +87,13 @@ impl Agent {
         }
     }
 
-    /// Whether it is an executor without a program of its own.
+    /// Whether a task is an executor without a command.
     pub(crate) fn is_stand_in(&self, task: &TaskKey) -> bool {
         let without = |standing: &Standing| standing.assignment.spec.command.is_none();
         task.task.is_executor() && self.book.tasks.get(task).is_some_and(without)
     }
 
-    /// The volumes that the executor of a task has for all of its tasks, if the agent is that.
+    /// The volumes of a task's default executor.
     pub(crate) fn host_volumes(&self, task: &TaskKey) -> Resources {
         let host = self.book.tasks[task].assignment.host();
         let host = host.filter(|host| self.is_stand_in(host));
@@ -108,7 +107,7 @@ impl Agent {
         })
     }
 
-    /// The agent is that executor from here on, perhaps again.
+    /// Starts or recovers a default executor.
     pub(crate) fn stand_in(&mut self, executor: &TaskKey) {
         let runtime = self.runtime.get_mut(executor);
         runtime.expect("each task has a runtime").stage = Stage::Running;
@@ -119,7 +118,7 @@ impl Agent {
         }
     }
 
-    /// An executor that the agent stands for is to end: all its tasks are, each in its own time.
+    /// Kills the tasks of a default executor, each with its own grace period.
     pub(crate) fn end_stand_in(&mut self, executor: &TaskKey) {
         let own = self.executors.of(executor);
         let tasks = own.into_iter().flat_map(|own| own.tasks.values());
@@ -130,7 +129,7 @@ impl Agent {
         self.settle_stand_in(executor);
     }
 
-    /// Ends an executor that the agent stands for if nothing is left of it. What has not arrived is waited for.
+    /// Ends a default executor without tasks. Unless it was killed, it first waits for missing ones.
     pub(crate) fn settle_stand_in(&mut self, executor: &TaskKey) {
         let Some(own) = self.executors.of(executor) else {
             return;
@@ -147,7 +146,7 @@ impl Agent {
         self.end(executor, minted);
     }
 
-    /// A task of an executor that the agent stands for has ended.
+    /// Handles the end of a default executor's task.
     pub(crate) fn left_stand_in(&mut self, task: &TaskKey, executor: &TaskKey) {
         let standing = &self.book.tasks[task];
         let group = standing.assignment.spec.host().and_then(|host| host.group);

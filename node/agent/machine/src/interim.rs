@@ -28,7 +28,7 @@ type Definition = [Arc<Assignment>];
 /// The interim tasks, and the launches that wait for them.
 #[derive(Debug)]
 pub(crate) struct Interim {
-    /// Those in the book.
+    /// Those in the store.
     tasks: BTreeSet<TaskKey>,
     /// At most [`limits::TASKS`], in the order of their arrival.
     deferred: Vec<(Fence, Arc<Assignment>)>,

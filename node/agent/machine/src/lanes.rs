@@ -1,7 +1,7 @@
 //! Connects the worker of lanes to the agent's tasks.
 //!
-//! A lane's pin is a task without a process. A lane task is launched by the agent itself, and is otherwise an
-//! ordinary task that masters never hear of. It stays in the book until its result is acknowledged.
+//! A lane's pin is a task without a process. The agent launches a lane task itself, and never reports it to masters. It
+//! is otherwise an ordinary task, and stays in the store until its result is acknowledged.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub(crate) struct Lanes {
 }
 
 impl Lanes {
-    /// Recovers the lane tasks of a book. Pins follow when the keeper has reported.
+    /// Recovers the lane tasks. Pins follow when the keeper has reported.
     pub fn recovered(now: Instant, book: &Book, dice: Dice, plants: Plants) -> Lanes {
         let mut worker = Worker::new(now, dice, plants);
         for (task, standing) in book.tasks.iter().filter(|(task, _)| is_lane_task(task)) {

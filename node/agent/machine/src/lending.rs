@@ -1,9 +1,9 @@
-//! What the agent lends: processors and memory that its tasks hold and, as measured, do not use.
+//! Oversubscription: offers allocated but unused CPU and memory as revocable resources.
 //!
-//! A task counts with the most that it used lately. A part of what all of them leave is lent, as revocable
-//! resources. Who borrowed has to go, the newest first, as soon as that and what the others use is more than
-//! the agent has. A task that is new counts with all that it holds until it was measured for long enough, so
-//! that whoever starts finds room. What deliberately does not live here: measuring, which the driver does.
+//! A task counts with its recent peak usage, which the shell measures. The agent offers a share of the slack. When
+//! revocable allocations and the other tasks' usage exceed its capacity, it preempts revocable tasks, the newest first.
+//! A new task counts with its whole allocation until it has been measured for one window, so it always has room to
+//! start.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::port::{Output, Use};
 use crate::process::{Saying, Stage};
 use crate::record::Record;
 
-/// Processors and memory, in thousandths.
+/// CPUs and MB of memory, in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Load([i64; 2]);
 
@@ -39,14 +39,14 @@ impl Load {
         self.with(other, i64::saturating_sub)
     }
 
-    /// Whether both have something of one kind.
+    /// Whether both are positive for the same resource.
     fn meets(self, other: Load) -> bool {
         let mut both = self.0.iter().zip(other.0);
         both.any(|(own, other)| *own > 0 && other > 0)
     }
 }
 
-/// The use of one task: the most of it in the window that is open, and in the one before.
+/// A task's peak usage in the current window and in the previous one.
 #[derive(Clone, Copy, Debug)]
 struct Meter {
     read: Instant,
@@ -54,7 +54,7 @@ struct Meter {
     opened: Instant,
     most: Load,
     before: Option<Load>,
-    /// It ran before this life of the agent measured anything.
+    /// The task was in the first sample after the agent started.
     inherited: bool,
 }
 
@@ -72,7 +72,7 @@ impl Meter {
 
     fn read(self, now: Instant, used: &Use) -> Meter {
         let passed = now.since(self.read).as_nanos().max(1);
-        // Processes that ended take their time along.
+        // The total falls when a process exits.
         let worked = used.cpu_time.saturating_sub(self.cpu_time).as_nanos();
         let cpus = i64::try_from((worked * 1_000).div_ceil(passed)).unwrap_or(i64::MAX);
         let load = Load([cpus, memory(used)]);
@@ -99,27 +99,27 @@ fn memory(used: &Use) -> i64 {
     i64::try_from(thousandths).unwrap_or(i64::MAX)
 }
 
-/// What is measured, and what was said of it.
+/// Combines Mesos' resource estimator and QoS controller.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lending {
-    /// Of tasks that run.
+    /// One for each task in the latest sample.
     meters: BTreeMap<TaskKey, Meter>,
-    /// Something was measured in this life.
+    /// Whether a sample has arrived.
     begun: bool,
     lent: Resources,
-    /// Not before then more is lent.
+    /// The earliest time at which the estimate may rise.
     more_at: Instant,
-    /// A master was told of something in this life.
+    /// Whether the estimate has changed since the agent started.
     told: bool,
 }
 
 impl Lending {
-    /// How much is lent, what is out of it included.
+    /// The revocable total, including the allocated part.
     pub fn lent(&self) -> &Resources {
         &self.lent
     }
 
-    /// Whether no more is borrowed than is lent.
+    /// Whether the estimate covers these revocable allocations.
     pub fn covers(&self, borrowed: &Resources) -> bool {
         borrowed.iter().all(|resource| match resource.value {
             Value::Scalar(amount) => amount <= self.lent.scalar(&resource.name),
@@ -142,19 +142,19 @@ impl Lending {
     }
 }
 
-/// How what tasks hold stands to what they use.
+/// Compares allocations with usage.
 #[derive(Debug)]
 struct Balance {
-    /// Held and not used by tasks that are known well enough.
+    /// Allocated but unused by the tasks that were measured for a full window.
     spare: Load,
-    /// What is left for those who borrowed.
+    /// The capacity that is left for revocable tasks.
     room: Load,
-    /// Who they are, the newest first.
+    /// Those tasks, the newest first.
     borrowers: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
 }
 
 impl Agent {
-    /// Whether a task has processors that are others' in the first place.
+    /// Whether a task has revocable CPUs.
     pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
         self.book.tasks.get(task).is_some_and(|standing| {
             let resources = &standing.assignment.spec.resources;
@@ -162,7 +162,7 @@ impl Agent {
         })
     }
 
-    /// The processes of tasks were measured: what is lent follows, and who has to go.
+    /// Takes a usage sample, preempts tasks if necessary, and updates the estimate.
     pub(crate) fn measured(&mut self, tasks: &[(TaskKey, Use)]) {
         let Some(share) = self.config.lends else {
             return;
@@ -228,7 +228,7 @@ impl Agent {
             }
             missing = missing.less(*held);
             let runtime = &self.runtime[task];
-            // One that has not begun so far has to go at the next look.
+            // A task that has not started is preempted after a later sample.
             if runtime.stage != Stage::Running || runtime.kill.is_some() {
                 continue;
             }
@@ -245,7 +245,7 @@ impl Agent {
         }
     }
 
-    /// Tells the master how much is lent, unless nothing ever was in this life.
+    /// Sends the estimate, unless it has always been empty.
     pub(crate) fn tell_lent(&mut self) {
         let Some(connection) = self.session.open() else {
             return;

@@ -1,17 +1,15 @@
-//! The agent: a machine that keeps a session with a master, runs what it is told to, and reports.
+//! The agent's state machine: keeps a session with a master, runs its tasks and reports their status.
 //!
-//! What lives here is every decision of an agent: whom to dial, which command is too old, what must be
-//! on disk before a process starts or a word is said, which state an exit means, when to send again.
-//! What deliberately does not: sockets, files, processes, clocks and dice. The driver in `node` does
-//! what [`Output`] asks and answers with [`Input`]; the simulator does the same with its own network,
-//! disk and processes.
+//! This crate makes every decision of an agent, and uses no sockets, files, processes, clocks or entropy. The shell
+//! executes each [`Output`] and answers with an [`Input`]. The simulator does the same with a simulated network, disk
+//! and keeper.
 //!
-//! # Rules that hold at every step
-//! - a task's process is asked for only once its launch is on disk, and never again once it ran, unless the task asks
-//!   for that and no master hears of its end, or it is a standby;
-//! - an update is sent only once it is on disk, and until the ledger has it;
-//! - a command with a fence below the highest one obeyed changes nothing;
-//! - absence never ends a task: only an explicit kill does.
+//! # Invariants
+//! - A process starts only after its task's launch is on disk. A task gets another process only for an offline
+//!   restart, a supervised sidecar, a standby's takeover or a local command.
+//! - A status update is sent only after it is on disk, and is resent until the ledger has it.
+//! - A command whose fence is below the highest accepted one changes nothing.
+//! - A task's absence from a list never kills it. Only an explicit kill does.
 
 mod advice;
 mod book;

@@ -1,12 +1,11 @@
-//! Jobs that this agent runs by itself, whether or not a master can be reached.
+//! Local jobs, which the agent schedules whether or not a master is reachable.
 //!
-//! It has such a job by a task without a process, its pin (see `shoal_api::local`). Each time of the job is taken
-//! once and in order, by what is written down for it: the launch of a run, or the word that there is none. How far
-//! the agent is stands in the newest of these, so that a crash neither loses a time nor runs one twice. A run that is
-//! over is told of by an update of the pin, and that record takes the run out of the book: there is none between the
-//! two.
+//! The agent holds such a job through its *pin*, a task without a process (see `shoal_api::local`). It claims each
+//! scheduled time once and in order, by recording either a run's launch or a report that the time was skipped. The
+//! newest of those records has the job's progress, so a crash neither loses nor repeats a time. A finished run is
+//! reported in an update of the pin, and the same record removes the run from the store.
 //!
-//! What deliberately does not live here: the calendar, which needs time zone data ([`shoal_api::local::Calendar`]).
+//! The shell supplies the [`shoal_api::local::Calendar`], which needs time zone data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,18 +32,18 @@ use crate::turn::Grant;
 use crate::updates::Minted;
 use crate::view::TaskView;
 
-/// Launches of an agent's own have this bit, which the ledger's numbers do not reach.
+/// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
 const OWN_LAUNCH: u64 = 1 << 63;
 
-/// The jobs that this agent runs by itself.
+/// The active runs of local jobs.
 ///
 /// # Invariants
-/// - a job has one run at a time, which is in the book until it was told of.
+/// - A job has at most one run, which stays in the store until it is reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pins {
     /// The run of each pin that has one.
     pub runs: BTreeMap<TaskKey, TaskKey>,
-    /// Those that were held for the clock, until the times of that while are taken.
+    /// The pins that an untrusted clock has paused, until the times that they missed are claimed.
     held: BTreeSet<TaskKey>,
     /// The pins of site jobs.
     pub holdings: BTreeMap<TaskKey, Holding>,
@@ -53,7 +52,6 @@ pub(crate) struct Pins {
 }
 
 impl Pins {
-    /// Those of a book.
     pub fn recovered(book: &Book) -> Pins {
         let runs = book.tasks.iter().filter_map(|(key, standing)| {
             let run = standing.assignment.spec.local_run()?;
@@ -66,22 +64,22 @@ impl Pins {
     }
 }
 
-/// What follows for a job.
+/// The result of one scheduling step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     /// There is more to do at once.
     More,
     /// Nothing before that time, unless its run ends.
     Wait(Option<Timestamp>),
-    /// Its times are over.
+    /// The schedule is exhausted.
     Over,
 }
 
-/// Whether a time that is due waits for the run that is there, and is not left out.
+/// Whether a due time waits for the active run. Otherwise it is skipped.
 fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
     match job.overlap {
         Overlap::Queue | Overlap::Replace | Overlap::Allow => true,
-        // Times that are made up for run one after the other.
+        // Catch-up runs are sequential.
         Overlap::Skip => {
             let is_late = at.is_some_and(|at| at + limits::ON_TIME < now);
             job.catch_up == CatchUp::All && is_late
@@ -89,10 +87,10 @@ fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
     }
 }
 
-/// Why there is no run for a time that came during another one.
+/// The message for a time that was skipped because of an active run.
 const HELD: &str = "the previous run had not ended";
 
-/// Why there is none for one that came while nothing ran.
+/// The message for a time that was skipped without an active run.
 fn why(result: LocalResult) -> &'static str {
     match result {
         LocalResult::Missed => "the agent could not start it in time",
@@ -103,16 +101,16 @@ fn why(result: LocalResult) -> &'static str {
     }
 }
 
-/// When a run began, if its updates say so.
+/// When a run's process started, if it did.
 fn began(standing: &Standing) -> Option<Timestamp> {
     let mut updates = standing.pending.iter();
     let began = updates.find(|update| update.state == TaskState::Running);
     began.map(|update| update.timestamp)
 }
 
-/// The attempt that follows a failure, if one does.
+/// The retry after a failure, if any is left.
 fn again(job: &JobSpec, run: &LocalRun, ended: Timestamp) -> Option<Again> {
-    // The wait is at its longest after so many already.
+    // The backoff has reached its maximum after 1,000 attempts.
     let waits =
         (0..=run.attempt.min(1_000)).fold(Duration::ZERO, |last, _| job.retry_wait.after(last));
     (run.attempt < job.retries).then(|| Again {
@@ -130,8 +128,7 @@ impl Agent {
             || self.is_lane_pin(task)
     }
 
-    /// What the processes of a task may use, where that is not what the task holds itself: of an executor its tasks'
-    /// share, too, of a run what its pin holds.
+    /// See [`Spawn::holds`].
     pub(crate) fn granted(&self, task: &TaskKey) -> Option<Resources> {
         if let Some(run) = self.book.tasks[task].assignment.spec.local_run() {
             let pin = self.book.tasks.get(&run.pin)?;
@@ -141,7 +138,7 @@ impl Agent {
         holds.or_else(|| self.slot_of(task))
     }
 
-    /// The agent has a job from here on, or goes on with it after a restart.
+    /// Activates a new or recovered pin.
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
         let runtime = self.runtime.get_mut(pin);
         runtime.expect("each task has a runtime").stage = Stage::Running;
@@ -163,8 +160,7 @@ impl Agent {
         }
     }
 
-    /// The agent is to give a job up. It takes no more times; the run that is there has the grace of that to end by
-    /// itself.
+    /// Stops scheduling a killed pin's job. An active run may finish within the kill's grace period.
     pub(crate) fn end_pin(&mut self, pin: &TaskKey) {
         if self.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
@@ -189,7 +185,7 @@ impl Agent {
         self.end(pin, minted);
     }
 
-    /// Ends the run of a job, if there is one, as any task.
+    /// Kills a job's active run, if it has one.
     pub(crate) fn end_run_of(&mut self, pin: &TaskKey) {
         let Some(run) = self.pins.runs.get(pin).cloned() else {
             return;
@@ -200,7 +196,7 @@ impl Agent {
         }
     }
 
-    /// Something changed that concerns all jobs: the clock, or the room on the disk.
+    /// Evaluates every local job, such as after a change of the clock or of the disk's state.
     pub(crate) fn look_at_jobs(&mut self) {
         let pins = self.book.tasks.keys().filter(|task| self.is_pin(task));
         let pins: Vec<TaskKey> = pins.cloned().collect();
@@ -209,7 +205,7 @@ impl Agent {
         }
     }
 
-    /// Whether runs of a job may begin. Without room on the disk none could be written down.
+    /// Whether a job may start runs. Each run needs a writable disk for its record.
     pub(crate) fn may_begin(&self, pin: &TaskKey) -> bool {
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
         let standing = self.book.tasks.get(pin);
@@ -222,7 +218,7 @@ impl Agent {
             && standing.is_some_and(is_wanted)
     }
 
-    /// Does what is due of a job, and comes back for what is next.
+    /// Handles a job's due times, and sets its timer.
     pub(crate) fn look_at_job(&mut self, pin: &TaskKey) {
         self.timers.stop(&Timer::Job(pin.clone()));
         if !self.may_begin(pin) {
@@ -237,14 +233,14 @@ impl Agent {
             return;
         }
         self.note_time();
-        // Nobody tells when the clock is set. Where no master is known, nothing else may happen for long.
+        // No event announces a clock change, and an agent without masters may be idle for long, so it polls.
         let look = self.now + limits::CLOCK_LOOK;
         if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
             self.pins.held.insert(pin.clone());
             self.timers.set(Timer::Job(pin.clone()), look);
             return;
         }
-        // Other tasks have their turn between so many times.
+        // A long backlog is handled in batches, so that it does not block other work.
         let mut wake = self.now + limits::TIMES_AGAIN;
         for _ in 0..limits::TIMES_AT_ONCE {
             let grant = self.take_turn(pin, &job);
@@ -272,7 +268,7 @@ impl Agent {
         self.timers.set(Timer::Job(pin.clone()), wake.min(look));
     }
 
-    /// Writes down what time it is, every now and then.
+    /// Records the wall-clock time once per [`limits::TIME_NOTED`].
     fn note_time(&mut self) {
         self.clock.rely(self.now);
         let time = self.clock.best(self.now);
@@ -284,25 +280,25 @@ impl Agent {
         }
     }
 
-    /// How far this agent is with a job: by what was written down last.
+    /// A job's progress in its newest record.
     pub(crate) fn stored_progress(&self, pin: &TaskKey) -> Progress {
         let told = self.book.tasks[pin].progress().unwrap_or_default();
         let run = self.pins.runs.get(pin);
         let run = run.and_then(|run| self.book.tasks[run].assignment.spec.local_run());
         match run {
-            // Times that are left out while a run goes on come after it.
+            // Times that were skipped during a run are later than that run's.
             Some(run) if run.progress.taken >= told.taken => run.progress,
             Some(_) | None => told,
         }
     }
 
-    /// Does the next thing about a job. A site job has a `grant`, which limits the times that it may take.
+    /// Takes one scheduling step. A site job has a `grant`, which limits the times that it may claim.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
         let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));
         let run = self.pins.runs.get(pin);
         let runs = run.is_some();
         if run.is_some_and(|run| self.book.tasks[run].is_ended()) {
-            // It is told of once its end is on disk, and that leads back here.
+            // `settle_run` evaluates the job again once the run's end is on disk.
             return Next::Wait(None);
         }
         let again = progress.again.filter(|_| !runs);
@@ -353,7 +349,7 @@ impl Agent {
         Next::More
     }
 
-    /// Times that have no run.
+    /// Reports times that get no run.
     fn leave_out(
         &mut self,
         pin: &TaskKey,
@@ -383,7 +379,7 @@ impl Agent {
         self.mint(pin, minted);
     }
 
-    /// A run begins once this is on disk, as any task does.
+    /// Records a run's launch. Like any task, it starts once that is on disk.
     pub(crate) fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
         let assignment = self.assign_run(pin, which, progress);
         let key = assignment.key.clone();
@@ -404,7 +400,7 @@ impl Agent {
         runtime.launched = ticket;
     }
 
-    /// A run as a task: what the pin says, under an id of its own, and without resources, which the pin holds.
+    /// A run's assignment: the pin's, with its own id and without resources, which the pin holds.
     fn assign_run(
         &mut self,
         pin: &TaskKey,
@@ -449,7 +445,7 @@ impl Agent {
         }
     }
 
-    /// Tells of a run that is over, once its end is on disk, and goes on with its job.
+    /// Reports a finished run once its end is on disk, and continues its job.
     pub(crate) fn settle_run(&mut self, task: &TaskKey) {
         let Some(standing) = self.book.tasks.get(task) else {
             return;
@@ -473,7 +469,7 @@ impl Agent {
         let holder = self.book.tasks.get(pin).filter(|pin| !pin.is_ended());
         let holder = holder.and_then(|pin| Some((pin.assignment.spec.local_job()?, pin.kill)));
         let Some((job, kill)) = holder else {
-            // There is nobody left who could tell of it.
+            // Only a live pin can report it.
             self.pins.runs.remove(pin);
             self.forget(self.book.fence, task);
             return;

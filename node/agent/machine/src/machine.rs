@@ -1,4 +1,5 @@
-//! The agent machine: its state, its step, and the order between disk and deed.
+//! [`Agent`] dispatches each input to the parts that own the state. Its submodules hold the steps that span several
+//! parts.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,12 +32,12 @@ use crate::timer::{Timer, Timers};
 use crate::updates::Tombstone;
 use crate::view::TaskView;
 
-/// Counts for whoever exports them; all only rise.
+/// Monotonic counters, which the shell exports as metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Tasks taken in.
+    /// Launches accepted.
     pub launched: u64,
-    /// Launches answered with an update that the task will not run.
+    /// Launches rejected with a terminal update.
     pub refused: u64,
     /// Commands with a fence that was too low.
     pub stale: u64,
@@ -44,17 +45,17 @@ pub struct Counters {
     pub updates_sent: u64,
     /// Updates sent again.
     pub updates_resent: u64,
-    /// Connections asked for.
+    /// Connection attempts.
     pub dials: u64,
     /// Sessions opened.
     pub sessions: u64,
     /// Processes that the keeper knows and this agent does not.
     pub strays: u64,
-    /// Messages that made no sense at that point and were ignored.
+    /// Unexpected messages.
     pub ignored: u64,
-    /// Tasks that had to give back what they borrowed.
+    /// Tasks preempted from revocable resources.
     pub preempted: u64,
-    /// Messages between frameworks and executors that were passed on.
+    /// Messages forwarded between frameworks and executors.
     pub words: u64,
     /// Processes that were restarted within their task.
     pub restarted: u64,
@@ -62,13 +63,11 @@ pub struct Counters {
     pub leases_expired: u64,
 }
 
-/// One agent.
+/// The state machine of one agent.
 ///
 /// # Invariants
-/// - `runtime` has an entry for exactly the tasks of the book;
-/// - `allocated` is what the tasks of the book that have not ended hold, `running` is their number;
-/// - a ticket is never given twice, and `written` never falls;
-/// - no [`Output::Spawn`] before the task's launch and its first update are written, no update sent before it is.
+/// - `tasks` has an entry for exactly the tasks in `store`.
+/// - No [`Output::Spawn`] precedes the write of the task's launch and first update.
 #[derive(Debug)]
 pub struct Agent {
     pub(crate) config: Config,
@@ -89,7 +88,7 @@ pub struct Agent {
     pub(crate) timers: Timers,
     pub(crate) counters: Counters,
     pub(crate) reads: usize,
-    /// It was told that it is gone for ever: its tasks end, then it does.
+    /// Set once the agent is marked gone or evicted. It then kills its tasks and exits.
     pub(crate) gone: Option<SessionRefusal>,
     /// The cluster revoked this node.
     pub(crate) evicted: bool,
@@ -124,19 +123,19 @@ pub struct Agent {
     outputs: VecDeque<Output>,
 }
 
-/// Whether the keeper has said what it knows.
+/// The state of the connection to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keeper {
-    /// Not since the start: the agent does not know what it runs, and says nothing to anyone.
+    /// The keeper has not listed its processes since the agent started. The agent contacts no other node until it has.
     Unheard,
-    /// Not since the connection to it broke.
+    /// The connection broke, and no new list has arrived.
     Lost,
-    /// Yes, and it tells of every change.
+    /// The keeper has listed its processes, and reports every change.
     Known,
 }
 
 impl Agent {
-    /// An agent that has what its disk held. It dials nobody before the keeper has been heard.
+    /// Recovers an agent from its checkpoint log. It dials no master before [`KeeperEvent::Listed`].
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
         let mut book = Book::replay(&recovered.records);
         if config.plants.has(Plant::ForgetTimes) {
@@ -199,11 +198,11 @@ impl Agent {
         }
     }
 
-    /// Takes one input in. `now` never falls.
+    /// Handles one input. `now` must not decrease.
     pub fn step(&mut self, now: Instant, input: Input) {
         assert!(now >= self.now, "agent: time went back to {now}");
         self.now = now;
-        // Before it is looked at what is due: a job is so by the clock as it is set.
+        // The clock is updated before timers fire, because it decides whether a job is due.
         if let Input::Calendar(time) = input {
             self.set_clock(|clock, company| clock.read(now, time, company));
         }
@@ -295,7 +294,7 @@ impl Agent {
         self.leave(restarting);
     }
 
-    /// Says that the agent has stopped, or is gone, once nothing is left to do before that.
+    /// Emits [`Output::Stopped`] or [`Output::Fatal`] once the remaining work is done.
     fn end_if_over(&mut self) {
         let all_written = self.written == self.last;
         if self.stopping && !self.stopped && all_written {
@@ -314,12 +313,12 @@ impl Agent {
         }
     }
 
-    /// What is to be done next.
+    /// The next action for the shell.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
 
-    /// When to come back with [`Input::Wake`] at the latest, and with [`Input::Calendar`] before that.
+    /// The latest time for the next [`Input::Wake`], which an [`Input::Calendar`] should precede.
     pub fn next_deadline(&self) -> Option<Instant> {
         if self.stopping {
             return None;
@@ -327,13 +326,13 @@ impl Agent {
         self.timers.next()
     }
 
-    /// Records that stand for all records given out so far: a shorter log. Those that are still to be
-    /// polled may follow them, as replaying a record twice changes nothing.
+    /// A snapshot that can replace the checkpoint log. Records that have not been polled may follow it, because replay
+    /// is idempotent.
     pub fn image(&self) -> Vec<Record> {
         self.book.image()
     }
 
-    /// What was counted so far.
+    /// The counts since the agent started.
     pub fn counters(&self) -> Counters {
         self.counters
     }
@@ -343,7 +342,7 @@ impl Agent {
         self.book.bound.map(|(_, agent)| agent)
     }
 
-    /// Whether a master commands it.
+    /// Whether a session is open.
     pub fn is_connected(&self) -> bool {
         self.session.open().is_some()
     }
@@ -362,7 +361,7 @@ impl Agent {
         Some((&standing.assignment, standing.container))
     }
 
-    /// What was said last of a task that is not forgotten, for people.
+    /// The message of a task's latest status update.
     pub fn last_message(&self, task: &TaskKey) -> Option<&str> {
         Some(&self.book.tasks.get(task)?.latest()?.message)
     }
@@ -374,8 +373,8 @@ impl Agent {
         has_image.then_some(standing.container)
     }
 
-    /// Every task that has not ended and has a sandbox of its own, in order of key; with what it may use where its
-    /// processes do the work of other tasks, too.
+    /// The live tasks with a sandbox of their own, in order of key. The third item is as in
+    /// [`Spawn::holds`](crate::Spawn::holds).
     pub fn running_tasks(
         &self,
     ) -> impl Iterator<Item = (&Arc<Assignment>, ContainerId, Option<Resources>)> {
@@ -391,12 +390,12 @@ impl Agent {
         })
     }
 
-    /// Whether it can write to its disk; otherwise it takes no new task.
+    /// Whether the disk is writable. If it is not, launches are rejected.
     pub fn room(&self) -> Room {
         self.room
     }
 
-    /// Whether its clock is neither before the last time that it knew, nor far from those of other members.
+    /// Whether the wall clock is neither before the last known time nor far from the clocks of other members.
     pub fn trusts_clock(&self) -> bool {
         self.clock.is_trusted()
     }
@@ -406,7 +405,7 @@ impl Agent {
         self.running
     }
 
-    /// What tasks that have not ended hold.
+    /// The resources of the tasks that have not ended.
     pub fn allocated(&self) -> &Resources {
         &self.allocated
     }
@@ -419,12 +418,12 @@ impl Agent {
         self.outputs.push_back(output);
     }
 
-    /// What the calendar says at this step.
+    /// The wall-clock time of this step.
     pub(crate) fn timestamp(&self) -> Timestamp {
         self.clock.own(self.now)
     }
 
-    /// Something is learned of the time: then what was to come at a time may come at another moment.
+    /// Applies a clock sample. Reschedules local jobs if the time jumped or the trust in it changed.
     fn set_clock(&mut self, learn: impl FnOnce(&mut Clock, Company)) {
         let company = match self.is_connected() {
             true => Company::Masters,
@@ -440,7 +439,7 @@ impl Agent {
         }
     }
 
-    /// Changes the book, and asks for the record to be written.
+    /// Applies a record, and requests its write.
     pub(crate) fn record(&mut self, record: Record) -> Ticket {
         self.book.apply(&record);
         self.last = Ticket(self.last.0 + 1);
@@ -451,7 +450,7 @@ impl Agent {
         self.last
     }
 
-    /// Has [`Agent::advance`] look at a task once this ticket is written.
+    /// Queues a task to be advanced once this ticket is written.
     pub(crate) fn wait_for(&mut self, ticket: Ticket, task: &TaskKey) {
         self.waiting.insert(ticket, task.clone());
     }
@@ -486,7 +485,7 @@ impl Agent {
         self.last
     }
 
-    /// Does for a task what waited for the disk.
+    /// Continues a task's work that waited for a write.
     pub(crate) fn advance(&mut self, task: &TaskKey) {
         if self.is_stopping() {
             return;
@@ -525,7 +524,7 @@ impl Agent {
         }
     }
 
-    /// Looks for a master, now that it is known what runs; not with less than that needs.
+    /// Dials a master after recovery, unless the running tasks need more resources than the agent has.
     fn begin(&mut self) {
         let (total, held) = (&self.config.info.resources, self.held_by_live_tasks());
         if total.contains(&held) {

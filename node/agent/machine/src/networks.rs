@@ -16,14 +16,13 @@ impl Agent {
         }
     }
 
-    /// The networks that a task has for itself, with its addresses in them.
+    /// A task's container networks, with its addresses in them.
     pub fn networks_of(&self, task: &TaskKey) -> &[Joined] {
         let runtime = self.runtime.get(task);
         runtime.map_or(&[], |runtime| &runtime.networks)
     }
 
-    /// The source of an update with what is part of all that follows once it is known: what checks found, and where the
-    /// task is.
+    /// Adds the check results and the addresses, which every update repeats once they are known.
     pub(crate) fn complete(&self, task: &TaskKey, source: Source) -> Source {
         let findings = match source {
             Source::Executor => self.findings(task),
@@ -37,7 +36,7 @@ impl Agent {
             | Source::Process(_) => return source,
         };
         let networks = match &self.runtime[task].networks[..] {
-            // An earlier life of the agent may have said it.
+            // The task may have joined before the agent restarted.
             [] => self.book.tasks[task]
                 .latest()
                 .map_or(&[][..], |latest| latest.source.networks()),

@@ -47,7 +47,7 @@ impl Book {
         standing.restart = restart;
     }
 
-    /// The records of overrides in an image. They follow those of the tasks.
+    /// The records of overrides in a snapshot. They follow those of the tasks.
     pub fn override_records(&self) -> impl Iterator<Item = Record> {
         let followed = self.tasks.iter().filter_map(|(task, it)| {
             let is_rolled_back = !Arc::ptr_eq(&it.assignment, &it.launched);

@@ -1,4 +1,4 @@
-//! What goes into the agent machine and what comes out of it.
+//! The inputs and outputs of the state machine.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,79 +21,64 @@ use shoal_api::{
 use crate::callers::{ExecutorAnswer, ExecutorEvent, ExecutorRequest, RequestNumber};
 use crate::record::{Record, Ticket};
 
-/// One connection to a master, numbered by the machine; never used again.
+/// Identifies a connection to a master. The state machine assigns it, and never reuses it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConnectionId(pub u64);
 
-/// What the agent machine is told.
+/// An event from the shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Input {
     /// The deadline that [`crate::Agent::next_deadline`] named has passed.
     Wake,
-    /// What the calendar says at this step; between two of these it runs as the monotonic clock does.
-    /// Given at the start and then as often as the driver likes.
+    /// A reading of the wall clock, given at the start and then at any rate. The monotonic clock advances it in
+    /// between.
     Calendar(Timestamp),
-    /// What the clock of another member says at this step.
+    /// A sample of another member's wall clock.
     Witness {
-        /// Whose.
         node: NodeId,
-        /// What.
         time: Timestamp,
     },
-    /// The peer addresses of all masters known, the home master first. Replaces what was said before.
+    /// The peer addresses of all known masters, the home master first. Replaces the previous list.
     Masters(Vec<HostPort>),
-    /// A connection asked for by [`Output::Dial`] is there.
+    /// An [`Output::Dial`] has succeeded.
     Connected {
-        /// Which.
         connection: ConnectionId,
     },
     /// A connection could not be made, or it broke.
     Disconnected {
-        /// Which.
         connection: ConnectionId,
-        /// For people.
         why: Arc<str>,
     },
-    /// A master said something.
+    /// A message from a master.
     Message {
-        /// On which connection.
         connection: ConnectionId,
-        /// What.
         message: MasterMessage,
     },
-    /// The keeper said something.
     Keeper(KeeperEvent),
-    /// An executor of a framework wants something; [`Output::Answer`] follows.
+    /// A call of the executor API; [`Output::Answer`] follows.
     Executor(ExecutorRequest),
     /// The connection of a subscribed executor is gone.
     ExecutorGone(RequestNumber),
     /// All records up to this ticket are on disk.
     Checkpointed {
-        /// The highest ticket that is.
         ticket: Ticket,
     },
-    /// Whether sandboxes and records can be written; at the start they can. Records that were given out wait
-    /// for room and are written then.
+    /// Whether sandboxes and records can be written, as is assumed at the start. The shell holds records until they
+    /// can.
     Room(Room),
-    /// What the processes of tasks use, every few seconds; one that is left out could not be measured. Not
-    /// needed by an agent that lends nothing.
+    /// The usage of each task that could be measured, every few seconds. Only oversubscription needs it.
     Measured(Vec<(TaskKey, Use)>),
-    /// A running task takes more of the disk than it has.
+    /// A running task exceeds its disk quota.
     DiskExceeded {
-        /// Which.
         task: TaskKey,
-        /// What it may take, in the unit of the resource `disk`.
+        /// In the unit of the resource `disk`.
         quota: Amount,
-        /// For people.
         why: Arc<str>,
     },
-    /// A running task listens on a port of the agent's that it does not have.
+    /// A running task listens on one of the agent's ports that is not allocated to it.
     PortTaken {
-        /// Which.
         task: TaskKey,
-        /// The port.
         port: u16,
-        /// For people.
         why: Arc<str>,
     },
     /// The likely cause if the process of a task exits with an error. It is added to the message of that exit.
@@ -103,52 +88,41 @@ pub enum Input {
         /// The cause and its fix.
         text: Arc<str>,
     },
-    /// A task is in networks of its own; said before the keeper says that it runs.
+    /// A task has joined container networks. Precedes the keeper's report that it runs.
     Joined {
-        /// Which.
         task: TaskKey,
-        /// Where it is found.
+        /// With its addresses.
         networks: Vec<Joined>,
     },
-    /// A task's processes have used this; said before the keeper says that they have ended.
+    /// The total usage of a task's processes. Precedes the keeper's report of their exit.
     Used {
-        /// Which.
         task: TaskKey,
-        /// What.
         used: Box<Used>,
     },
     /// The answer to [`Output::Probe`].
     Probed {
-        /// Of which task.
         task: TaskKey,
-        /// By which check.
         kind: CheckKind,
-        /// The result; none if it took too long.
+        /// Empty after a timeout.
         found: Found,
         /// The reason for a bad result, or a warning about a good one. May be empty.
         why: Arc<str>,
     },
     /// The answer to [`Output::Probe`] if the agent could not run the check. It says nothing about the task.
     NotProbed {
-        /// The task.
         task: TaskKey,
-        /// The check.
         kind: CheckKind,
     },
     /// The settings of the `HEALTHCHECK` of a task's image. It precedes each result of that check.
     ImageHealth {
-        /// The task.
         task: TaskKey,
-        /// The check.
         kind: CheckKind,
-        /// The settings.
         timing: crate::image::HealthTiming,
     },
     /// The answer to [`Output::PostStart`].
     PostStarted(TaskKey, Timestamp, Result<(), Arc<str>>),
     /// The answer to [`Output::PreStop`], whether or not the hook succeeded.
     PreStopped {
-        /// The task.
         task: TaskKey,
     },
     /// The answer to [`Output::Prepare`].
@@ -160,9 +134,7 @@ pub enum Input {
     },
     /// A datagram of a note from another member of the site.
     Note {
-        /// The sender.
         from: NodeId,
-        /// The datagram.
         bytes: Bytes,
     },
     /// The nodes that gossip calls alive or suspect. Only the members of the agent's site matter.
@@ -171,11 +143,8 @@ pub enum Input {
     PortFaults(Vec<shoal_site::fault::Fault>),
     /// The answer to [`Output::ReadFile`].
     FileRead {
-        /// On which connection it was asked.
         connection: ConnectionId,
-        /// Of the request.
         request: u64,
-        /// The piece, or why not.
         piece: Result<FilePiece, FileError>,
     },
     /// The answer to [`Output::TrashVolume`], once the move is on disk.
@@ -188,7 +157,7 @@ pub enum Input {
     Evicted,
     /// The machine shuts down: stop all processes, until [`crate::Agent::is_ready_for_power_off`].
     MachineShutdown,
-    /// Stop: tasks keep running. [`Output::Stopped`] follows once everything said is on disk.
+    /// Stop the agent, and leave its tasks running. [`Output::Stopped`] follows once all records are on disk.
     Shutdown {
         /// Ask the master to keep the lease for that much longer, at most 60 s.
         restarting: Option<Duration>,
@@ -197,79 +166,58 @@ pub enum Input {
     Override(crate::OverrideInput),
 }
 
-/// What the processes of a task use.
+/// A usage sample of a task's processes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Use {
-    /// The time that they had of processors since the task began.
+    /// Cumulative since the task started.
     pub cpu_time: Duration,
-    /// The memory that they have.
     pub memory_bytes: u64,
 }
 
-/// What the keeper tells of the processes.
+/// A report from the keeper.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeeperEvent {
-    /// It cannot be reached; what was asked of it since the last answer may or may not have happened,
-    /// and what has not been handed to it by then never will be.
+    /// The connection broke. Unanswered requests may or may not have been executed, and unsent ones are dropped.
     Lost,
-    /// It is reached: everything that it knows. Every later change follows as [`KeeperEvent::Task`].
+    /// All processes, after each connect. Later changes follow as [`KeeperEvent::Task`].
     Listed(Vec<KeeperTask>),
-    /// One task's process changed; saying it again changes nothing.
+    /// One process changed. A duplicate has no effect.
     Task(KeeperTask),
 }
 
 /// A task as the keeper knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeeperTask {
-    /// Which.
     pub task: TaskKey,
-    /// How its process is.
     pub process: Process,
 }
 
-/// How a task's process is.
+/// The state of a task's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Process {
-    /// It runs.
-    Running {
-        /// Since when.
-        since: Timestamp,
-    },
-    /// It ended.
-    Ended {
-        /// How.
-        end: End,
-        /// When.
-        at: Timestamp,
-    },
-    /// It never ran.
-    NotStarted {
-        /// Why.
-        failure: Failure,
-        /// When that was known.
-        at: Timestamp,
-    },
+    Running { since: Timestamp },
+    Ended { end: End, at: Timestamp },
+    NotStarted { failure: Failure, at: Timestamp },
 }
 
 /// How a process ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum End {
-    /// As its parent saw it.
+    /// The status that its parent collected.
     Exit(Exit),
-    /// It is gone, and nobody saw how.
+    /// The exit status was lost.
     Unknown,
-    /// The kernel ended it for want of memory. In bytes.
+    /// The OOM killer ended it. Sizes are in bytes.
     OutOfMemory {
         /// The limit that it reached, or 0 if the host ran out of memory.
         limit: u64,
-        /// What it had at most.
+        /// Its peak usage.
         used: u64,
     },
-    /// Not well, after the kernel had refused it a process or a thread.
+    /// It failed after the kernel had refused it a process or a thread.
     OutOfProcesses {
-        /// How many it may have.
+        /// Processes and threads together.
         limit: u64,
-        /// As its parent saw it.
         exit: Exit,
     },
 }
@@ -277,102 +225,74 @@ pub enum End {
 /// Why a process never ran.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Failure {
-    /// The program could not be executed. As in Mesos, where this happens after RUNNING was said, it
-    /// looks like an exit with status 1; the cause is in the task's stderr.
+    /// The program could not be executed. As in Mesos, the task reports RUNNING and then an exit with status 1. The
+    /// cause is in its stderr.
     Exec(Arc<str>),
-    /// What it needs (its sandbox, its user) could not be had.
+    /// Its environment, such as its sandbox or its user, could not be prepared.
     Setup(Arc<str>),
 }
 
-/// What the agent machine wants done, in this order.
+/// An action for the shell. Outputs are executed in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Output {
     /// Open a connection; answer `Connected` or `Disconnected`.
     Dial {
-        /// Its number from here on.
         connection: ConnectionId,
         /// A master's peer address.
         to: HostPort,
     },
-    /// Close a connection after what was sent before; no `Disconnected` is expected.
-    Close {
-        /// Which.
-        connection: ConnectionId,
-    },
+    /// Flush and close a connection; no `Disconnected` is expected.
+    Close { connection: ConnectionId },
     /// Send a message; one that cannot be sent breaks the connection.
     Send {
-        /// On which connection.
         connection: ConnectionId,
-        /// What.
         message: AgentMessage,
     },
     /// Append a record; `Checkpointed` follows once it is on disk. Many may be written at once.
     Checkpoint {
         /// Rises by one from record to record.
         ticket: Ticket,
-        /// What.
         record: Record,
     },
-    /// A task with an image is to start once its launch is written: that may be got ready meanwhile, but no process. A
-    /// [`Output::Spawn`] or a [`Output::GiveUp`] follows.
+    /// A task with an image starts once its launch is written. The shell may prepare it meanwhile, but must start no
+    /// process. [`Output::Spawn`] or [`Output::GiveUp`] follows.
     Expect(Spawn),
-    /// Make the sandbox and have the keeper start the process; the keeper's answer follows as
-    /// [`KeeperEvent::Task`]. May be asked twice: a key that the keeper knows is not started again.
+    /// Create the sandbox and have the keeper start the process; [`KeeperEvent::Task`] follows. It is idempotent,
+    /// because the keeper does not start a key that it knows.
     Spawn(Spawn),
     /// Create a standby's sandbox, and get its image, files and secrets, but start no process. Answer `Prepared`. Each
     /// takeover is an [`Output::Spawn`] with [`Start::Again`].
     Prepare(Spawn),
     /// Send a datagram of at most 1,100 bytes to another member of the site. It may be lost.
-    Note {
-        /// The receiver.
-        to: NodeId,
-        /// The datagram.
-        bytes: Bytes,
-    },
-    /// What the processes of an executor may use is this from here on, as its tasks come and go.
+    Note { to: NodeId, bytes: Bytes },
+    /// Update an executor's resource limits after a task has joined or left it.
     Hold {
-        /// Which.
         executor: TaskKey,
-        /// All of it.
+        /// The total of the executor and its tasks.
         resources: Resources,
-        /// What they may use at most, where that is other.
+        /// The hard limits, where they differ from `resources`.
         limits: ResourceLimits,
     },
-    /// Nobody waits any more for what is done about a task: files that are being fetched for it, and looks
-    /// at it that are under way, are given up.
-    GiveUp {
-        /// Which.
-        task: TaskKey,
-    },
+    /// Cancel a task's downloads, checks and hooks in progress.
+    GiveUp { task: TaskKey },
     /// Have the keeper send a signal to all processes of the task.
-    Signal {
-        /// Which task.
-        task: TaskKey,
-        /// What.
-        signal: Signal,
-    },
+    Signal { task: TaskKey, signal: Signal },
     /// Have the keeper stop the task unless a later `Lease` arrives in time. It precedes each [`Output::Spawn`] of an
     /// exclusive task, and lasts until [`Output::Forget`].
     Lease {
-        /// The task.
         task: TaskKey,
         /// When it is killed. It receives TERM [`shoal_site::limits::LEASE_GRACE`] earlier.
         kill_at: shoal_api::Instant,
     },
-    /// The keeper may forget the task, and take it for a new one if it is asked for it again.
-    Forget {
-        /// Which.
-        task: TaskKey,
-    },
-    /// Look at a running task once; answer `Probed` or `NotProbed`, whatever becomes of it.
+    /// Have the keeper forget the task. A later spawn with this key starts a new process.
+    Forget { task: TaskKey },
+    /// Run a check once; always answer `Probed` or `NotProbed`.
     Probe {
-        /// Which task.
         task: TaskKey,
         /// Its sandbox.
         container: ContainerId,
-        /// All about it; it has a check of this kind.
+        /// It has a check of this kind.
         assignment: Arc<Assignment>,
-        /// By which check.
         kind: CheckKind,
     },
     /// Run the post-start hooks in the process that started at this time; answer `PostStarted` with the same time.
@@ -380,7 +300,6 @@ pub enum Output {
     PostStart(Arc<Assignment>, Timestamp),
     /// Run the pre-stop hook of a running task; answer `PreStopped`. [`Output::GiveUp`] kills the hook.
     PreStop {
-        /// The task.
         task: TaskKey,
         /// Its sandbox.
         container: ContainerId,
@@ -389,49 +308,44 @@ pub enum Output {
     },
     /// Move the data of a destroyed volume to the trash.
     TrashVolume(Box<OwnedVolume>, Disposal),
-    /// Remove the data of a volume that was destroyed, for good.
+    /// Permanently delete the data of a destroyed volume.
     RemoveVolume {
-        /// On what terms it was had.
+        /// Identifies the volume.
         terms: Arc<Terms>,
     },
     /// Read a piece of a file; answer `FileRead`.
     ReadFile {
-        /// On which connection it was asked.
         connection: ConnectionId,
-        /// What; its length and file name are within bounds.
+        /// Its length and file name have been validated.
         read: FileRead,
         /// Whether the task's process has ended, so that the file will not grow.
         complete: bool,
     },
     /// Answer a request of an executor.
     Answer {
-        /// Which.
         number: RequestNumber,
-        /// With what.
         answer: ExecutorAnswer,
     },
-    /// Tell an executor something.
+    /// Send an event to an executor.
     ToExecutor {
-        /// Which; by the number of its subscription.
+        /// The number of its SUBSCRIBE request.
         stream: RequestNumber,
-        /// What.
         event: ExecutorEvent,
     },
-    /// End an executor's stream after what was said on it before.
+    /// Flush and close an executor's event stream.
     HangUp {
-        /// By the number of the subscription.
+        /// The number of its SUBSCRIBE request.
         stream: RequestNumber,
     },
     /// An action on a stream from a placer of lane tasks.
     Lane(shoal_lanes::worker::Output),
-    /// Open a connection to a master, and answer what is asked there.
+    /// Open a connection to a master, and serve the requests that arrive on it.
     OpenTunnel(Tunnel),
-    /// The session's state changed, for whoever shows it.
+    /// The session's state changed.
     Session(SessionChange),
-    /// The agent can never work as it is configured, or is gone for ever and has ended what it ran: the
-    /// process should end with this message.
+    /// Exit with this error. The agent cannot work with its configuration, or is marked gone and has stopped its tasks.
     Fatal(SessionRefusal),
-    /// After [`Input::Shutdown`]: all is on disk and sent, nothing follows.
+    /// The last output after [`Input::Shutdown`]. Everything is written and sent.
     Stopped,
     /// The answer to a local command, or a request for a prefetch.
     Override(crate::OverrideOutput),
@@ -444,13 +358,14 @@ pub struct Spawn {
     pub task: TaskKey,
     /// Its sandbox.
     pub container: ContainerId,
-    /// All about it; it has a command.
+    /// It has a command.
     pub assignment: Arc<Assignment>,
-    /// What its processes may use, if it is an executor: what its tasks hold, too.
+    /// The resources for isolation, if they are not the task's own: an executor's include its tasks', and a local run
+    /// or a lane task uses its pin's.
     pub holds: Option<Resources>,
-    /// What they may use at most, where that is other.
+    /// The hard limits, where they differ from the resources.
     pub limits: ResourceLimits,
-    /// The volumes of its executor, if the agent is that: the task finds those that it shares.
+    /// The volumes of its default executor, which the task may share.
     pub host_volumes: Resources,
     /// Whether a process has run for it before.
     pub start: Start,
@@ -459,41 +374,31 @@ pub struct Spawn {
 /// Which of a task's processes is started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// The first.
     First,
-    /// A further one, while no master is reached, or a takeover. The sandbox is as the last one left it, and
-    /// nothing is fetched or pulled that is here.
+    /// A restart or a takeover. It reuses the sandbox, and downloads only what is missing.
     Again,
 }
 
 /// A signal that the agent sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Signal {
-    /// Please end.
     Term,
-    /// End.
     Kill,
 }
 
-/// What became of the session.
+/// A change of the session's state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionChange {
-    /// A master commands this agent.
+    /// A master has accepted the agent's hello.
     Opened {
-        /// On which connection.
         connection: ConnectionId,
-        /// Where that master is.
+        /// Its peer address.
         master: HostPort,
-        /// The cluster.
         cluster: ClusterId,
-        /// The agent's id.
         agent: AgentId,
     },
-    /// Nobody does.
-    Closed {
-        /// For people.
-        why: Arc<str>,
-    },
+    /// The agent has no master.
+    Closed { why: Arc<str> },
     /// A master did not open a session; another one is dialled.
     Refused(SessionRefusal),
 }

@@ -26,11 +26,11 @@ use crate::timer::Timer;
 use crate::updates::{Flight, Minted};
 use crate::view::TaskView;
 
-/// What is known of a task in this life of the agent only.
+/// The state of a task that is not checkpointed.
 #[derive(Clone, Debug)]
 pub(crate) struct Runtime {
     pub stage: Stage,
-    /// The launch, and that it is STARTING, are on disk once this is.
+    /// The record that must be on disk before the task starts.
     pub launched: Ticket,
     pub kill: Option<Kill>,
     pub post_start: Option<PostStart>,
@@ -39,33 +39,31 @@ pub(crate) struct Runtime {
     /// Updates minted in this life that may not be on disk: sequence and ticket, in order.
     pub unwritten: VecDeque<(u64, Ticket)>,
     pub flight: Option<Flight>,
-    /// An executor's process does its work.
+    /// See [`StoredTask::is_hosted`].
     pub hosted: bool,
-    /// Those that it has for itself.
+    /// The container networks that it has joined.
     pub networks: Vec<Joined>,
     pub advice: Option<Arc<str>>,
-    /// What its last process has used, if that has ended and was measured.
+    /// The total usage of its last process, if that has exited and was measured.
     pub used: Option<Box<Used>>,
-    /// What becomes of it if a master hears of it.
     pub held: Option<Box<Held>>,
-    /// Absent until its process has ended, and it has not.
+    /// Set by the first exit that leads to a restart.
     pub tries: Option<Box<Tries>>,
     /// It is a standby that becomes idle when its process has stopped.
     pub is_standing_down: bool,
 }
 
-/// How far a task's process is.
+/// The state of a task's process. A hosted task is `Asked` until it is delivered to its executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Its launch is not on disk.
     Writing,
-    /// From an earlier life: the keeper knows.
+    /// It was recovered from the log, and the keeper has not reported it yet.
     Recovered,
     /// The keeper was asked to start it.
     Asked,
-    /// It runs.
     Running,
-    /// It has ended, and is started again unless a master hears of that.
+    /// The task is held without a process, and may get another.
     Down,
     /// It is a standby without a process.
     Dormant,
@@ -73,14 +71,13 @@ pub(crate) enum Stage {
     Ended,
 }
 
-/// A kill on its way.
+/// A stop in progress.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Kill {
-    /// It is on disk once this is.
+    /// The record that must be on disk before the first signal.
     pub recorded: Ticket,
-    /// What its framework wants to hear before the end.
     pub saying: Saying,
-    /// What the kill asked for itself, in this life.
+    /// The request's explicit grace period. It is not checkpointed.
     pub given: Option<Duration>,
     /// When KILL follows.
     pub deadline: Instant,
@@ -93,7 +90,7 @@ pub(crate) struct Kill {
 }
 
 impl Kill {
-    /// One that waits for no record, and of which nobody hears.
+    /// A stop that waits for no record and reports no TASK_KILLING.
     pub fn quiet(deadline: Instant) -> Kill {
         Kill {
             recorded: Ticket(0),
@@ -107,10 +104,10 @@ impl Kill {
     }
 }
 
-/// What a framework wants to hear while its task is being killed.
+/// The updates that a framework gets for a kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Saying {
-    /// Only the end.
+    /// Only the terminal one.
     Nothing,
     /// TASK_KILLING, too.
     Killing,
@@ -128,7 +125,7 @@ impl Runtime {
         }
     }
 
-    /// Of a task that an executor is to run once its launch is on disk.
+    /// For a task of a custom executor.
     pub fn hosted(launched: Ticket) -> Runtime {
         Runtime {
             launched,
@@ -158,7 +155,7 @@ impl Runtime {
 }
 
 impl Agent {
-    /// A command to run a task; its fence has been checked.
+    /// Launches or rejects a task. The fence has been checked.
     pub(crate) fn launch(&mut self, fence: Fence, assignment: Arc<Assignment>) {
         let key = assignment.key.clone();
         if self.book.tasks.contains_key(&key) || self.tombstones.contains_key(&key) {
@@ -200,7 +197,7 @@ impl Agent {
                 self.executors.add(&key, &assignment);
                 self.site_tasks.add(&key, &assignment.spec);
                 self.add_follower(&assignment);
-                // One with an image has not begun before that is there. The ledger only notes that the agent has it.
+                // A task stays STAGING until its image is pulled. The ledger only notes that the agent has the task.
                 let state = match assignment.spec.image() {
                     None if !assignment.spec.is_standby() => TaskState::Starting,
                     Some(_) | None => TaskState::Staging,
@@ -219,7 +216,7 @@ impl Agent {
         }
     }
 
-    /// Why a task cannot run here, as the update that says so.
+    /// The terminal update for a task that cannot run here.
     pub(crate) fn refusal(&self, assignment: &Assignment) -> Option<Minted> {
         let minted = |state, reason, message: &str| {
             Some(
@@ -266,7 +263,7 @@ impl Agent {
         None
     }
 
-    /// A command to end a task; its fence has been checked.
+    /// Records a kill, which proceeds once it is on disk. The fence has been checked.
     pub(crate) fn kill(
         &mut self,
         fence: Fence,
@@ -297,9 +294,9 @@ impl Agent {
             Some(kill) => {
                 kill.deadline = kill.deadline.min(deadline);
                 kill.given = given;
-                // An executor hears of each.
+                // Every kill is forwarded to a custom executor.
                 kill.asked &= !runtime.hosted;
-                // A kill of an earlier life of the agent does not know what its framework wants.
+                // A recovered kill has lost this setting.
                 kill.saying = saying;
             }
             None => {
@@ -320,7 +317,7 @@ impl Agent {
         }
     }
 
-    /// Between TERM and KILL of a task, by a kill that may say.
+    /// The time between TERM and KILL: that of the request, else the task's, else the default.
     pub(crate) fn grace_of(&self, task: &TaskKey, given: Option<Duration>) -> Duration {
         let usual = match task.task.is_executor() {
             true => limits::SHUTDOWN_GRACE,
@@ -330,7 +327,7 @@ impl Agent {
         grace.unwrap_or(usual).min(limits::KILL_GRACE_MAX)
     }
 
-    /// Ends a task whose process was never asked for.
+    /// Ends a task that was killed before its process started.
     pub(crate) fn end_unlaunched(&mut self, task: &TaskKey) {
         let minted = Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
             .because(Reason::TaskKilledDuringLaunch)
@@ -338,7 +335,7 @@ impl Agent {
         self.end(task, minted);
     }
 
-    /// Does what waited for the launch or the kill to be on disk.
+    /// Continues a launch or a kill whose record may have reached the disk.
     pub(crate) fn advance_process(&mut self, task: &TaskKey) {
         let written = self.written;
         let Some(runtime) = self.runtime.get_mut(task) else {
@@ -384,10 +381,10 @@ impl Agent {
         }
     }
 
-    /// Whether something is done for a task while its launch is being written.
+    /// Whether the shell may prepare a task while its launch is being written.
     fn is_expected(&self, task: &TaskKey) -> bool {
         let has_image = self.book.tasks[task].assignment.spec.image().is_some();
-        // What an executor holds changes meanwhile, with each of its tasks.
+        // An executor's resources change meanwhile, with each of its tasks.
         let is_own = !self.runtime[task].hosted && !task.task.is_executor();
         has_image
             && is_own
@@ -411,7 +408,7 @@ impl Agent {
         }
     }
 
-    /// Has the preparations of a task end that was killed meanwhile.
+    /// Cancels the preparation of a task that has been killed.
     fn give_up(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
         let own = &self.book.tasks[task].assignment;
@@ -424,7 +421,7 @@ impl Agent {
         }
     }
 
-    /// Says KILLING and sends TERM to a running task once its kill is on disk, and sets the time of KILL.
+    /// Once a running task's kill is on disk: reports KILLING, runs the pre-stop steps, sends TERM and schedules KILL.
     fn terminate(&mut self, task: &TaskKey) {
         let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
@@ -461,7 +458,7 @@ impl Agent {
         self.timers.set(Timer::Kill(task.clone()), deadline);
     }
 
-    /// The grace of a kill is over.
+    /// Sends KILL after the grace period, and again until the process exits.
     pub(crate) fn kill_due(&mut self, task: &TaskKey) {
         if self.is_pin(task) {
             self.end_run_of(task);
@@ -483,7 +480,7 @@ impl Agent {
         self.timers.set(Timer::Kill(task.clone()), again);
     }
 
-    /// Compares what the keeper has with what should be.
+    /// Reconciles the stored tasks with the keeper's list of processes.
     pub(crate) fn listed(&mut self, tasks: Vec<KeeperTask>) {
         let rebooted = self.is_rebooted();
         let mut seen: BTreeMap<TaskKey, Process> =
@@ -496,7 +493,7 @@ impl Agent {
                 Some(Process::Ended {
                     end: End::Unknown, ..
                 }) if rebooted => self.lost_in_reboot(&key),
-                // A machine that is shut down asks everybody to end, and some do so well.
+                // A shutdown of the machine signals every process, and some then exit with status 0.
                 Some(Process::Ended { .. }) if rebooted && self.outlives_machine(&key) => {
                     self.lost_in_reboot(&key);
                 }
@@ -510,7 +507,7 @@ impl Agent {
                 }
                 None if self.is_pin(&key) => pins.push(key),
                 None if rebooted => self.lost_in_reboot(&key),
-                // Their executor's process tells.
+                // A hosted task follows its executor's process.
                 None if self.runtime[&key].hosted => {}
                 None if self.is_stand_in(&key) => {
                     if self.runtime[&key].stage == Stage::Recovered {
@@ -527,7 +524,7 @@ impl Agent {
             self.record(Record::Booted(self.config.boot));
         }
         self.shed_excess();
-        // Last, as it is known by then what became of their runs.
+        // Pins come last, because they need the outcomes of their runs.
         for pin in pins {
             if self.runtime[&pin].stage == Stage::Recovered {
                 self.begin_pin(&pin);
@@ -575,7 +572,7 @@ impl Agent {
     /// The keeper knows a task that the agent does not.
     fn stray(&mut self, task: &TaskKey, process: &Process) {
         match process {
-            // Nobody may end what no kill names; it is counted, and whoever watches must look.
+            // Only an explicit kill may stop a process. The counter alerts the operator.
             Process::Running { .. } => self.counters.strays += 1,
             Process::Ended { .. } | Process::NotStarted { .. } => {
                 self.output(Output::Forget { task: task.clone() });
@@ -604,7 +601,7 @@ impl Agent {
         self.end_or_hold(task, minted);
     }
 
-    /// What the keeper says of a task's process.
+    /// Handles the keeper's report about one process.
     pub(crate) fn observe(&mut self, task: &TaskKey, process: Process) {
         let Some(runtime) = self.runtime.get_mut(task) else {
             self.stray(task, &process);
@@ -612,7 +609,7 @@ impl Agent {
         };
         if runtime.stage == Stage::Ended {
             match process {
-                // The agent has said that it ended: it must not run.
+                // The task has a terminal state, so it must not run.
                 Process::Running { .. } => self.output(Output::Signal {
                     task: task.clone(),
                     signal: Signal::Kill,
@@ -641,7 +638,7 @@ impl Agent {
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
         runtime.used = None;
         if runtime.kill.is_none() {
-            // A kill of an earlier life of the agent: its grace begins again.
+            // The grace period of a recovered kill starts again.
             runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
         }
         let is_again = (runtime.tries.is_some() || was_parked) && before != Stage::Running;
@@ -654,7 +651,7 @@ impl Agent {
         self.terminate(task);
     }
 
-    /// Says RUNNING unless it was said.
+    /// Reports RUNNING, unless the task is RUNNING or KILLING already.
     pub(crate) fn say_running(&mut self, task: &TaskKey, since: Timestamp) {
         let state = self.book.tasks[task].state();
         if state != TaskState::Running && state != TaskState::Killing {
@@ -707,7 +704,7 @@ impl Agent {
                     .saying(&self.describe_exit(task, state, *exit))
                     .exiting(*exit)
             }
-            // Whoever is killed ends as he was told to, however that came about.
+            // A task with a pending kill ends as KILLED, whatever stopped its process.
             End::OutOfMemory { .. } if killed => {
                 let exit = Exit::Signal(9);
                 Minted::of(TaskState::Killed, Source::Executor, at)
@@ -748,7 +745,7 @@ impl Agent {
         }
     }
 
-    /// Ends a task: nothing follows for it but forgetting.
+    /// Reports a task's terminal state, and frees its resources.
     pub(crate) fn end(&mut self, task: &TaskKey, minted: Minted) {
         self.end_tasks_of(task, &minted);
         let is_unborn = matches!(self.runtime[task].stage, Stage::Writing | Stage::Asked);
@@ -773,14 +770,14 @@ impl Agent {
         self.left_executor(task);
     }
 
-    /// A command to forget a task; its fence has been checked.
+    /// Removes a task that has ended. The fence has been checked.
     pub(crate) fn forget(&mut self, fence: Fence, task: &TaskKey) {
         self.drop_tombstone(task);
         let Some(standing) = self.book.tasks.get(task) else {
             return;
         };
         if !standing.is_ended() {
-            // Absence never ends a task, and neither does this.
+            // Only a kill may end a task.
             self.counters.ignored += 1;
             return;
         }

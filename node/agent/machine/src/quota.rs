@@ -12,17 +12,16 @@ use crate::process::{Saying, Stage};
 use crate::record::Record;
 use crate::updates::Minted;
 
-/// What a task took that it does not have.
+/// A use of resources beyond a task's allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Excess {
-    /// More of the disk than this.
+    /// It exceeded this disk quota.
     Disk(Amount),
-    /// This port, on which it listens.
+    /// It listens on this port.
     Port(u16),
 }
 
 impl Excess {
-    /// What is written down of it.
     pub fn record(self, task: TaskKey, why: Arc<str>) -> Record {
         match self {
             Excess::Disk(quota) => Record::DiskExceeded { task, quota, why },
@@ -39,7 +38,7 @@ impl Excess {
 }
 
 impl Agent {
-    /// A task fails that was measured to take more than it has, without any grace: it goes on with that.
+    /// Kills a task that exceeds its allocation. It gets no grace period, during which the violation would continue.
     pub(crate) fn exceeded(&mut self, task: &TaskKey, excess: Excess, why: Arc<str>) {
         let runtime = self.runtime.get(task);
         // It may have ended since, or is about to.

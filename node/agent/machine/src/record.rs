@@ -1,4 +1,4 @@
-//! What the agent writes to its own disk before it acts, and how that is encoded.
+//! The records of the checkpoint log, and their encoding.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,110 +13,76 @@ use shoal_api::{
 use shoal_lanes::worker::is_lane_task;
 use thiserror::Error;
 
-/// One life of the machine's kernel; processes of another life are gone.
+/// Identifies one boot of the machine. No process survives a change of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BootId(pub u128);
 
-/// The number of a record; rises by one from record to record within one life of the agent.
+/// The sequence number of a record, counted from 1 in each generation of the agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// One thing to survive a crash. Replaying all records in order gives the agent back what it knew;
-/// replaying one twice changes nothing. Variants are only ever appended.
+/// A change that must survive a crash. Replaying all records in order restores the agent's state, and replaying one
+/// twice changes nothing. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Record {
-    /// The agent started in this life of the kernel.
+    /// The agent has recovered its tasks in this boot.
     Booted(BootId),
     /// The ledger gave the agent its id.
-    Bound {
-        /// In this cluster.
-        cluster: ClusterId,
-        /// This id.
-        agent: AgentId,
-    },
+    Bound { cluster: ClusterId, agent: AgentId },
     /// A session's fence was accepted.
     Fenced(Fence),
-    /// A task is to run.
+    /// A launch was received.
     Launched {
-        /// Of the command.
         fence: Fence,
-        /// What to run.
         assignment: Arc<Assignment>,
-        /// In which sandbox.
         container: ContainerId,
     },
-    /// A task is to end.
+    /// A kill was requested.
     Killed {
-        /// Of the command.
         fence: Fence,
-        /// Which.
         task: TaskKey,
-        /// What the kill asked for, already resolved against the task's own.
+        /// The effective grace period.
         grace: Duration,
     },
-    /// A status update was minted.
+    /// A status update was created.
     Updated(StatusUpdate),
     /// The ledger has a task's updates up to this one.
-    Durable {
-        /// Which task.
-        task: TaskKey,
-        /// The highest that it has.
-        sequence: u64,
-    },
+    Durable { task: TaskKey, sequence: u64 },
     /// A task is forgotten.
-    Forgotten {
-        /// Of the command.
-        fence: Fence,
-        /// Which.
-        task: TaskKey,
-    },
-    /// A task as it stands, in an image that replaces the records before it.
+    Forgotten { fence: Fence, task: TaskKey },
+    /// A task's state in a snapshot.
     Standing {
-        /// What runs.
         assignment: Arc<Assignment>,
-        /// In which sandbox.
         container: ContainerId,
-        /// The grace of the kill that it was told, if it was.
+        /// The grace period, if a kill was requested.
         kill: Option<Duration>,
         /// The latest update that the ledger has; those that it lacks follow as `Updated`.
         durable: Option<StatusUpdate>,
     },
-    /// A task ran for as long as it may: its end is a failure.
-    Overdue {
-        /// Which.
-        task: TaskKey,
-    },
-    /// A task has to give back what it borrowed, and is being ended for that.
-    Preempted {
-        /// Which.
-        task: TaskKey,
-    },
-    /// These updates of a task's executor were taken in, in an image: it may repeat them.
+    /// A task exceeded its maximum run time, so its exit is a failure.
+    Overdue { task: TaskKey },
+    /// A task on revocable resources is being preempted.
+    Preempted { task: TaskKey },
+    /// In a snapshot: the updates received from a task's executor, for deduplication.
     Heard {
-        /// Which task.
         task: TaskKey,
         /// The newest last.
         updates: Vec<UpdateId>,
     },
-    /// A task takes more of the disk than it has, and is being ended for that.
+    /// A task is being killed for exceeding its disk quota.
     DiskExceeded {
-        /// Which.
         task: TaskKey,
-        /// What it may take, in the unit of the resource `disk`.
+        /// In the unit of the resource `disk`.
         quota: Amount,
-        /// For people.
         why: Arc<str>,
     },
-    /// A task listens on a port of the agent's that it does not have, and is being ended for that.
+    /// A task is being killed for listening on a port that is not allocated to it.
     PortTaken {
-        /// Which.
         task: TaskKey,
-        /// The port.
         port: u16,
-        /// For people.
         why: Arc<str>,
     },
-    /// It was so late; a clock that says less is wrong.
+    /// A lower bound for the wall clock.
     Time(Timestamp),
     /// A master sent the plan of the agent's site.
     SitePlan {
@@ -129,7 +95,6 @@ pub enum Record {
     SiteMark {
         /// The job's name.
         job: String,
-        /// The time.
         taken: Timestamp,
     },
     /// A pin of a site job arrived while the site's mark was far ahead of it. Either masters had not heard of those runs
@@ -165,14 +130,12 @@ pub enum Record {
 pub struct RecordError(postcard::Error);
 
 impl Record {
-    /// The bytes of this record.
     pub fn encode(&self) -> Vec<u8> {
         postcard::to_allocvec(self).expect("a record is always encodable")
     }
 
-    /// Whether something waits for it to be on disk. What is not urgent may be written with the next
-    /// record that is, or a while later: should a crash lose it, a master says it again. It does so of a task that is
-    /// reported and has no row.
+    /// Whether the record needs a prompt sync. Others may wait for the next urgent one: if a crash loses them, a master
+    /// repeats its message. It repeats `Forget` for a reported task that the ledger lacks.
     pub fn is_urgent(&self) -> bool {
         match self {
             Record::Durable { .. } | Record::Forgotten { .. } | Record::Time(_) => false,
@@ -204,10 +167,10 @@ impl Record {
         }
     }
 
-    /// A record from its bytes.
+    /// The inverse of [`Record::encode`].
     ///
     /// # Errors
-    /// [`RecordError`] if they are anything else.
+    /// [`RecordError`] unless the bytes are exactly one record.
     pub fn decode(bytes: &[u8]) -> Result<Record, RecordError> {
         let (record, rest) = postcard::take_from_bytes(bytes).map_err(RecordError)?;
         if rest.is_empty() {

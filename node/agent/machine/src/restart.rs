@@ -1,11 +1,11 @@
-//! Tasks that their agent starts again by itself while no master hears it.
+//! Restarts processes locally while no master is reachable.
 //!
-//! Whether an agent is cut off it knows only long after, and the end of a task cannot be taken back once it was sent.
-//! So it *holds* the end of such a task, and first tells of it by an update that ends nothing. If the ledger confirms
-//! that, there are masters to decide, and the task ends as any other. If it does not in time, the process is started
-//! again, in the same task and the same sandbox. The same goes for a task that is to be killed for its health.
+//! An agent notices a partition late, and cannot retract a terminal update. It therefore *holds* that update, and first
+//! reports the exit in a non-terminal one. If the ledger confirms it, masters are reachable, and the task ends as
+//! usual. Otherwise the process restarts, in the same task and sandbox. A kill for failed health checks is held
+//! likewise.
 //!
-//! Nothing of this is written down: after a restart of the agent the keeper tells of the end once more.
+//! Nothing here is checkpointed. After a restart of the agent, the keeper reports the exit again.
 
 use std::time::Duration;
 
@@ -22,33 +22,33 @@ use crate::updates::Minted;
 
 const SIDECAR_DOWN: &str = "the sidecar is restarting";
 
-/// What waits until the ledger has an update of its task.
+/// A terminal update or a kill that is withheld until the ledger confirms an earlier update.
 #[derive(Clone, Debug)]
 pub(crate) struct Held {
-    /// Of that update.
+    /// The sequence number of that update.
     sequence: u64,
-    /// The end of the task; none if its process still runs, and is to be killed.
+    /// `None` if the process still runs and is to be killed.
     end: Option<Minted>,
     /// It is a standby's sidecar that has finished. It runs again in the next takeover.
     pub is_done: bool,
 }
 
-/// How often a task's process has ended in this life of the agent.
+/// A task's restart backoff and failure count since the agent started.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Tries {
-    /// The last wait of its back-off, and when that was over.
+    /// The latest backoff, which ends at `until`.
     wait: Duration,
     until: Instant,
-    /// Failures that count for its limit, and when the first of them was.
+    /// The failures in the policy's window, which opened at `since`.
     failures: u32,
     since: Instant,
 }
 
 impl Tries {
-    /// With one more failure; none if that is the last which the policy allows.
+    /// Counts a failure. Returns `None` if it reaches the policy's limit.
     fn and_one(last: Option<Tries>, policy: &RestartPolicy, now: Instant) -> Option<Tries> {
         let RestartPolicy { restarts, backoff } = policy;
-        // After a long time without a failure the next one is a first one, as for its service.
+        // A long time without failures resets the backoff, as it does in the service scheduler.
         let recent = last.filter(|last| now < last.until + backoff.most);
         let wait = backoff.after(recent.map_or(Duration::ZERO, |last| last.wait));
         let within = restarts.limit.map(|limit| limit.within).unwrap_or_default();
@@ -66,8 +66,8 @@ impl Tries {
 }
 
 impl Agent {
-    /// By which rules a task is started again, unless somebody wants it to end, or its machine was off and it is
-    /// not marked for that.
+    /// The policy for an offline restart. `None` if the task has not run, is being killed, or does not survive the
+    /// reboot that has just happened.
     pub(crate) fn restart_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
         let standing = &self.book.tasks[task];
         let policy = standing.assignment.spec.restart_policy()?;
@@ -86,7 +86,7 @@ impl Agent {
         policy.is_some_and(|policy| policy.restarts.finished == Finished::Again)
     }
 
-    /// A task's process is gone: so is the task, unless it may have to be started again.
+    /// Ends a task whose process has exited, unless it may need a restart.
     pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
         let end = self.blame_lease(task, end);
         if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
@@ -95,7 +95,7 @@ impl Agent {
         if let Some(policy) = self.sidecar_policy(task).filter(|_| !end.is_interruption()) {
             return self.hold_sidecar(task, end, &policy);
         }
-        // A task of a group that finishes well has done its part. A standby needs all its tasks for the next takeover.
+        // A member of a task group that succeeds is done. A standby needs all its tasks for the next takeover.
         let is_of_group = self.book.tasks[task].assignment.spec.host().is_some()
             && (self.is_standby(task) || !self.ends_its_pod(task));
         let is_done = |policy: &RestartPolicy| {
@@ -183,7 +183,7 @@ impl Agent {
         }));
     }
 
-    /// A task has just been said to be too ill to go on.
+    /// Stops a task that has just reported its last allowed health check failure.
     pub(crate) fn kill_or_hold(&mut self, task: &TaskKey) {
         if self.sidecar_policy(task).is_some() {
             self.end_watch(task);
@@ -221,14 +221,14 @@ impl Agent {
         }
     }
 
-    /// Takes away what is held of a task.
+    /// Removes a task's hold and its timer.
     pub(crate) fn release(&mut self, task: &TaskKey) -> Option<Box<Held>> {
         let held = self.runtime.get_mut(task)?.held.take()?;
         self.timers.stop(&Timer::Held(task.clone()));
         Some(held)
     }
 
-    /// The ledger has a task's updates up to this one: what waited for that goes its usual way.
+    /// Executes a held end or kill once the ledger has the update that it waits for.
     pub(crate) fn heard_of(&mut self, task: &TaskKey, sequence: u64) {
         let held = self.runtime[task].held.as_ref();
         if held.is_none_or(|held| held.sequence > sequence) {
@@ -242,7 +242,7 @@ impl Agent {
         }
     }
 
-    /// A task whose process is gone was told to end.
+    /// Ends a held task once its kill is on disk.
     pub(crate) fn end_down(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
         if kill.is_some_and(|kill| kill.recorded <= self.written)
@@ -252,9 +252,9 @@ impl Agent {
         }
     }
 
-    /// Nobody has heard of it in time.
+    /// Restarts a held task, or stops its unhealthy process, without a master.
     pub(crate) fn held_too_long(&mut self, task: &TaskKey) {
-        // Its kill is on the way to the disk, and ends it from there.
+        // The kill ends the task once it is on disk.
         if self.book.tasks[task].kill.is_some() {
             return;
         }
@@ -276,7 +276,7 @@ impl Agent {
         self.spawn(task, Start::Again);
     }
 
-    /// A process runs that was started again: what was found of the last one is not true of it.
+    /// Reports a restarted process, and resets the check results of the previous one.
     pub(crate) fn say_restarted(&mut self, task: &TaskKey, since: Timestamp) {
         self.counters.restarted += 1;
         let check = self.book.tasks[task].assignment.spec.check();

@@ -1,4 +1,4 @@
-//! The session with a master: dialling, opening, obeying, losing.
+//! Performs the handshake with a master, and executes its commands.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,12 +23,12 @@ use crate::process::Saying;
 use crate::record::Record;
 use crate::timer::Timer;
 
-/// Whom the agent talks to.
+/// The connection to a master.
 ///
 /// # Invariants
-/// - at most one session is open, and at most one is being opened;
-/// - none is open from a hello to its answer: what a hello tells must not be out of date when the ledger
-///   takes it in, so nothing is obeyed or reported meanwhile.
+/// - At most one session is open, and at most one is being opened.
+/// - None is open between a hello and its answer. The hello must still be accurate when the ledger applies it, so the
+///   agent accepts no command and sends no update meanwhile.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Session {
     masters: Vec<HostPort>,
@@ -38,9 +38,9 @@ pub(crate) struct Session {
     failures: usize,
     last: u64,
     open: Option<ConnectionId>,
-    /// Where the master of the last session is.
+    /// The master of the latest session.
     holder: Option<HostPort>,
-    /// The master was told in this session that nothing can be written, be that over or not.
+    /// Whether the agent has reported in this session that it cannot start tasks.
     told_room: bool,
     /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
     was_taken_down: bool,
@@ -58,7 +58,7 @@ struct Attempt {
 }
 
 impl Session {
-    /// The connection on which a master commands.
+    /// The connection of the open session.
     pub fn open(&self) -> Option<ConnectionId> {
         self.open
     }
@@ -75,7 +75,7 @@ impl Agent {
         let known = &self.session.masters;
         let is_gone =
             |at: &HostPort| before.contains(at) && !known.contains(at) && !known.is_empty();
-        // One that froze or lost its power breaks no connection, and its silence shows late.
+        // A master that froze or lost power does not break the connection, and the silence timeout is slow.
         if let Some(connection) = self.session.open
             && self.session.holder.as_ref().is_some_and(is_gone)
         {
@@ -138,7 +138,8 @@ impl Agent {
         self.output(Output::Dial { connection, to });
     }
 
-    /// After an attempt failed: the other masters at once, then all of them after a wait.
+    /// Schedules the next attempt after a failure: at once within a round of all masters, and with backoff between
+    /// rounds.
     fn dial_later(&mut self) {
         if self.session.open.is_some() || self.gone.is_some() {
             return;
@@ -153,7 +154,7 @@ impl Agent {
         let doublings = u32::try_from(rounds - 1).unwrap_or(u32::MAX).min(16);
         let longest = self.by_link(limits::REDIAL_MAX, limits::REMOTE_REDIAL_MAX);
         let wait = (limits::REDIAL_FIRST * 2_u32.pow(doublings)).min(longest);
-        // Between half and all of it, so that the agents of a dead master do not come as one.
+        // Jitter spreads the reconnects of a failed master's agents.
         let half = u64::try_from(wait.as_nanos() / 2).expect("the wait is bounded");
         let jitter = Duration::from_nanos(self.dial_dice.below(half + 1));
         self.timers.set(Timer::Dial, self.now + wait / 2 + jitter);
@@ -195,7 +196,7 @@ impl Agent {
         self.timers.set(Timer::Attempt, deadline);
     }
 
-    /// All tasks, with what is on disk about them.
+    /// The task reports of a hello, and the highest pending update of each task that they include.
     fn report(&mut self) -> (Vec<TaskReport>, Vec<(TaskKey, u64)>) {
         let keys: Vec<TaskKey> = self.book.tasks.keys().cloned().collect();
         let mut tasks = Vec::with_capacity(keys.len());
@@ -212,20 +213,20 @@ impl Agent {
             }
             let mut updates = Vec::new();
             for update in standing.pending.iter().filter(|u| u.sequence <= written) {
-                // What executors wrote may be long: the rest follows one by one.
+                // Updates from executors can be large. The rest are sent individually after the welcome.
                 if let Source::Told(told) = &update.source {
                     raw_bytes += told.raw.len();
                     if raw_bytes > limits::HELLO_RAW_BYTES {
                         break;
                     }
                 }
-                // So may the list of a job's runs be.
+                // A local job can have many pending reports.
                 if updates.len() >= limits::UPDATES_PER_TASK {
                     break;
                 }
                 updates.push(update.clone());
             }
-            // A launch that is not on disk so far will run once it is, so it may not be left out.
+            // A launch that is not on disk yet runs once it is, so the hello must include it.
             let latest = match self.session.was_taken_down {
                 // Masters refuse the session until every task has ended, and that update may not fit into a hello.
                 true => (standing.pending.iter()).rfind(|update| update.sequence <= written),
@@ -288,7 +289,6 @@ impl Agent {
         }
     }
 
-    /// Nothing can be written to the disk, or it can again.
     pub(crate) fn room_changed(&mut self, room: Room) {
         if self.room != room {
             self.room = room;
@@ -348,7 +348,7 @@ impl Agent {
         }
     }
 
-    /// Says goodbye for a while, or for good.
+    /// Closes all connections because the agent stops, and announces a planned restart.
     pub(crate) fn leave(&mut self, restarting: Option<Duration>) {
         if let Some(connection) = self.session.open.take() {
             if let Some(back_within) = restarting {
@@ -465,13 +465,13 @@ impl Agent {
         self.volumes.report_again();
     }
 
-    /// The master lives. It pings long before its silence counts.
+    /// Restarts the silence timeout. A master pings well within it.
     fn heard(&mut self) {
         let deadline = self.now + self.by_link(limits::SILENCE, REMOTE_SILENCE);
         self.timers.set(Timer::Silence, deadline);
     }
 
-    /// Whether a command is new enough; says so to who sent it if not.
+    /// Whether a command's fence is current. Answers `Stale` if it is not.
     fn obeys(&mut self, connection: ConnectionId, fence: Fence) -> bool {
         let highest = self.book.fence;
         let plants = self.config.plants;
@@ -490,7 +490,7 @@ impl Agent {
         false
     }
 
-    /// The first word of a master after a hello.
+    /// A message on the connection that is being opened.
     fn answered(&mut self, connection: ConnectionId, message: MasterMessage) {
         let greeted = self
             .session
@@ -607,7 +607,7 @@ impl Agent {
         }
     }
 
-    /// Nobody wants any more what it runs: everything is to end, each in its own time.
+    /// Reports a refusal, and kills every task with its own grace period.
     fn end_all(&mut self, refusal: SessionRefusal) {
         self.output(Output::Session(SessionChange::Refused(refusal)));
         let running = self.book.tasks.iter().filter(|(_, task)| !task.is_ended());
@@ -715,8 +715,8 @@ impl Agent {
     }
 }
 
-/// An assignment without what only its framework reads: it is needed for a row that the ledger lacks,
-/// and a hello must stay within its bound.
+/// Drops the framework's original message to keep a hello within its size limit. Masters need it only for a task that
+/// the ledger lacks.
 fn without_raw(assignment: &Assignment) -> Arc<Assignment> {
     let mut spec = TaskSpec::clone(&assignment.spec);
     spec.raw = Bytes::new();

@@ -2,7 +2,7 @@
 //!
 //! The agent first marks each running task as *interrupted*, with a RUNNING update whose reason is `AgentRestarted`.
 //! The update takes the instance out of the routes. Once it is on disk, the task stops as for a kill, and its exit code
-//! no longer counts. Pins, standbys and tasks with `Offline::Restart` do not end, so they resume after a boot without
+//! is ignored. Pins, standbys and tasks with `Offline::Restart` do not end, so they resume after a boot without
 //! a master. A service keeps running, and stays in the routes, while [`StopOrder`] lets it wait for its dependents.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +35,7 @@ pub(crate) enum Shutdown {
 }
 
 impl Agent {
-    /// Whether the machine has rebooted, and the agent has not looked at its tasks since.
+    /// Whether the machine has rebooted, and the agent has not recovered its tasks since.
     pub(crate) fn is_rebooted(&self) -> bool {
         self.book.boot.is_some_and(|boot| boot != self.config.boot)
     }

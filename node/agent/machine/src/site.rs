@@ -30,7 +30,6 @@ pub(crate) struct SiteTasks {
 }
 
 impl SiteTasks {
-    /// Those of a book.
     pub fn recovered(book: &Book) -> SiteTasks {
         let mut tasks = SiteTasks::default();
         for (key, standing) in &book.tasks {

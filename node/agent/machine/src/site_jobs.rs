@@ -15,7 +15,7 @@ use crate::turn::{Grant, Holders, Timetable, Turn};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Holding {
     turn: Turn,
-    /// When the agent planned to look next. A much later look means that it was suspended and missed notes.
+    /// The planned time of the next evaluation. A much later one means that the agent was suspended and missed notes.
     wake: Instant,
     /// Until then it claims nothing, because it may lack the others' marks.
     listens_until: Instant,

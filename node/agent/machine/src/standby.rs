@@ -1,4 +1,4 @@
-//! The life of a standby: a task that holds its resources, and has a process only during a takeover.
+//! The lifecycle of a standby: a task that holds its resources, and has a process only during a takeover.
 //!
 //! Its task state is STAGING while it is prepared, STARTING while it is idle, and RUNNING while it serves. It can
 //! alternate between the last two. A takeover writes no record first: the keeper knows the process, and an agent that
@@ -81,7 +81,7 @@ impl Agent {
         }
     }
 
-    /// The process of a task has ended or could not start. Returns whether it is a standby that is now idle.
+    /// Handles an exit or a failed start. Returns whether the task is a standby that has become idle.
     pub(crate) fn standby_exited(&mut self, task: &TaskKey) -> bool {
         if !self.is_standby(task) || self.book.tasks[task].kill.is_some() {
             return false;

@@ -1,4 +1,4 @@
-//! The words in which a status update says how a process ended, as Mesos' command executor says them.
+//! The messages of terminal updates, worded as by Mesos' command executor.
 
 use shoal_api::Amount;
 use shoal_api::task::Exit;
@@ -14,7 +14,7 @@ pub(crate) fn describe(exit: Exit) -> String {
     }
 }
 
-/// The message of a task that had no memory left, in bytes. Source: Mesos' isolator of memory.
+/// The message for an OOM kill, from sizes in bytes. Source: Mesos' memory isolator.
 ///
 /// `limit` is 0 if the host ran out of memory, and `used` is 0 if it is unknown.
 pub(crate) fn out_of_memory(limit: u64, used: u64) -> String {

@@ -16,21 +16,21 @@ pub(crate) enum Timer {
     Attempt,
     /// The master has been silent for too long.
     Silence,
-    /// The head of a task's updates goes out again, or after its hold.
+    /// A task's oldest pending update is resent, or its batching delay ends.
     Resend(TaskKey),
     /// A task gets its next signal.
     Kill(TaskKey),
     /// The shutdown delay of a task is over, or its pre-stop hook takes too long.
     PreStop(TaskKey),
-    /// A task is to be looked at.
+    /// A check is due.
     Check(TaskKey, CheckKind),
-    /// A task has run for as long as it may.
+    /// A task reaches its maximum run time.
     Completion(TaskKey),
-    /// An executor should have subscribed by now.
+    /// An executor's time to subscribe ends, or a default executor's wait for the rest of a task group.
     Executor(TaskKey),
-    /// A job that the agent runs by itself is due, by its pin.
+    /// A local job is due, by its pin.
     Job(TaskKey),
-    /// No master has heard in time what became of a task's process.
+    /// A held task restarts locally.
     Held(TaskKey),
     /// The site machine is due.
     Site,
@@ -46,7 +46,7 @@ pub(crate) enum Timer {
     StopOrder,
 }
 
-/// Deadlines by what they are for, and in order.
+/// Deadlines, indexed by timer and by time. Timers with the same deadline fire in the order of their variants.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Timers {
     at: BTreeMap<Timer, Instant>,
@@ -61,12 +61,10 @@ impl Timers {
         self.order.insert((at, timer));
     }
 
-    /// Whether there is such a deadline.
     pub fn is_set(&self, timer: &Timer) -> bool {
         self.at.contains_key(timer)
     }
 
-    /// Takes a deadline away.
     pub fn stop(&mut self, timer: &Timer) {
         if let Some((timer, at)) = self.at.remove_entry(timer) {
             self.order.remove(&(at, timer));

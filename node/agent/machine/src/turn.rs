@@ -39,7 +39,7 @@ pub(crate) struct Holders {
 pub(crate) struct Grant {
     /// The moment for which to ask the calendar. Every untaken time up to it belongs to this holder.
     pub horizon: Timestamp,
-    /// When to look again.
+    /// When to evaluate again.
     pub wake: Timestamp,
 }
 

@@ -19,7 +19,7 @@ use crate::record::{Record, Ticket};
 use crate::text;
 use crate::timer::Timer;
 
-/// An update about to be minted.
+/// A status update that has no sequence number yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Minted {
     state: TaskState,
@@ -44,7 +44,7 @@ impl Minted {
         }
     }
 
-    /// The end of a task whose executor ended so, or was ended for this.
+    /// The terminal update for the tasks of an executor that ended with `self`. `fault` is why the agent killed it.
     pub fn of_executor(&self, fault: Option<Reason>, at: Timestamp) -> Minted {
         let minted = |state, reason| Minted::of(state, Source::Agent, at).because(reason);
         match (fault, self.reason) {
@@ -77,7 +77,7 @@ impl Minted {
         }
     }
 
-    /// An update whose id was minted by the task's executor.
+    /// Keeps the id that the task's executor chose.
     pub fn known_as(mut self, id: UpdateId) -> Minted {
         self.id = Some(id);
         self
@@ -96,7 +96,6 @@ impl Minted {
         &self.message
     }
 
-    /// The same end of a task that was told to end.
     pub fn killed(mut self) -> Minted {
         self.state = TaskState::Killed;
         self
@@ -381,7 +380,7 @@ impl Agent {
         self.wait_for(fenced, task);
     }
 
-    /// That nothing can be written to the disk, if that is so.
+    /// The update that rejects a launch, if the agent cannot start tasks.
     pub(crate) fn no_room(&self) -> Option<Minted> {
         let why = match self.admission() {
             Room::Free => return None,

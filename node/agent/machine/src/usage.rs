@@ -16,7 +16,7 @@ impl Agent {
         }
     }
 
-    /// The source of a task's last update, with what the task has used.
+    /// Adds the total usage to the source of a terminal update.
     pub(crate) fn with_usage(&self, task: &TaskKey, source: Source) -> Source {
         let Some(&used) = self.runtime[task].used.as_deref() else {
             return source;

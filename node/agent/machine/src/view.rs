@@ -1,7 +1,4 @@
-//! What the agent shows of its tasks to whoever looks.
-//!
-//! Tasks that were forgotten are remembered here for people, a bounded number of them and in memory
-//! only; nothing is decided by them.
+//! Read-only views of the agent's tasks, for its HTTP API.
 
 use std::sync::Arc;
 
@@ -12,10 +9,9 @@ use crate::book::Standing;
 use crate::limits;
 use crate::machine::Agent;
 
-/// A task as the agent shows it.
+/// A copy of a task's state.
 #[derive(Clone, Debug)]
 pub struct TaskView {
-    /// What runs or ran.
     pub assignment: Arc<Assignment>,
     /// Its sandbox.
     pub container: ContainerId,
@@ -27,14 +23,14 @@ pub struct TaskView {
     pub forgotten: bool,
 }
 
-/// The agent as it shows itself.
+/// A copy of the agent's state.
 #[derive(Clone, Debug)]
 pub struct AgentView {
     /// Its id, once the ledger gave it one.
     pub agent: Option<AgentId>,
     /// Tasks in order of key, then those that are forgotten, the oldest first.
     pub tasks: Vec<TaskView>,
-    /// What it lends of what its tasks hold and do not use.
+    /// The estimate of revocable resources.
     pub lent: Resources,
     /// The tasks that are paused and have no process.
     pub at_rest: Vec<TaskKey>,
@@ -54,7 +50,7 @@ impl TaskView {
 }
 
 impl Agent {
-    /// Everything that it shows.
+    /// Copies the state of all tasks.
     pub fn view(&self) -> AgentView {
         let held = self.book.tasks.values();
         let held = held.map(|standing| TaskView::of(standing, false));
@@ -71,7 +67,7 @@ impl Agent {
         Some(self.book.tasks.get(task)?.assignment.process())
     }
 
-    /// Keeps a task that is about to be forgotten; the oldest makes room.
+    /// Keeps a completed task for display. At the limit, the oldest is evicted.
     pub(crate) fn remember(&mut self, view: TaskView) {
         if self.forgotten.len() >= limits::FORGOTTEN {
             self.forgotten.pop_front();

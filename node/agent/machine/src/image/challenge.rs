@@ -1,22 +1,22 @@
-//! How a registry says that it wants to know who asks: the header `WWW-Authenticate`.
+//! Parses a registry's `WWW-Authenticate` header.
 
-/// What it wants.
+/// The authentication that a registry requires.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Challenge {
     /// User and password.
     Basic,
-    /// A token, which is to be had at a URL.
+    /// A token from an authorization service.
     Bearer {
-        /// Where.
+        /// The URL of that service.
         realm: String,
-        /// What to say there of what the token is for, by name.
+        /// The query parameters of the token request.
         parameters: Vec<(String, String)>,
     },
 }
 
 impl Challenge {
-    /// Reads the header; nothing if it wants something else. Source: RFC 9110, 11.6.1, and the token protocol of
-    /// Docker's registries.
+    /// `None` for another scheme, or without a bearer realm. Source: RFC 9110, 11.6.1, and Docker's token
+    /// authentication.
     pub fn parse(header: &str) -> Option<Challenge> {
         let (scheme, rest) = header.trim().split_once(' ').unwrap_or((header.trim(), ""));
         if scheme.eq_ignore_ascii_case("basic") {

@@ -1,30 +1,30 @@
-//! Which images an agent keeps.
+//! Selects the images and layers to garbage-collect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// An image that an agent has.
+/// A cached image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Known {
     /// Its name, with its version.
     pub name: String,
-    /// The folders of its layers.
+    /// The directories of its layers.
     pub layers: Vec<String>,
-    /// How long ago a task wanted it.
+    /// The time since a task last requested it.
     pub idle: Duration,
 }
 
-/// What can go.
+/// The images and layers that can be deleted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Unneeded {
     /// Names of images.
     pub images: BTreeSet<String>,
-    /// Folders of layers.
+    /// Directories of layers.
     pub layers: BTreeSet<String>,
 }
 
-/// What can go of these images and layers, if one may be idle for so long: no image that is `kept`, and no layer that a
-/// task uses.
+/// Selects the images that have been idle for `age` and are not `kept`, and the layers that are neither `used` by a
+/// task nor part of a remaining image.
 pub fn unneeded(
     images: &[Known],
     layers: BTreeSet<String>,

@@ -1,24 +1,24 @@
-//! What the names in a layer mean. Source: the image specification of OCI, "Whiteouts".
+//! Recognizes whiteouts in a layer. Source: the OCI image specification.
 
-/// What an entry of a layer says by its last name.
+/// The kind of a layer's entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark<'a> {
-    /// It is what it is.
+    /// An ordinary entry.
     Plain,
-    /// Nothing that the layers below have in its folder is there any more.
+    /// An opaque whiteout, which hides the lower layers' contents of its directory.
     Opaque,
-    /// What the layers below have under this name beside it is gone.
+    /// A whiteout, which hides the sibling with this name in lower layers.
     Gone(&'a [u8]),
-    /// It was for whoever made the layer.
+    /// Metadata of the build tool, or an invalid whiteout. It is ignored.
     Nothing,
 }
 
-/// What an entry with this last name says.
+/// Classifies an entry by its base name.
 pub fn mark(name: &[u8]) -> Mark<'_> {
     match name.strip_prefix(b".wh.") {
         None => Mark::Plain,
         Some(b".wh..opq") => Mark::Opaque,
-        // A name cannot lead out of its folder, whatever stands for it.
+        // A whiteout must not escape its directory.
         Some(rest) if rest.starts_with(b".wh.") || matches!(rest, b"" | b"." | b"..") => {
             Mark::Nothing
         }

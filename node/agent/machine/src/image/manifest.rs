@@ -1,5 +1,5 @@
-//! The documents that say what an image is made of. Source: the image specification of OCI, and version 2, schema 2, of
-//! Docker's manifests, which say the same in other words.
+//! Image manifests and indexes. Source: the OCI image specification, and Docker's equivalent manifest version 2, schema
+//! 2.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use super::platform::Platform;
 use super::process::Process;
 use crate::limits;
 
-/// A manifest, or a list of them.
+/// A manifest or an image index.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Document {
@@ -20,39 +20,36 @@ pub struct Document {
     manifests: Option<Vec<Descriptor>>,
 }
 
-/// What a part is known by.
+/// An OCI content descriptor.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Descriptor {
-    /// What kind of part it is.
     #[serde(default)]
     pub media_type: Option<String>,
-    /// Its digest.
     pub digest: Digest,
     /// Its length in bytes.
     pub size: u64,
-    /// What machines it is for, of a manifest.
+    /// Set for a manifest in an index.
     #[serde(default)]
     pub platform: Option<Platform>,
-    /// What else is said of it.
     #[serde(default)]
     pub annotations: Option<BTreeMap<String, String>>,
 }
 
-/// What a document is.
+/// The contents of a [`Document`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Parts {
     /// One image: its configuration, and its layers, the lowest first.
     Image(Descriptor, Vec<Descriptor>),
-    /// A list of manifests, or of such lists.
+    /// An index of manifests or of further indexes.
     List(Vec<Descriptor>),
 }
 
 impl Document {
-    /// What it is.
+    /// Classifies and validates the document.
     ///
     /// # Errors
-    /// For people: it is none of these, or asks for what cannot be had.
+    /// It is neither a manifest nor an index, or uses an unsupported feature.
     pub fn parts(self) -> Result<Parts, String> {
         match (self.manifests, self.config, self.layers) {
             (Some(list), None, None) => Ok(Parts::List(list)),
@@ -78,7 +75,7 @@ impl Document {
 /// The manifest of a list that best matches a [`Platform`].
 ///
 /// # Errors
-/// For people: there is none.
+/// None matches. The message lists the available platforms.
 pub fn of_platform(list: Vec<Descriptor>, platform: &str) -> Result<Descriptor, String> {
     let wanted = Platform::parse(platform);
     let known: Vec<String> = list
@@ -88,7 +85,7 @@ pub fn of_platform(list: Vec<Descriptor>, platform: &str) -> Result<Descriptor, 
         .collect();
     let fits = |one: &Descriptor| {
         let Some(platform) = &one.platform else {
-            // A list of one says it nowhere, as a rule.
+            // An index with one entry usually omits the platform.
             return Some(2);
         };
         platform
@@ -145,7 +142,7 @@ pub fn of_name(mut list: Vec<Descriptor>, name: &ImageName, naming: Naming) -> V
 /// The configuration of an image.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub struct Config {
-    /// What it is for.
+    /// The defaults for its process.
     #[serde(default)]
     pub config: Option<Process>,
     rootfs: Root,
@@ -157,10 +154,10 @@ struct Root {
 }
 
 impl Config {
-    /// The digests of its layers as they are unpacked, the lowest first, for so many layers.
+    /// The digests of the uncompressed layers, the lowest first.
     ///
     /// # Errors
-    /// For people: it has another number of them.
+    /// Their number differs from the manifest's `count`.
     pub fn layers(&self, count: usize) -> Result<&[Digest], String> {
         let own = &self.rootfs.diff_ids;
         match own.len() == count {

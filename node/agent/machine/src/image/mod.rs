@@ -1,7 +1,7 @@
-//! Container images: which one a name means, what it is made of, what a task runs of it, and which ones are kept.
+//! Container images: references, manifests, process defaults and garbage collection.
 //!
-//! What deliberately does not live here: registries, archives and disks; `node` reads them and asks here what to make
-//! of it. All that is read of an image was written by somebody who is not trusted.
+//! The shell accesses registries, archives and disks, and this module interprets the data. All image content is
+//! untrusted.
 
 mod challenge;
 mod healthcheck;

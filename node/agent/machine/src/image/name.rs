@@ -4,9 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Bytes of a name. Source: Docker, which has as many for the part before the tag.
+/// The maximum length of a name. Source: Docker, for the part before the tag.
 const NAME_BYTES: usize = 512;
-/// Characters of a tag. Source: Docker.
+/// The maximum length of a tag. Source: Docker.
 const TAG_CHARACTERS: usize = 128;
 /// The host of Docker Hub's registry.
 pub const DOCKER_HUB: &str = "registry-1.docker.io";
@@ -19,7 +19,7 @@ pub fn is_docker_hub(host: &str) -> bool {
     matches!(host, "docker.io" | "index.docker.io" | DOCKER_HUB)
 }
 
-/// The SHA-256 of something, as 64 lower-case hexadecimal digits: also a good name of a file.
+/// A SHA-256 digest as 64 lower-case hexadecimal digits, which is safe as a file name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct Digest(String);
@@ -28,7 +28,7 @@ impl Digest {
     /// Reads `sha256:` and the digits.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// The algorithm or the digits are invalid.
     pub fn parse(text: &str) -> Result<Digest, String> {
         let digits = text.strip_prefix("sha256:").ok_or_else(|| {
             let shown: String = text.chars().take(80).collect();
@@ -40,7 +40,7 @@ impl Digest {
     /// Reads the digits alone.
     ///
     /// # Errors
-    /// What is wrong with them, for people.
+    /// They are not 64 lower-case hexadecimal digits.
     pub fn of_hexadecimal(digits: &str) -> Result<Digest, String> {
         let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
         match digits.len() == 64 && digits.bytes().all(is_digit) {
@@ -75,33 +75,30 @@ impl fmt::Display for Digest {
     }
 }
 
-/// A name taken apart. None of its parts leads out of a folder, or means anything in a URL.
+/// A parsed image reference. Its parts are safe in paths and URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImageName {
-    /// The registry that it names, perhaps with a port; it is for the agent to say without one.
+    /// The registry, with an optional port. `None` selects the agent's default.
     pub host: Option<String>,
-    /// The image among those of the registry.
+    /// The path within the registry.
     pub repository: String,
-    /// Which one of that name.
     pub version: Version,
     /// The platform that a task requests. It is not part of the written name.
     pub platform: Option<String>,
 }
 
-/// Which one of several images with one name.
+/// Selects an image within a repository.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// The one that has this tag at the moment.
     Tag(String),
-    /// This one.
     Digest(Digest),
 }
 
 impl ImageName {
-    /// Reads `[HOST[:PORT]/]REPOSITORY[:TAG][@DIGEST]`; a digest says more than a tag.
+    /// Parses `[HOST[:PORT]/]REPOSITORY[:TAG][@DIGEST]`. A digest overrides a tag.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// The message names the invalid part.
     pub fn parse(text: &str) -> Result<ImageName, String> {
         let wrong = |why: &str| {
             let shown: String = text.chars().take(100).collect();
@@ -240,7 +237,7 @@ impl ImageName {
         other.is_ok_and(|other| other.normalized() == self.normalized())
     }
 
-    /// What stands for its version in a URL and in the names of files.
+    /// The tag or the digest, as used in URLs and file names.
     pub fn reference(&self) -> String {
         match &self.version {
             Version::Tag(tag) => tag.clone(),
@@ -264,12 +261,12 @@ impl fmt::Display for ImageName {
 
 fn is_good_host(host: &str) -> bool {
     let (name, port) = match host.rsplit_once(':') {
-        // The last part of an IPv6 address is no port.
+        // The last group of an IPv6 address is not a port.
         Some((name, port)) if !port.ends_with(']') => (name, Some(port)),
         Some(_) | None => (host, None),
     };
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    // None is empty: the name of an image is a path in a folder of images, and `..` would lead out of it.
+    // An image's name is used as a path, so empty labels would let `..` escape the image directory.
     let is_label = |label: &str| !label.is_empty() && label.chars().all(plain);
     let is_name = name.split('.').all(is_label);
     let inside = name

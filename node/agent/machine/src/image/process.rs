@@ -1,4 +1,4 @@
-//! What an image runs, and how that comes together with what a task says.
+//! Merges an image's process defaults with a task's settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shoal_api::image::Rules;
 
-/// What an image says of the process that it is for. Source: the image specification of OCI, and Docker's before it.
+/// The execution parameters in an image's configuration. Source: the OCI image specification.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Process {
@@ -18,7 +18,6 @@ pub struct Process {
     pub entrypoint: Option<Vec<String>>,
     /// The other arguments, or the program with all of them if there is no entrypoint.
     pub cmd: Option<Vec<String>>,
-    /// Where it begins.
     pub working_dir: Option<String>,
     /// The name or number of the signal that stops it gracefully.
     pub stop_signal: Option<String>,
@@ -31,10 +30,10 @@ pub struct Process {
 pub struct Empty {}
 
 impl Process {
-    /// What runs for a task that names no program, the program's own name first.
+    /// The argument vector of a task that names no program.
     ///
     /// # Errors
-    /// For people: there is nothing to run.
+    /// There is no program to run.
     pub fn words(&self, rules: Rules, arguments: &[Arc<str>]) -> Result<Vec<String>, String> {
         let entrypoint = self.entrypoint.clone().unwrap_or_default();
         let own = self.cmd.clone().unwrap_or_default();
@@ -46,7 +45,7 @@ impl Process {
             (true, Rules::Docker) => given.collect(),
         };
         let nothing = || "the image has no default command: specify one".to_owned();
-        // A program without a name is none, either.
+        // An empty name counts as no program.
         let is_something = words.first().is_some_and(|program| !program.is_empty());
         match (is_something, rules, self.has_program()) {
             (true, Rules::Docker, _) | (true, Rules::Mesos, true) => Ok(words),
@@ -62,7 +61,7 @@ impl Process {
     /// Adds its environment to that of a task, whose own variables stay as they are.
     pub fn join(&self, environment: &mut Vec<(String, String)>, own: &shoal_api::Environment) {
         let variables = self.env.iter().flatten();
-        // What has no value is left out. Source: Mesos.
+        // An entry without `=` is skipped. Source: Mesos.
         for (name, value) in variables.filter_map(|variable| variable.split_once('=')) {
             let is_good = !name.is_empty() && !name.contains('\0') && !value.contains('\0');
             if is_good && own.get(name).is_none() {
@@ -88,7 +87,7 @@ impl Process {
             .any(|it| it.split('/').zip(names.clone()).all(|(a, b)| a == b))
     }
 
-    /// The folder in which it begins, if the image names one.
+    /// The working directory, if the image names a valid one.
     pub fn folder(&self) -> Option<&str> {
         let folder = self.working_dir.as_deref();
         folder.filter(|folder| folder.starts_with('/') && !folder.contains('\0'))

@@ -25,7 +25,6 @@ pub enum Phase {
 /// What a member reports about a blob.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Holding {
-    /// What it does.
     pub phase: Phase,
     /// How many bytes it has, from the start of the blob.
     pub length: u64,

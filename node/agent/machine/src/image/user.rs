@@ -1,20 +1,19 @@
-//! Users by the files of an image. Source: passwd(5), group(5), and the image specification of OCI, `User`.
+//! Resolves users and groups inside an image. Source: passwd(5), group(5), and `User` in the OCI image specification.
 
-/// Who a process is, in the numbers of its image.
+/// The numeric credentials of a process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
-    /// The user.
     pub uid: u32,
-    /// Its main group.
+    /// The primary group.
     pub gid: u32,
     /// All of its groups.
     pub groups: Vec<u32>,
 }
 
-/// The one that `USER[:GROUP]` names, each by name or number, by what the image has as `/etc/passwd` and `/etc/group`.
+/// Resolves `USER[:GROUP]`, each a name or a number, with the image's `/etc/passwd` and `/etc/group`.
 ///
 /// # Errors
-/// For people: the image has no such user or group.
+/// The image has no such user or group.
 pub fn find_user(text: &str, users: &str, groups: &str) -> Result<Owner, String> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) => (user, Some(group)),
@@ -77,7 +76,7 @@ fn number_at(fields: &[&str], at: usize) -> Option<u32> {
     number(fields.get(at)?)
 }
 
-/// The highest number is nobody's: it means that nothing is to change.
+/// Rejects `u32::MAX`, which system calls read as "leave unchanged".
 fn number(text: &str) -> Option<u32> {
     text.parse().ok().filter(|number| *number != u32::MAX)
 }

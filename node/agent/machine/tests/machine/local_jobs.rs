@@ -1,4 +1,4 @@
-//! Jobs that an agent runs by itself: each time once, with masters and without, through crashes and reboots.
+//! Local jobs run each scheduled time once, with and without masters, across crashes and reboots.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use shoal_api::{
 
 mod site;
 
-/// What the calendar says when a test begins, in seconds.
+/// The wall-clock time at the start of a test, in seconds.
 const BEGIN: i64 = 1_000_000;
 const SECOND: i64 = 1_000_000_000;
 /// Seconds between two times of a job.
@@ -39,7 +39,7 @@ fn seconds(at: Timestamp) -> i64 {
     at.as_nanos() / SECOND - BEGIN
 }
 
-/// Every ten seconds, of which the last may still begin.
+/// A schedule with a period of ten seconds. Only the latest due time may start.
 fn calendar(_: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     let next = progress.taken.map_or(STEP, |taken| seconds(taken) + STEP);
     if at(next) > now {
@@ -185,7 +185,7 @@ struct World {
     boot: u128,
     disk: Vec<Record>,
     writing: Vec<(Ticket, Record)>,
-    /// Nothing gets written.
+    /// Whether writes are stalled.
     is_stuck: bool,
     keeper: BTreeMap<TaskKey, Process>,
     news: Vec<KeeperTask>,
@@ -223,7 +223,7 @@ impl World {
         world
     }
 
-    /// With a job that its master pinned to the agent, from which it is cut off then.
+    /// A disconnected agent that holds the pin of this job.
     fn with(spec: JobSpec) -> World {
         let mut world = World::new();
         world.connect();
@@ -237,7 +237,7 @@ impl World {
         world
     }
 
-    /// The agent's process dies, and another one finds what is on disk.
+    /// Restarts the agent from its disk, and loses pending writes.
     fn crash(&mut self) {
         (self.writing, self.news) = (Vec::new(), Vec::new());
         self.is_stuck = false;
@@ -246,7 +246,6 @@ impl World {
         self.listen();
     }
 
-    /// So does its machine.
     fn reboot(&mut self) {
         self.boot += 1;
         self.keeper.clear();
@@ -298,7 +297,7 @@ impl World {
         self.news.push(KeeperTask { task, process });
     }
 
-    /// Lets everything happen that waits for no time.
+    /// Runs until the agent is idle, without advancing time.
     fn settle(&mut self) {
         loop {
             let due = self.agent.next_deadline();
@@ -326,7 +325,7 @@ impl World {
         }
     }
 
-    /// Another member says what time it really is.
+    /// Delivers another member's sample of the correct time.
     fn witness(&mut self) {
         let time = Timestamp::from_nanos(self.wall().as_nanos() - self.ahead * SECOND);
         self.step(Input::Witness {
@@ -347,7 +346,7 @@ impl World {
         self.settle();
     }
 
-    /// A master opens a session, however far the agent is with its own attempts.
+    /// Opens a session, whatever the agent's backoff.
     fn connect(&mut self) {
         self.epoch += 1;
         let host = format!("m{}", self.epoch);
@@ -375,7 +374,7 @@ impl World {
         self.settle();
     }
 
-    /// The master takes in all that the agent tells: what became of each time.
+    /// Confirms all updates, and returns the result of each scheduled time.
     fn hear(&mut self) -> Vec<(i64, LocalResult)> {
         let mut told: Vec<Arc<LocalReport>> = Vec::new();
         while !self.sent.is_empty() {
@@ -432,7 +431,7 @@ fn each_time_has_one_run_without_masters_and_through_crashes() {
     assert_eq!(world.begun, [(10, 0), (20, 0)]);
     world.crash();
     world.end(DONE);
-    // Everything is on disk but the word that it ended.
+    // The crash loses only the run's terminal update.
     world.pass(10);
     world.is_stuck = true;
     world.end(DONE);
@@ -503,7 +502,7 @@ fn times_during_a_run_are_left_out() {
     world.pass(35);
     world.end(DONE);
     world.pass(5);
-    // So are those for which the agent was not there, as long as the run goes on.
+    // Times that pass while the agent is down are also skipped if the run is still active.
     world.now = world.now + Duration::from_secs(30);
     world.crash();
     world.end(DONE);
@@ -535,7 +534,7 @@ fn times_are_those_of_the_clock_as_it_is_set() {
     assert_eq!(world.begun, [(10, 0), (30, 0)], "the last of two");
     world.end(DONE);
 
-    // Nothing happens any more but that the clock is read: nobody tells that it was set.
+    // No event announces a clock change, so an idle agent must poll.
     world.step(Input::Masters(Vec::new()));
     world.ahead = -100;
     world.pass(20);
@@ -554,13 +553,13 @@ fn a_job_runs_by_the_best_time_that_is_known() {
     let mut world = World::with(job(0));
     world.pass(10);
     world.end(DONE);
-    // The machine has no battery, and nobody is there.
+    // The machine has no clock battery and no witness.
     world.ahead = -BEGIN;
     world.reboot();
     assert!(!world.agent.trusts_clock());
     world.pass(10);
     world.end(DONE);
-    // It starts far ahead, and soon hears better.
+    // It boots far in the future, and a witness soon corrects it.
     world.ahead = 10 * YEAR;
     world.reboot();
     world.pass(2);

@@ -1,4 +1,4 @@
-//! The life of a standby, on one member of a site of two. The tests write the other member's notes.
+//! The lifecycle of a standby, on one member of a site of two. The tests write the other member's notes.
 
 mod plans;
 mod pods;
@@ -356,7 +356,7 @@ impl World {
         self.list();
     }
 
-    /// Also replaces the log with its image.
+    /// Also replaces the log with a snapshot.
     fn reboot(&mut self) {
         (self.boot, self.process, self.disk) = (self.boot + 1, None, self.agent.image());
         self.sidecar = None;

@@ -1,8 +1,7 @@
-//! The agent machine as transcripts: what it was told, then what it wanted.
+//! Golden transcripts of the agent's inputs and outputs.
 //!
-//! Each file in `testscripts/` is a list of blocks: commands, a line `---`, and what came out, up to an
-//! empty line. `UPDATE_TRANSCRIPTS=1` writes anew what comes out; read the difference before you keep
-//! it.
+//! Each file in `testscripts/` is a list of blocks: commands, a line `---`, and the outputs up to an empty line.
+//! `UPDATE_TRANSCRIPTS=1` rewrites the outputs; review the diff before committing it.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -37,7 +36,7 @@ fn transcripts_are_as_they_were() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Runs all blocks; the file as it should be.
+/// Runs all blocks, and returns the file with the actual outputs.
 fn run(text: &str) -> String {
     let mut script = Script::new();
     let mut actual = String::new();

@@ -32,7 +32,7 @@ pub struct Script {
     agent: Option<Agent>,
     now: Instant,
     life: u64,
-    /// What is on disk, and what is on its way there.
+    /// The synced records. `writing` has the pending ones.
     disk: Vec<Record>,
     writing: Vec<(Ticket, Record)>,
 }
@@ -411,7 +411,7 @@ fn executor_says(command: &str, words: &Words<'_>) -> Input {
     })
 }
 
-/// `TASK:STATE:ID`, the state without what all states begin with.
+/// `TASK:STATE:ID`, where the state omits `TASK_`.
 fn update(text: &str) -> ExecutorUpdate {
     let parts: Vec<&str> = text.split(':').collect();
     let named = |state: &TaskState| state.as_str() == format!("TASK_{}", parts[1]);
@@ -468,7 +468,7 @@ fn resources(words: &Words<'_>) -> Resources {
     all
 }
 
-/// `TASK@LAUNCH:SECONDS:MB`, the time that it had of processors and its memory.
+/// `TASK@LAUNCH:SECONDS:MB`, with its CPU time and memory.
 fn measured(text: &str) -> (TaskKey, Use) {
     let parts: Vec<&str> = text.split(':').collect();
     let used = Use {

@@ -1,4 +1,4 @@
-//! Outputs as one line each, without what chance decides.
+//! Formats each output as one line, without random values.
 
 use std::sync::Arc;
 
