@@ -3,7 +3,7 @@
 use shoal_api::local::Calendar;
 use shoal_api::{AgentInfo, Generation, Plants};
 
-use crate::record::{BootId, Record};
+use crate::checkpoint::{BootId, Record};
 
 /// Settings that are fixed until the agent restarts.
 #[derive(Clone, Debug)]

@@ -11,62 +11,20 @@
 //! - A command whose fence is below the highest accepted one changes nothing.
 //! - A task's absence from a list never kills it. Only an explicit kill does.
 
-mod advice;
-mod book;
-mod boot_order;
-mod callers;
-mod clock;
+mod agent;
+mod checkpoint;
 mod config;
-mod exclusive;
-mod executors;
-mod follow;
-pub mod frames;
-mod groups;
-mod health;
 pub mod image;
-mod interim;
-mod job_downloads;
-mod lanes;
-mod lending;
+mod io;
 pub mod limits;
-mod local;
-mod machine;
-mod manual;
-mod networks;
-mod overrides;
-mod port;
-mod post_start;
-mod pre_stop;
-mod process;
-mod quota;
-mod record;
-mod restart;
-mod session;
-mod shrink;
-mod shutdown;
-mod sidecars;
-mod site;
-mod site_jobs;
-mod site_plan;
-mod standby;
-mod stop_order;
-mod text;
-mod timer;
-mod turn;
-mod updates;
-mod usage;
-mod view;
-mod volumes;
+mod offline;
+mod status;
 
-pub use callers::{ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, RequestNumber};
+pub use agent::{Agent, AgentView, Counters, TaskView, explains_checks};
+pub use checkpoint::{BootId, Record, RecordError, Ticket, frames};
 pub use config::{Config, Recovered, Share};
-pub use health::explains_checks;
-pub use machine::{Agent, Counters};
-pub use manual::Manual;
-pub use overrides::{OverrideInput, OverrideOutput};
-pub use port::{
-    ConnectionId, End, Failure, Input, KeeperEvent, KeeperTask, Output, Process, SessionChange,
-    Signal, Spawn, Start, Use,
+pub use io::{
+    ConnectionId, End, ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Failure,
+    Input, KeeperEvent, KeeperTask, Manual, Output, OverrideInput, OverrideOutput, Process,
+    RequestNumber, SessionChange, Signal, Spawn, Start, Use,
 };
-pub use record::{BootId, Record, RecordError, Ticket};
-pub use view::{AgentView, TaskView};

@@ -1,0 +1,225 @@
+//! Holds the first start of each service after a reboot until its dependencies are up.
+//!
+//! It covers both the tasks that the agent restarts and those that masters launch. Every wait has a deadline. Nothing here
+//! is checkpointed, so a restart of the agent ends the waits.
+
+use std::collections::BTreeMap;
+
+use shoal_api::dependencies::{DEPENDENCY_WAIT, Edge};
+use shoal_api::{Instant, Reason, Source, TaskKey, TaskState};
+use shoal_site::State;
+
+use crate::agent::lifecycle::Stage;
+use crate::agent::updates::Minted;
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::{Book, BootId};
+use crate::io::{Output, Start, Timer};
+use crate::limits;
+
+/// The dependents that were on this agent before the reboot, and have not started since.
+#[derive(Debug)]
+pub(crate) struct BootOrder {
+    /// When each service began to wait, if it has.
+    services: BTreeMap<String, Option<Instant>>,
+    /// The held tasks, with their services.
+    tasks: BTreeMap<TaskKey, (String, Start)>,
+}
+
+impl BootOrder {
+    pub fn recovered(book: &Book, boot: BootId) -> BootOrder {
+        let edges = book
+            .dependencies
+            .edges
+            .iter()
+            .filter(|_| book.boot != Some(boot));
+        BootOrder {
+            services: edges.map(|it| (it.dependent.clone(), None)).collect(),
+            tasks: BTreeMap::new(),
+        }
+    }
+}
+
+/// How far an instance of a dependency is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Progress {
+    Expected,
+    Started,
+    Healthy,
+}
+
+impl Agent {
+    /// Holds a task that must wait, and returns whether it did. A takeover is never held.
+    pub(crate) fn hold_for_dependencies(&mut self, task: &TaskKey, start: Start) -> bool {
+        if self.boot_order.services.is_empty() || self.is_standby(task) {
+            return false;
+        }
+        let Some(service) = self.service_name(task) else {
+            return false;
+        };
+        let Some(since) = self.boot_order.services.get_mut(&service) else {
+            return false;
+        };
+        since.get_or_insert(self.now);
+        self.boot_order
+            .tasks
+            .entry(task.clone())
+            .or_insert((service, start));
+        let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp());
+        self.hold_down(task, end.saying("the task was waiting for a dependency"));
+        true
+    }
+
+    /// Starts the held tasks whose wait is over. Runs at the end of each step.
+    pub(crate) fn advance_boot(&mut self) {
+        if self.boot_order.tasks.is_empty() || self.keeper != Keeper::Known || self.is_stopping() {
+            return;
+        }
+        let mut held = Vec::from_iter(std::mem::take(&mut self.boot_order.tasks));
+        // The main container of a pod starts first.
+        held.sort_by_key(|(task, _)| task.launch);
+        let (progress, mut deadlines) = (self.service_progress(), Vec::new());
+        for (task, (service, start)) in held {
+            if self.cancel_boot_wait(&task) {
+                continue;
+            }
+            if let Some((until, edge)) = self.unmet_dependency(&service, &progress) {
+                let name = edge.dependency;
+                if self.now < until {
+                    let event = if edge.is_start_enough {
+                        "start"
+                    } else {
+                        "become healthy"
+                    };
+                    self.report_boot_wait(&task, &format!("{DEPENDENCY_WAIT} {name} to {event}"));
+                    self.boot_order.tasks.insert(task, (service, start));
+                    deadlines.push(until);
+                    continue;
+                }
+                self.report_boot_wait(
+                    &task,
+                    &format!("starting without {name}, which did not come up here in time"),
+                );
+            } else if self
+                .last_message(&task)
+                .is_some_and(|it| it.starts_with(DEPENDENCY_WAIT))
+            {
+                self.report_boot_wait(&task, "starting after the wait for its dependencies");
+            }
+            self.boot_order.services.remove(&service);
+            self.release(&task);
+            let runtime = self
+                .runtime
+                .get_mut(&task)
+                .expect("each task has a runtime");
+            runtime.stage = Stage::Asked;
+            self.spawn(&task, start);
+        }
+        match deadlines.into_iter().min() {
+            Some(at) => self.timers.set(Timer::BootOrder, at),
+            None => self.timers.stop(&Timer::BootOrder),
+        }
+    }
+
+    /// Returns whether a kill, an override or a shutdown has taken over a held task.
+    fn cancel_boot_wait(&mut self, task: &TaskKey) -> bool {
+        let is_held = self
+            .runtime
+            .get(task)
+            .is_some_and(|it| it.stage == Stage::Down)
+            && self.book.tasks[task].kill.is_none();
+        if is_held && !self.is_shutting_down() {
+            return self.is_parked(task);
+        }
+        // The shell may have begun to prepare the task at its launch.
+        self.output(Output::GiveUp { task: task.clone() });
+        if is_held {
+            self.end_interrupted(task, self.timestamp());
+        }
+        true
+    }
+
+    /// The unmet dependency that a service would wait for longest, and the end of that wait.
+    fn unmet_dependency(
+        &self,
+        service: &str,
+        progress: &BTreeMap<String, Progress>,
+    ) -> Option<(Instant, Edge)> {
+        let since = (*self.boot_order.services.get(service)?)?;
+        let unmet = self.book.dependencies.of(service).filter_map(|edge| {
+            let wait = match progress.get(&edge.dependency) {
+                Some(Progress::Healthy) => return None,
+                Some(Progress::Started) if edge.is_start_enough => return None,
+                Some(Progress::Started | Progress::Expected) => limits::BOOT_DEPENDENCY,
+                None => limits::BOOT_ABSENT_DEPENDENCY,
+            };
+            Some((since + wait, edge.clone()))
+        });
+        unmet.max_by_key(|(until, _)| *until)
+    }
+
+    /// The most advanced instance of each service on this agent or in its site.
+    fn service_progress(&self) -> BTreeMap<String, Progress> {
+        let own = self.book.tasks.iter().filter(|(task, it)| {
+            !it.is_ended()
+                && it.kill.is_none()
+                && !it.assignment.is_sidecar()
+                && !self.is_suspended(task)
+        });
+        let mut all = Vec::from_iter(own.filter_map(|(task, _)| {
+            let (service, pod) = (self.service_name(task)?, self.pod_of(task));
+            let least = pod.iter().filter_map(|it| self.task_progress(it)).min()?;
+            Some((service, least))
+        }));
+        for service in self.site.view().into_iter().flat_map(|it| &it.services) {
+            for process in service
+                .processes
+                .iter()
+                .filter(|it| it.node != self.config.info.node)
+            {
+                let progress = match process.state {
+                    State::Healthy => Progress::Healthy,
+                    State::Unhealthy => Progress::Started,
+                    State::Starting | State::Restarting => Progress::Expected,
+                    State::Preparing | State::Idle | State::Stopping => continue,
+                };
+                all.push((service.id.clone(), progress));
+            }
+        }
+        // The map keeps the last value of each key.
+        all.sort();
+        all.into_iter().collect()
+    }
+
+    fn task_progress(&self, task: &TaskKey) -> Option<Progress> {
+        let runtime = &self.runtime[task];
+        let is_checked = self.book.tasks[task]
+            .assignment
+            .spec
+            .health_checks()
+            .next()
+            .is_some();
+        let is_healthy = !is_checked || self.findings(task).healthy == Some(true);
+        match runtime.stage {
+            Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),
+            Stage::Running => Some(Progress::Started),
+            Stage::Down if runtime.held.as_ref().is_some_and(|it| it.is_done) => None,
+            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Down => {
+                Some(Progress::Expected)
+            }
+            Stage::Dormant | Stage::Ended => None,
+        }
+    }
+
+    fn report_boot_wait(&mut self, task: &TaskKey, message: &str) {
+        if self.last_message(task) == Some(message) {
+            return;
+        }
+        let state = self.book.tasks[task].state();
+        let mut update = Minted::of(state, Source::Executor, self.timestamp());
+        // This reason keeps the instance out of the routes.
+        if state == TaskState::Running {
+            update = update.because(Reason::AgentRestarted);
+        }
+        self.mint(task, update.saying(message));
+    }
+}

@@ -1,0 +1,261 @@
+//! Oversubscription: offers allocated but unused CPU and memory as revocable resources.
+//!
+//! A task counts with its recent peak usage, which the shell measures. The agent offers a share of the slack. When
+//! revocable allocations and the other tasks' usage exceed its capacity, it preempts revocable tasks, the newest first.
+//! A new task counts with its whole allocation until it has been measured for one window, so it always has room to
+//! start.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use shoal_api::session::AgentMessage;
+use shoal_api::{Amount, Instant, LaunchIndex, Resource, Resources, TaskKey, Value};
+
+use crate::agent::Agent;
+use crate::agent::lifecycle::{Saying, Stage};
+use crate::checkpoint::Record;
+use crate::io::{Output, Use};
+use crate::limits;
+
+/// CPUs and MB of memory, in thousandths.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Load([i64; 2]);
+
+impl Load {
+    fn of(resources: &Resources) -> Load {
+        Load(["cpus", "mem"].map(|name| resources.scalar(name).0))
+    }
+
+    fn with(self, other: Load, of: impl Fn(i64, i64) -> i64) -> Load {
+        let ([cpus, mem], [other_cpus, other_mem]) = (self.0, other.0);
+        Load([of(cpus, other_cpus), of(mem, other_mem)])
+    }
+
+    fn plus(self, other: Load) -> Load {
+        self.with(other, i64::saturating_add)
+    }
+
+    fn less(self, other: Load) -> Load {
+        self.with(other, i64::saturating_sub)
+    }
+
+    /// Whether both are positive for the same resource.
+    fn meets(self, other: Load) -> bool {
+        let mut both = self.0.iter().zip(other.0);
+        both.any(|(own, other)| *own > 0 && other > 0)
+    }
+}
+
+/// A task's peak usage in the current window and in the previous one.
+#[derive(Clone, Copy, Debug)]
+struct Meter {
+    read: Instant,
+    cpu_time: Duration,
+    opened: Instant,
+    most: Load,
+    before: Option<Load>,
+    /// The task was in the first sample after the agent started.
+    inherited: bool,
+}
+
+impl Meter {
+    fn new(now: Instant, used: &Use, inherited: bool) -> Meter {
+        Meter {
+            read: now,
+            cpu_time: used.cpu_time,
+            opened: now,
+            most: Load([0, memory(used)]),
+            before: None,
+            inherited,
+        }
+    }
+
+    fn read(self, now: Instant, used: &Use) -> Meter {
+        let passed = now.since(self.read).as_nanos().max(1);
+        // The total falls when a process exits.
+        let worked = used.cpu_time.saturating_sub(self.cpu_time).as_nanos();
+        let cpus = i64::try_from((worked * 1_000).div_ceil(passed)).unwrap_or(i64::MAX);
+        let load = Load([cpus, memory(used)]);
+        let closes = now.since(self.opened) >= limits::LEND_WINDOW;
+        let most = self.most.with(load, i64::max);
+        Meter {
+            read: now,
+            cpu_time: used.cpu_time,
+            opened: if closes { now } else { self.opened },
+            most: if closes { load } else { most },
+            before: if closes { Some(most) } else { self.before },
+            inherited: self.inherited,
+        }
+    }
+
+    fn most(&self) -> Load {
+        self.most.with(self.before.unwrap_or_default(), i64::max)
+    }
+}
+
+/// In thousandths of a MB.
+fn memory(used: &Use) -> i64 {
+    let thousandths = (u128::from(used.memory_bytes) * 1_000).div_ceil(1 << 20);
+    i64::try_from(thousandths).unwrap_or(i64::MAX)
+}
+
+/// Combines Mesos' resource estimator and QoS controller.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Lending {
+    /// One for each task in the latest sample.
+    meters: BTreeMap<TaskKey, Meter>,
+    /// Whether a sample has arrived.
+    begun: bool,
+    lent: Resources,
+    /// The earliest time at which the estimate may rise.
+    more_at: Instant,
+    /// Whether the estimate has changed since the agent started.
+    told: bool,
+}
+
+impl Lending {
+    /// The revocable total, including the allocated part.
+    pub fn lent(&self) -> &Resources {
+        &self.lent
+    }
+
+    /// Whether the estimate covers these revocable allocations.
+    pub fn covers(&self, borrowed: &Resources) -> bool {
+        borrowed.iter().all(|resource| match resource.value {
+            Value::Scalar(amount) => amount <= self.lent.scalar(&resource.name),
+            Value::Ranges(_) | Value::Set(_) => false,
+        })
+    }
+
+    fn read(&mut self, now: Instant, tasks: &[(TaskKey, Use)]) {
+        let inherited = !self.begun;
+        self.begun = true;
+        let mut before = std::mem::take(&mut self.meters);
+        let read = |(task, used): &(TaskKey, Use)| {
+            let meter = match before.remove(task) {
+                Some(meter) => meter.read(now, used),
+                None => Meter::new(now, used, inherited),
+            };
+            (task.clone(), meter)
+        };
+        self.meters = tasks.iter().map(read).collect();
+    }
+}
+
+/// Compares allocations with usage.
+#[derive(Debug)]
+struct Balance {
+    /// Allocated but unused by the tasks that were measured for a full window.
+    spare: Load,
+    /// The capacity that is left for revocable tasks.
+    room: Load,
+    /// Those tasks, the newest first.
+    borrowers: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
+}
+
+impl Agent {
+    /// Whether a task has revocable CPUs.
+    pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
+        self.book.tasks.get(task).is_some_and(|standing| {
+            let resources = &standing.assignment.spec.resources;
+            resources.named("cpus").any(Resource::is_revocable)
+        })
+    }
+
+    /// Takes a usage sample, preempts tasks if necessary, and updates the estimate.
+    pub(crate) fn measured(&mut self, tasks: &[(TaskKey, Use)]) {
+        let Some(share) = self.config.lends else {
+            return;
+        };
+        if self.is_stopping() {
+            return;
+        }
+        self.lending.read(self.now, tasks);
+        let balance = self.balance();
+        let steps = [limits::LEND_CPUS, limits::LEND_MEM];
+        let part = |amount: i64, step: i64| {
+            let part = amount / 100 * i64::from(share.hundredths());
+            part / step * step
+        };
+        let [cpus, mem] = balance.spare.with(Load(steps), part).0;
+        let mut lent = Resources::scalar_of("cpus", Amount(cpus));
+        lent.add(&Resources::scalar_of("mem", Amount(mem)))
+            .expect("they have two names");
+        self.preempt(&balance);
+        let less = !lent.contains(&self.lending.lent);
+        if less || (lent != self.lending.lent && self.lending.more_at <= self.now) {
+            self.lending.lent = lent;
+            self.lending.more_at = self.now + limits::LEND_MORE;
+            self.lending.told = true;
+            self.tell_lent();
+        }
+    }
+
+    fn balance(&self) -> Balance {
+        let mut balance = Balance {
+            spare: Load::default(),
+            room: Load::of(&self.config.info.resources),
+            borrowers: BTreeMap::new(),
+        };
+        for (task, standing) in self.book.tasks.iter().filter(|(_, task)| !task.is_ended()) {
+            let resources = &standing.assignment.spec.resources;
+            let held = Load::of(&resources.lasting());
+            let meter = self.lending.meters.get(task);
+            let known = meter.filter(|meter| meter.before.is_some());
+            let most = known.or(meter.filter(|meter| meter.inherited));
+            let used = most.map_or(held, |meter| meter.most().with(held, i64::min));
+            balance.room = balance.room.less(used);
+            if known.is_some() {
+                balance.spare = balance.spare.plus(held.less(used));
+            }
+            let borrowed = resources.revocable();
+            if !borrowed.is_empty() {
+                let newest = std::cmp::Reverse((task.launch, task.clone()));
+                balance.borrowers.insert(newest, Load::of(&borrowed));
+            }
+        }
+        balance
+    }
+
+    /// Ends those who borrowed until the others have what they use.
+    fn preempt(&mut self, balance: &Balance) {
+        let borrowed = balance.borrowers.values();
+        let borrowed = borrowed.fold(Load::default(), |sum, load| sum.plus(*load));
+        let mut missing = borrowed.less(balance.room);
+        for (std::cmp::Reverse((_, task)), held) in &balance.borrowers {
+            if !missing.meets(*held) {
+                continue;
+            }
+            missing = missing.less(*held);
+            let runtime = &self.runtime[task];
+            // A task that has not started is preempted after a later sample.
+            if runtime.stage != Stage::Running || runtime.kill.is_some() {
+                continue;
+            }
+            let own = self.book.tasks[task].assignment.spec.kill_grace;
+            let grace = own.unwrap_or(limits::KILL_GRACE).min(limits::PREEMPT_GRACE);
+            self.counters.preempted += 1;
+            let host = self.book.tasks[task].assignment.host();
+            let holder = host.filter(|_| runtime.hosted);
+            let holder = holder.as_ref().unwrap_or(task);
+            self.record(Record::Preempted {
+                task: holder.clone(),
+            });
+            self.kill(self.book.fence, holder, Some(grace), Saying::Nothing);
+        }
+    }
+
+    /// Sends the estimate, unless it has always been empty.
+    pub(crate) fn tell_lent(&mut self) {
+        let Some(connection) = self.session.open() else {
+            return;
+        };
+        if self.lending.told {
+            let resources = self.lending.lent.clone();
+            self.output(Output::Send {
+                connection,
+                message: AgentMessage::Lends { resources },
+            });
+        }
+    }
+}

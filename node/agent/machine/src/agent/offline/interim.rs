@@ -1,0 +1,393 @@
+//! Restarts a site's instance with volumes when a cut has kept its successor from arriving.
+//!
+//! An update, a move and a crash all end the old task before masters launch the next. The agent keeps the *definition*
+//! of the last task that ran, and repeats it as an *interim task*. That task is never reported. It stops before a launch
+//! that replaces it or needs its resources, so masters remain the only allocator.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use shoal_api::container::Setting;
+use shoal_api::site::SiteTask;
+use shoal_api::site_volumes::VolumeGroup;
+use shoal_api::standing::Finished;
+use shoal_api::task::{Assignment, Demand};
+use shoal_api::{Fence, InstanceId, Instant, Room, TaskKey, TaskState, Terms};
+use shoal_site::volumes::{Access, Mount, MountState};
+
+use crate::agent::lifecycle::{Saying, Stage};
+use crate::agent::offline::volumes::{copies, mounts};
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::{Book, Record, Standing};
+use crate::limits;
+
+/// The executor of a pod, if there is one, and then the main container and the sidecars.
+type Definition = [Arc<Assignment>];
+
+/// The interim tasks, and the launches that wait for them.
+#[derive(Debug)]
+pub(crate) struct Interim {
+    /// Those in the store.
+    tasks: BTreeSet<TaskKey>,
+    /// At most [`limits::TASKS`], in the order of their arrival.
+    deferred: Vec<(Fence, Arc<Assignment>)>,
+    not_before: Instant,
+    /// By definition: since when masters have moved its volumes away, without a task on the target.
+    moved: BTreeMap<String, Instant>,
+}
+
+impl Interim {
+    pub fn recovered(now: Instant, book: &Book) -> Interim {
+        Interim {
+            tasks: book
+                .tasks
+                .keys()
+                .filter(|it| it.is_interim())
+                .cloned()
+                .collect(),
+            deferred: Vec::new(),
+            moved: BTreeMap::new(),
+            not_before: now + limits::INTERIM_AFTER,
+        }
+    }
+
+    /// The next session decides again about the deferred launches.
+    pub fn session_closed(&mut self, now: Instant) {
+        self.deferred.clear();
+        self.not_before = now + limits::INTERIM_AFTER;
+    }
+
+    /// Drops the deferred launch of a task that masters have killed.
+    pub fn cancel(&mut self, task: &TaskKey) {
+        self.deferred.retain(|(_, it)| it.key != *task);
+    }
+}
+
+/// The service and the index of a task. A standby stands for the only instance.
+fn name_of(task: &Assignment) -> Option<String> {
+    let index = InstanceId::parse(task.key.task.as_str())
+        .and(task.spec.environment.get("SHOAL_INSTANCE_INDEX"));
+    Some(format!(
+        "{} {}",
+        task.spec.site_task()?.service,
+        index.unwrap_or("0")
+    ))
+}
+
+fn main_of(definition: &Definition) -> Option<(&Assignment, &SiteTask)> {
+    definition
+        .iter()
+        .find_map(|it| Some((&**it, &**it.spec.site_task()?)))
+}
+
+fn copies_in(definition: &Definition) -> BTreeSet<(&str, u64)> {
+    copies(definition.iter().map(|it| &**it))
+}
+
+/// Whether a task ended by itself in a way after which its service may want no successor.
+fn has_concluded(task: &Standing) -> bool {
+    let rules = task.assignment.spec.restart_policy().map(|it| it.restarts);
+    let is_done = |finished| finished == Finished::Done && task.state() == TaskState::Finished;
+    task.is_ended()
+        && task.kill.is_none()
+        && rules.is_none_or(|it| it.limit.is_some() || is_done(it.finished))
+}
+
+/// The interim task that repeats a task. It uses the cached image, and continues the writable layer.
+fn repeat(original: &Assignment, random: u64) -> Arc<Assignment> {
+    let mut task = Assignment {
+        key: original.key.interim(random),
+        ..original.clone()
+    };
+    let offset = task.key.launch.0 - original.key.launch.0;
+    for demand in Arc::make_mut(&mut task.spec).demands.iter_mut() {
+        if let Demand::Host(host) = demand {
+            host.launch.0 += offset;
+            host.group.iter_mut().for_each(|it| it.first.0 += offset);
+        } else if let Demand::Image(image) = demand {
+            image.fresh = false;
+        } else if let Demand::SiteTask(own) = demand {
+            Arc::make_mut(own).is_standby = false;
+        } else if let Demand::Container(settings) = demand {
+            for setting in settings {
+                if let Setting::KeptLayer(layer) = setting {
+                    layer.predecessor =
+                        InstanceId::parse(original.key.task.as_str()).map(|it| it.number);
+                }
+            }
+        } else if let Demand::Fallback(_) = demand
+            && let Some(mut fallback) = original.spec.fallback()
+        {
+            fallback.delay_ms = 0;
+            *demand = fallback.into();
+        }
+    }
+    Arc::new(task)
+}
+
+impl Agent {
+    /// The stored [`Record::Definition`]s.
+    pub fn definitions(&self) -> impl Iterator<Item = (&String, &Vec<Arc<Assignment>>)> {
+        self.book.definitions.iter()
+    }
+
+    /// Launches a master's task, once the interim tasks in its way have stopped.
+    pub(crate) fn launch_or_defer(&mut self, fence: Fence, new: Arc<Assignment>) {
+        if self.interim.tasks.is_empty() || self.book.tasks.contains_key(&new.key) {
+            return self.launch(fence, new);
+        }
+        let service = |task: &Assignment| task.spec.site_task().map(|it| it.service.clone());
+        let lacks_room = self
+            .refusal(&new)
+            .is_some_and(|it| it.state() == TaskState::Dropped);
+        let replaced = service(&new).filter(|_| !new.spec.is_standby());
+        let in_the_way = self.interim.tasks.iter().filter(|it| {
+            lacks_room
+                || (replaced.is_some() && service(&self.book.tasks[*it].assignment) == replaced)
+        });
+        let in_the_way = Vec::from_iter(in_the_way.cloned());
+        in_the_way.iter().for_each(|it| self.stop_interim(it));
+        if in_the_way.is_empty() && self.interim.deferred.is_empty() {
+            self.launch(fence, new);
+        } else if self.interim.deferred.len() < limits::TASKS {
+            self.interim.deferred.push((fence, new));
+        }
+    }
+
+    fn stop_interim(&mut self, task: &TaskKey) {
+        let standing = &self.book.tasks[task];
+        if standing.kill.is_none() && !standing.is_ended() {
+            self.kill(self.book.fence, task, None, Saying::Nothing);
+        }
+    }
+
+    /// Forgets the definitions that mount a volume which goes to the trash.
+    pub(crate) fn drop_definitions_with(&mut self, terms: &Terms) {
+        self.drop_definitions(|_, tasks| {
+            tasks
+                .iter()
+                .flat_map(|it| it.spec.volume_terms())
+                .any(|it| *it == *terms)
+        });
+    }
+
+    fn drop_definitions(&mut self, is_obsolete: impl Fn(&Agent, &Definition) -> bool) {
+        let obsolete = self.definitions().filter(|(_, it)| is_obsolete(self, it));
+        for name in Vec::from_iter(obsolete.map(|(name, _)| name.clone())) {
+            self.record(Record::Definition(name, Vec::new()));
+        }
+    }
+
+    /// Keeps the definitions current, and starts, stops and forgets interim tasks. Runs at the end of each step.
+    pub(crate) fn settle_interim(&mut self) {
+        let has_volumes = self.site.plan().is_some_and(|it| !it.volumes.is_empty());
+        let has_work =
+            has_volumes || !self.book.definitions.is_empty() || !self.interim.tasks.is_empty();
+        if !has_work
+            || self.keeper != Keeper::Known
+            || self.is_stopping()
+            || !self.knows_generations()
+        {
+            return;
+        }
+        self.drop_definitions(|agent, it| {
+            agent.wanted_group(it).is_none() || agent.is_concluded(it)
+        });
+        self.store_definitions();
+        self.track_moves();
+        for task in self.interim.tasks.clone() {
+            if !self
+                .definitions()
+                .flat_map(|it| it.1)
+                .any(|it| task.repeats(&it.key))
+            {
+                self.stop_interim(&task);
+            }
+            let standing = &self.book.tasks[&task];
+            if standing.is_ended() && standing.next_sequence() == self.written_sequence(&task) + 1 {
+                self.interim.tasks.remove(&task);
+                self.interim.not_before = self.now + limits::INTERIM_AFTER;
+                self.forget(self.book.fence, &task);
+            }
+        }
+        if self.is_shutting_down() {
+            return;
+        }
+        if self
+            .interim
+            .tasks
+            .iter()
+            .all(|it| self.book.tasks[it].kill.is_none())
+        {
+            for (fence, new) in std::mem::take(&mut self.interim.deferred) {
+                self.launch_or_defer(fence, new);
+            }
+        }
+        let due = self.interrupted().find(|it| self.may_repeat(it)).cloned();
+        if let Some(definition) = due {
+            let random = self.run_dice.next_u64();
+            for task in definition.iter().map(|it| repeat(it, random)) {
+                self.launch(self.book.fence, Arc::clone(&task));
+                self.interim.tasks.extend(
+                    self.book
+                        .tasks
+                        .contains_key(&task.key)
+                        .then(|| task.key.clone()),
+                );
+            }
+        }
+    }
+
+    fn track_moves(&mut self) {
+        let node = self.config.info.node;
+        let has_left = |group: &VolumeGroup| {
+            group.owner() != Some(node) && self.site.volumes().may_have_left(group, node)
+        };
+        let moved = self
+            .definitions()
+            .filter(|(_, it)| self.wanted_group(it).is_some_and(has_left));
+        let since = |name| self.interim.moved.get(name).copied().unwrap_or(self.now);
+        self.interim.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
+    }
+
+    /// Stores a definition only once it has run, because it may have converted the data for its version.
+    fn store_definitions(&mut self) {
+        let running = self.site_tasks.keys().filter(|it| {
+            !it.is_interim()
+                && self
+                    .runtime
+                    .get(*it)
+                    .is_some_and(|own| own.stage == Stage::Running)
+        });
+        let new = running.filter_map(|key| {
+            let (task, pod) = (
+                &self.book.tasks[key].launched,
+                Vec::from_iter(self.launched_pod(key).cloned()),
+            );
+            let size = task
+                .spec
+                .host()
+                .and_then(|it| it.group)
+                .map_or(1, |it| it.tasks as usize + 1);
+            let name = self.wanted_group(&pod).and_then(|_| name_of(task))?;
+            let stored = self.book.definitions.get(&name).and_then(|it| main_of(it));
+            let is_new = stored.is_none_or(|(it, _)| {
+                it.key.launch < key.launch || !self.book.tasks.contains_key(&it.key)
+            });
+            (is_new
+                && pod.len() == size
+                && !task.is_sidecar()
+                && !task.spec.supervision().is_oneshot)
+                .then_some(Record::Definition(name, pod))
+        });
+        for record in Vec::from_iter(new) {
+            self.record(record);
+        }
+    }
+
+    /// The volumes of a definition, if the plan wants its service on them and this agent has them or may get them back.
+    fn wanted_group(&self, definition: &Definition) -> Option<&VolumeGroup> {
+        let (plan, node, site) = (
+            self.site.plan()?,
+            self.config.info.node,
+            self.site.volumes(),
+        );
+        let (subject, copy) = copies_in(definition).pop_first()?;
+        let (group, service) = (plan.volume_group(subject)?, &main_of(definition)?.1.service);
+        let is_own = site
+            .generation(plan, subject)
+            .is_some_and(|it| (it.owner, it.copy) == (node.into(), copy));
+        let view = self
+            .site
+            .view()?
+            .services
+            .iter()
+            .find(|it| it.id == service.as_str())?;
+        let runs_elsewhere = || {
+            view.processes
+                .iter()
+                .filter(|it| it.node != node && it.state.is_active())
+                .count()
+                >= view.wanted as usize
+        };
+        let is_wanted = group.services.iter().any(|it| it == service.as_str());
+        (is_wanted && (is_own || (site.may_have_left(group, node) && !runs_elsewhere())))
+            .then_some(group)
+    }
+
+    fn is_concluded(&self, definition: &Definition) -> bool {
+        main_of(definition).is_none_or(|(main, _)| {
+            let keys = self
+                .interim
+                .tasks
+                .iter()
+                .filter(|it| it.repeats(&main.key))
+                .chain([&main.key]);
+            keys.filter_map(|it| self.book.tasks.get(it))
+                .any(has_concluded)
+        })
+    }
+
+    /// The definitions without a task, while no master can be asked for one.
+    fn interrupted(&self) -> impl Iterator<Item = &Vec<Arc<Assignment>>> {
+        let is_cut = !self.is_connected()
+            && self.interim.not_before <= self.now
+            && self.gone.is_none()
+            && !self.evicted;
+        let all = self
+            .definitions()
+            .filter(move |(name, it)| is_cut && self.is_vacant(name, it) == Some(true));
+        all.map(|(_, it)| it)
+    }
+
+    fn is_vacant(&self, name: &str, definition: &Definition) -> Option<bool> {
+        let service = &main_of(definition)?.1.service;
+        let wanted = self
+            .site
+            .view()?
+            .services
+            .iter()
+            .find(|it| it.id == service.as_str())?
+            .wanted;
+        let live = self
+            .site_tasks
+            .keys()
+            .filter_map(|it| self.book.tasks.get(it))
+            .filter(|task| {
+                let Assignment { key, spec, .. } = &*task.assignment;
+                let is_spare = || spec.is_standby() && definition.iter().all(|it| it.key != *key);
+                !task.is_ended()
+                    && spec.site_task().is_some_and(|it| it.service == *service)
+                    && !is_spare()
+            });
+        let names = BTreeSet::from_iter(live.filter_map(|it| name_of(&it.assignment)));
+        Some(!names.contains(name) && names.len() < wanted as usize)
+    }
+
+    /// The volumes of the definitions that should run. A move also stalls if only its target has lost the masters.
+    pub(crate) fn interrupted_mounts(&self) -> impl Iterator<Item = Mount> {
+        let moved = self.interim.moved.iter();
+        let stalled = moved.filter(|(_, since)| **since + limits::MOVE_STALLED <= self.now);
+        self.interrupted()
+            .chain(stalled.filter_map(|(name, _)| self.book.definitions.get(name)))
+            .flat_map(|it| mounts("", copies_in(it), MountState::Interrupted))
+    }
+
+    fn may_repeat(&self, definition: &Definition) -> bool {
+        let (node, site) = (self.config.info.node, self.site.volumes());
+        let access = |(subject, copy)| site.access(self.site.plan()?, node, subject, copy);
+        self.admission() == Room::Free
+            && self
+                .interim
+                .tasks
+                .iter()
+                .all(|it| !self.book.tasks[it].is_ended())
+            && self
+                .wanted_group(definition)
+                .is_some_and(|it| !site.may_have_left(it, node))
+            && copies_in(definition)
+                .into_iter()
+                .filter_map(access)
+                .all(|it| it == Access::Open)
+    }
+}

@@ -1,0 +1,206 @@
+//! Connects the worker of lanes to the agent's tasks.
+//!
+//! A lane's pin is a task without a process. The agent launches a lane task itself, and never reports it to masters. It
+//! is otherwise an ordinary task, and stays in the store until its result is acknowledged.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::task::{Assignment, Exit};
+use shoal_api::{
+    Dice, Instant, Plant, Plants, Reason, Resources, Room, Source, TaskKey, TaskState,
+};
+use shoal_lanes::message::{Fate, Outcome};
+use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
+
+use crate::agent::lifecycle::Saying;
+use crate::agent::updates::Minted;
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::{Book, Record, Standing, Ticket};
+use crate::io::{Output, Timer};
+
+/// The lanes of an agent.
+#[derive(Debug)]
+pub(crate) struct Lanes {
+    worker: Worker,
+    /// Acknowledged tasks whose end is not on disk yet. Until it is, the keeper must remember that they ran.
+    acknowledged: BTreeSet<TaskKey>,
+    /// The value of [`Timer::Lanes`].
+    deadline: Option<Instant>,
+}
+
+impl Lanes {
+    /// Recovers the lane tasks. Pins follow when the keeper has reported.
+    pub fn recovered(now: Instant, book: &Book, dice: Dice, plants: Plants) -> Lanes {
+        let mut worker = Worker::new(now, dice, plants);
+        for (task, standing) in book.tasks.iter().filter(|(task, _)| is_lane_task(task)) {
+            worker.adopt(&standing.assignment);
+            match outcome(standing) {
+                Some(outcome) => worker.ended(now, task, outcome),
+                None if standing.state() == TaskState::Running => worker.started(task),
+                None => {}
+            }
+        }
+        Lanes {
+            worker,
+            acknowledged: BTreeSet::new(),
+            deadline: None,
+        }
+    }
+}
+
+/// The result of a lane task that has ended.
+fn outcome(standing: &Standing) -> Option<Outcome> {
+    let end = standing.latest().filter(|end| end.state.is_terminal())?;
+    let is_out_of_memory = matches!(end.reason, Some(Reason::ContainerLimitationMemory(_)));
+    let exit = end.exit.or(is_out_of_memory.then_some(Exit::Signal(9)));
+    let never_ran = [
+        Reason::ContainerLaunchFailed,
+        Reason::TaskKilledDuringLaunch,
+        Reason::ResourcesUnknown,
+    ];
+    let fate = match exit {
+        Some(_) => Fate::Ended,
+        None if end.reason.is_some_and(|why| never_ran.contains(&why)) => Fate::NotStarted,
+        None => Fate::Unknown,
+    };
+    let message = match standing.assignment.spec.completion_time() {
+        Some(timeout) if standing.overdue => format!("the task timed out after {timeout:?}"),
+        Some(_) | None if exit.is_none() || end.reason.is_some() => end.message.to_string(),
+        Some(_) | None if end.state == TaskState::Killed => "the task was killed".to_owned(),
+        Some(_) | None => String::new(),
+    };
+    let mut outcome = Outcome::new(fate, message);
+    match exit {
+        Some(Exit::Code(code)) => outcome.exit_code = Some(code.into()),
+        Some(Exit::Signal(signal)) => outcome.signal = Some(signal.into()),
+        None => return Some(outcome),
+    }
+    let mut updates = standing.pending.iter();
+    if let Some(start) = updates.find(|update| update.state == TaskState::Running) {
+        let nanos = (end.timestamp.as_nanos()).saturating_sub(start.timestamp.as_nanos());
+        outcome.duration_us = u64::try_from(nanos / 1_000).unwrap_or(0);
+    }
+    Some(outcome)
+}
+
+impl Agent {
+    /// The state of each lane pin on this agent.
+    pub fn lanes(&self) -> Vec<LaneView> {
+        self.lanes.worker.view()
+    }
+
+    pub(crate) fn is_lane_pin(&self, task: &TaskKey) -> bool {
+        let standing = self.book.tasks.get(task);
+        standing.is_some_and(|standing| standing.assignment.spec.lane_pin().is_some())
+    }
+
+    /// The resources of one slot, for a lane task.
+    pub(crate) fn slot_of(&self, task: &TaskKey) -> Option<Resources> {
+        let pin = &self.book.tasks[task].assignment.spec.lane_task()?.pin;
+        let lane = self.book.tasks.get(pin)?.assignment.spec.lane_pin()?;
+        Some(lane.slot.clone())
+    }
+
+    /// Serves a pin that is on disk, or retires it if it has been killed.
+    pub(crate) fn sync_lane_pin(&mut self, pin: &TaskKey) {
+        let standing = &self.book.tasks[pin];
+        if standing.is_ended() {
+            return;
+        }
+        self.lanes.worker.add_pin(Arc::clone(&standing.assignment));
+        if standing.kill.is_some() {
+            self.lanes.worker.retire_pin(pin);
+        }
+    }
+
+    pub(crate) fn lane_input(&mut self, input: worker::Input) {
+        if !self.is_stopping() {
+            self.lanes.worker.step(self.now, input);
+        }
+    }
+
+    /// Reports the state of a lane task to the worker. Called when an update is created, and when it is on disk.
+    pub(crate) fn settle_lane_task(&mut self, task: &TaskKey) {
+        if !is_lane_task(task) {
+            return;
+        }
+        let written = self.written_sequence(task);
+        let Some(standing) = self.book.tasks.get(task) else {
+            return;
+        };
+        let Some(outcome) = outcome(standing) else {
+            if standing.state() == TaskState::Running {
+                self.lanes.worker.started(task);
+            }
+            return;
+        };
+        let is_written = written + 1 == standing.next_sequence();
+        // After a crash, the agent would start a task whose launch is on disk and whose end is not.
+        if is_written || outcome.fate() != Fate::NotStarted {
+            self.lanes.worker.ended(self.now, task, outcome);
+        }
+        if is_written && self.lanes.acknowledged.remove(task) {
+            // Not `Agent::forget`: lane tasks would displace all others from the list of completed tasks.
+            let (fence, task) = (self.book.fence, task.clone());
+            self.runtime.remove(&task);
+            self.output(Output::Forget { task: task.clone() });
+            self.record(Record::Forgotten { fence, task });
+        }
+    }
+
+    /// Carries out what the worker has decided during this step.
+    pub(crate) fn settle_lanes(&mut self) {
+        if self.is_stopping() {
+            return;
+        }
+        let readiness = match self.admission() == Room::Free && self.keeper == Keeper::Known {
+            true => Readiness::Ready,
+            false => Readiness::Paused,
+        };
+        loop {
+            self.lanes.worker.wake(self.now, readiness);
+            match self.lanes.worker.poll_order() {
+                Some(order) => self.obey_worker(order),
+                None => break,
+            }
+        }
+        while let Some(output) = self.lanes.worker.poll_output() {
+            self.output(Output::Lane(output));
+        }
+        let deadline = self.lanes.worker.next_deadline();
+        if deadline != std::mem::replace(&mut self.lanes.deadline, deadline) {
+            match deadline {
+                Some(at) => self.timers.set(Timer::Lanes, at),
+                None => self.timers.stop(&Timer::Lanes),
+            }
+        }
+    }
+
+    fn obey_worker(&mut self, order: Order) {
+        match order {
+            Order::Launch(assignment) => self.launch_lane_task(assignment),
+            Order::Kill(task) => self.kill(self.book.fence, &task, None, Saying::Nothing),
+            Order::Forget(task) => {
+                self.lanes.acknowledged.insert(task.clone());
+                self.settle_lane_task(&task);
+            }
+            Order::Release(pin) if self.book.tasks[&pin].is_ended() => {}
+            Order::Release(pin) => {
+                let end = Minted::of(TaskState::Killed, Source::Executor, self.timestamp());
+                self.end(&pin, end);
+            }
+        }
+    }
+
+    fn launch_lane_task(&mut self, assignment: Arc<Assignment>) {
+        let task = assignment.key.clone();
+        self.launch(self.book.fence, assignment);
+        if self.config.plants.has(Plant::LaneSpawnBeforeSync)
+            && let Some(runtime) = self.runtime.get_mut(&task)
+        {
+            runtime.launched = Ticket(0);
+            self.advance_process(&task);
+        }
+    }
+}

@@ -1,0 +1,286 @@
+//! Connects the agent to the [`Site`] machine: reports the agent's site tasks to it, and executes its requests.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_api::check::Found;
+use shoal_api::site::SiteTask;
+use shoal_api::{Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_site::note::{Mark, Port, Process};
+use shoal_site::{Local, Site, State, View};
+
+use crate::agent::lifecycle::Stage;
+use crate::agent::offline::site_plan::stored_plan;
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::{Book, Record};
+use crate::config::Config;
+use crate::io::{Output, Timer};
+
+/// The agent's tasks that belong to a site.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SiteTasks {
+    /// Its instances, standbys and pins of site jobs. Ended ones are removed at the end of each step.
+    keys: BTreeSet<TaskKey>,
+    /// What the site machine was given last.
+    reported: Option<Local>,
+    /// What the proxy has reported last.
+    pub port_faults: Vec<shoal_site::fault::Fault>,
+}
+
+impl SiteTasks {
+    pub fn recovered(book: &Book) -> SiteTasks {
+        let mut tasks = SiteTasks::default();
+        for (key, standing) in &book.tasks {
+            tasks.add(key, &standing.assignment.spec);
+        }
+        tasks
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &TaskKey> {
+        self.keys.iter()
+    }
+
+    /// Adds a task if it belongs to a site.
+    pub fn add(&mut self, key: &TaskKey, spec: &TaskSpec) {
+        if spec.site_task().is_some() || (spec.site().is_some() && spec.local_job().is_some()) {
+            self.keys.insert(key.clone());
+        }
+    }
+}
+
+/// The site machine of an agent, with the stored plan and job marks.
+pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
+    let own = shoal_site::Config {
+        node: config.info.node,
+        generation: config.generation,
+        plants: config.plants,
+    };
+    let mut site = Site::new(own, book.site_marks.clone());
+    site.recover_volumes(book.generations.as_deref().unwrap_or_default());
+    if let Some(plan) = stored_plan(config, book) {
+        site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
+    }
+    for known in book.overrides.values().cloned() {
+        site.step(now, book.last_time(), shoal_site::Input::Override(known));
+    }
+    site
+}
+
+impl Agent {
+    /// The agent's site, once it has a plan. The `Arc` is replaced only when the view changes.
+    pub fn site(&self) -> Option<Arc<View>> {
+        self.site.view().cloned()
+    }
+
+    /// Gives the site machine an input, and executes its requests.
+    pub(crate) fn step_site(&mut self, input: shoal_site::Input) {
+        if self.is_stopping() {
+            return;
+        }
+        self.site.step(self.now, self.clock.best(self.now), input);
+        self.store_overrides();
+        while let Some(output) = self.site.poll_output() {
+            match output {
+                shoal_site::Output::Note { to, bytes } => self.output(Output::Note { to, bytes }),
+                shoal_site::Output::TakeOver(id) => self.with_standby(&id, Agent::take_over),
+                shoal_site::Output::StandDown(id) => self.with_standby(&id, Agent::stand_down),
+                shoal_site::Output::Volumes(output) => self.volume_output(output),
+                shoal_site::Output::JobTaken { job, taken } => self.job_taken(job, taken),
+            }
+        }
+        match self.site.next_deadline() {
+            Some(at) => self.timers.set(Timer::Site, at),
+            None => self.timers.stop(&Timer::Site),
+        }
+    }
+
+    /// Acts on the standby with this task id. The site machine presumes the result, so the next report is not skipped.
+    fn with_standby(&mut self, id: &str, act: fn(&mut Agent, &TaskKey)) {
+        self.site_tasks.reported = None;
+        let mut keys = self.site_tasks.keys.iter();
+        let key = keys.find(|key| key.task.as_str() == id && self.is_standby(key));
+        if let Some(key) = key.cloned() {
+            self.pod_of(&key).iter().for_each(|task| act(self, task));
+        }
+    }
+
+    /// The tasks of an instance or a standby that have not ended. The first represents it in the site.
+    pub(crate) fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
+        let own = &self.book.tasks[task].assignment;
+        match own.host().zip(own.spec.host()) {
+            Some((executor, host)) => self.members(&executor, host.group),
+            None => vec![task.clone()],
+        }
+    }
+
+    /// Starts the idle containers of serving standbys. The agent may have stopped between two containers of a pod.
+    fn complete_takeovers(&mut self) {
+        let keys = self.site_tasks.keys.iter();
+        let idle = keys.filter(|key| {
+            self.runtime[*key].stage == Stage::Dormant
+                && self.pod_state(&self.pod_of(key)).is_active()
+        });
+        for task in idle.cloned().collect::<Vec<_>>() {
+            self.take_over(&task);
+        }
+    }
+
+    /// Another member took a time of a job. Only a holder of that job needs it after a restart.
+    fn job_taken(&mut self, job: String, taken: Timestamp) {
+        let keys = self.site_tasks.keys.iter();
+        let mut pins = keys.filter_map(|key| self.book.tasks.get(key)?.assignment.spec.local_job());
+        if !pins.any(|pin| pin.name.as_str() == job) {
+            return;
+        }
+        if !self.config.plants.has(Plant::ForgetJobMarks) {
+            self.record(Record::SiteMark { job, taken });
+        }
+        self.look_at_jobs();
+    }
+
+    /// Reports the agent's site tasks to the site machine if they have changed.
+    pub(crate) fn report_to_site(&mut self) {
+        let tasks = &self.book.tasks;
+        (self.site_tasks.keys).retain(|key| tasks.get(key).is_some_and(|task| !task.is_ended()));
+        if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
+            return;
+        }
+        if !self.is_stopping() {
+            self.complete_takeovers();
+        }
+        let keys = self.site_tasks.keys.iter();
+        let local = Local {
+            failing_checks: keys
+                .clone()
+                .filter_map(|key| self.failing_pod(key))
+                .collect(),
+            faults: self
+                .job_faults()
+                .chain(self.site_tasks.port_faults.clone())
+                .collect(),
+            processes: keys.clone().filter_map(|key| self.process(key)).collect(),
+            marks: keys.filter_map(|key| self.mark(key)).collect(),
+            host: self.config.info.http.host.to_string(),
+            volumes: self.volume_usage(),
+            boot: self.config.boot.0 as u64,
+        };
+        if self.site_tasks.reported.as_ref() != Some(&local) {
+            self.site_tasks.reported = Some(local.clone());
+            self.step_site(shoal_site::Input::Local(local));
+        }
+    }
+
+    /// The task id under which the site knows a task, if that fails its checks after their grace period.
+    fn failing_pod(&self, task: &TaskKey) -> Option<String> {
+        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let fails = self.site_state(task, own) == State::Unhealthy && self.is_past_grace(task);
+        fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
+    }
+
+    fn mark(&self, pin: &TaskKey) -> Option<Mark> {
+        let job = self.book.tasks[pin].assignment.spec.local_job()?;
+        Some(Mark {
+            job: job.name.to_string(),
+            taken: self.job_mark(pin)?.as_nanos(),
+        })
+    }
+
+    fn process(&self, task: &TaskKey) -> Option<Process> {
+        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
+        Some(Process {
+            service: own.service.to_string(),
+            task: task.task.as_str().to_owned(),
+            configured: own.configured.as_nanos(),
+            is_standby: own.is_standby,
+            state: self.pod_state(&pod).into(),
+            is_ready: false,
+            is_failing: false,
+            followed: self.followed(task),
+            lease_wait: self.lease_wait(task),
+            ports: ports(&own.ports),
+            private: self.private_address(task),
+        })
+    }
+
+    fn private_address(&self, task: &TaskKey) -> Option<shoal_site::note::Private> {
+        let standing = &self.book.tasks[task];
+        let own = standing.assignment.spec.private_networks()?;
+        let networks = match self.networks_of(task) {
+            // The agent has restarted since the task joined.
+            [] => standing.latest()?.source.networks(),
+            known => known,
+        };
+        let address = shoal_api::private_network::address(networks)?.into();
+        Some(shoal_site::note::Private {
+            address,
+            ports: ports(&own.ports),
+        })
+    }
+
+    /// The state of the task that is furthest from serving. A pod is idle only if all its containers are.
+    pub(crate) fn pod_state(&self, pod: &[TaskKey]) -> State {
+        let states = pod.iter().filter_map(|task| {
+            let spec = &self.book.tasks[task].assignment.spec;
+            let (own, group) = (spec.site_task()?, spec.host().and_then(|host| host.group));
+            let is_partial = group.is_some_and(|group| pod.len() < group.tasks as usize);
+            let state = self.site_state(task, own);
+            Some(if state == State::Idle && is_partial {
+                State::Preparing
+            } else {
+                state
+            })
+        });
+        let worst = states.min_by_key(|state| match state {
+            State::Stopping => 0,
+            State::Preparing => 1,
+            State::Starting => 2,
+            State::Restarting => 3,
+            State::Unhealthy => 4,
+            State::Healthy => 5,
+            State::Idle => 6,
+        });
+        worst.unwrap_or(State::Stopping)
+    }
+
+    fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
+        let (standing, runtime) = (&self.book.tasks[task], &self.runtime[task]);
+        let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
+        match runtime.stage {
+            _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
+            Stage::Dormant if self.is_shutting_down() => State::Stopping,
+            Stage::Running if self.is_shutting_down() && !self.awaits_dependents(task) => {
+                State::Stopping
+            }
+            Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,
+            Stage::Dormant if can_start => State::Idle,
+            Stage::Dormant => State::Preparing,
+            Stage::Writing if own.is_standby => State::Preparing,
+            Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
+            Stage::Running if runtime.post_start.is_some() => State::Unhealthy,
+            Stage::Running if self.passes_checks(task, own) => State::Healthy,
+            Stage::Running => State::Unhealthy,
+            Stage::Down if runtime.held.as_ref().is_some_and(|held| held.is_done) => State::Healthy,
+            Stage::Down => State::Restarting,
+            Stage::Ended => State::Stopping,
+        }
+    }
+
+    fn passes_checks(&self, task: &TaskKey, own: &SiteTask) -> bool {
+        let findings = self.findings(task);
+        let mut checks = self.book.tasks[task].assignment.spec.health_checks();
+        let is_healthy = checks.next().is_none() || findings.healthy == Some(true);
+        let is_ready = own.ready_statuses.is_empty()
+            || self.book.tasks[task].assignment.is_sidecar()
+            || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
+        is_healthy && is_ready
+    }
+}
+
+fn ports(all: &[(Arc<str>, u16)]) -> Vec<Port> {
+    let ports = all.iter().map(|(name, number)| Port {
+        name: name.to_string(),
+        number: u32::from(*number),
+    });
+    ports.collect()
+}

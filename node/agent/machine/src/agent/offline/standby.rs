@@ -1,0 +1,165 @@
+//! The lifecycle of a standby: a task that holds its resources, and has a process only during a takeover.
+//!
+//! Its task state is STAGING while it is prepared, STARTING while it is idle, and RUNNING while it serves. It can
+//! alternate between the last two. A takeover writes no record first: the keeper knows the process, and an agent that
+//! restarts finds it there. After a reboot every standby is idle, and the site machine decides again.
+
+use std::sync::Arc;
+
+use shoal_api::{Reason, Source, TaskKey, TaskState};
+
+use crate::agent::lifecycle::{Kill, Stage};
+use crate::agent::updates::Minted;
+use crate::agent::{Agent, Keeper};
+use crate::io::{Output, Process, Start, Timer};
+
+const STOOD_DOWN: &str = "the service has enough healthy processes";
+
+impl Agent {
+    /// Whether a task is a standby that has not ended.
+    pub fn is_standby(&self, task: &TaskKey) -> bool {
+        let standing = self.book.tasks.get(task);
+        standing
+            .is_some_and(|standing| standing.assignment.spec.is_standby() && !standing.is_ended())
+    }
+
+    /// Asks the shell for everything that a standby needs to start without a master.
+    pub(crate) fn prepare_standby(&mut self, task: &TaskKey) {
+        self.set_stage(task, Stage::Dormant);
+        self.output(Output::Prepare(self.order(task, Start::First)));
+    }
+
+    /// The answer to [`Output::Prepare`].
+    pub(crate) fn standby_prepared(&mut self, task: &TaskKey, result: Result<(), Arc<str>>) {
+        let runtime = self.runtime.get(task);
+        let is_awaited = runtime.is_some_and(|runtime| runtime.stage == Stage::Dormant)
+            && self.book.tasks[task].state() == TaskState::Staging
+            && self.book.tasks[task].kill.is_none();
+        if !is_awaited || self.is_stopping() {
+            return;
+        }
+        match result {
+            Ok(()) => self.report_idle(task, "the standby is ready"),
+            Err(why) => {
+                let failed = Minted::of(TaskState::Failed, Source::Agent, self.timestamp());
+                let failed = failed.because(Reason::ContainerLaunchFailed);
+                self.end(task, failed.saying(&why));
+            }
+        }
+    }
+
+    /// Starts the process of an idle standby.
+    pub(crate) fn take_over(&mut self, task: &TaskKey) {
+        let is_idle = self.runtime[task].stage == Stage::Dormant
+            && !self.is_shutting_down()
+            && self.may_use_volumes(task);
+        if is_idle && self.book.tasks[task].kill.is_none() && self.keeper == Keeper::Known {
+            self.set_stage(task, Stage::Asked);
+            self.spawn(task, Start::Again);
+        }
+    }
+
+    /// Stops the process of a serving standby as a kill would, with its shutdown delay and its pre-stop hook.
+    pub(crate) fn stand_down(&mut self, task: &TaskKey) {
+        if self.book.tasks[task].kill.is_some() {
+            return;
+        }
+        match self.runtime[task].stage {
+            Stage::Down => self.return_to_idle(task, STOOD_DOWN),
+            Stage::Asked if self.awaits_lease(task) => self.return_to_idle(task, STOOD_DOWN),
+            Stage::Running => {
+                self.release(task);
+                self.end_watch(task);
+                let kill = Kill::quiet(self.now + self.grace_of(task, None));
+                let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+                runtime.is_standing_down = true;
+                runtime.kill.get_or_insert(kill);
+                self.advance_process(task);
+            }
+            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Dormant | Stage::Ended => {}
+        }
+    }
+
+    /// Handles an exit or a failed start. Returns whether the task is a standby that has become idle.
+    pub(crate) fn standby_exited(&mut self, task: &TaskKey) -> bool {
+        if !self.is_standby(task) || self.book.tasks[task].kill.is_some() {
+            return false;
+        }
+        if self.runtime[task].is_standing_down {
+            self.return_to_idle(task, STOOD_DOWN);
+            return true;
+        }
+        // Only a task that has been RUNNING is restarted, and a failed takeover must be retried.
+        self.say_running(task, self.timestamp());
+        false
+    }
+
+    /// Ends a standby without a process once its kill is on disk.
+    pub(crate) fn end_dormant(&mut self, task: &TaskKey) {
+        let kill = self.runtime[task].kill;
+        let is_written = kill.is_none_or(|kill| kill.recorded <= self.written);
+        if self.book.tasks[task].kill.is_some() && is_written {
+            let killed = Minted::of(TaskState::Killed, Source::Agent, self.timestamp());
+            self.end(
+                task,
+                killed.saying("the standby was killed while it had no process"),
+            );
+        }
+    }
+
+    /// Compares a task with what the keeper lists for it. Returns whether it is a standby that needs nothing more.
+    pub(crate) fn standby_listed(&mut self, task: &TaskKey, process: Option<&Process>) -> bool {
+        if !self.is_standby(task) || matches!(process, Some(Process::Running { .. })) {
+            return false;
+        }
+        let standing = &self.book.tasks[task];
+        let (state, is_killed) = (standing.state(), standing.kill.is_some());
+        let has_served = matches!(state, TaskState::Running | TaskState::Killing);
+        match self.runtime[task].stage {
+            // The request for the takeover was lost with the connection to the keeper.
+            Stage::Asked if process.is_none() && !has_served && !is_killed => {
+                self.spawn(task, Start::Again);
+            }
+            Stage::Writing | Stage::Asked | Stage::Running | Stage::Down | Stage::Ended => {
+                return false;
+            }
+            Stage::Recovered if has_served && (is_killed || !self.is_rebooted()) => return false,
+            Stage::Recovered if has_served => self.return_to_idle(task, "the machine restarted"),
+            Stage::Recovered if state == TaskState::Staging && !is_killed => {
+                self.prepare_standby(task);
+            }
+            Stage::Recovered | Stage::Dormant => {
+                self.set_stage(task, Stage::Dormant);
+                if process.is_some() {
+                    self.output(Output::Forget { task: task.clone() });
+                }
+                self.end_dormant(task);
+            }
+        }
+        true
+    }
+
+    fn return_to_idle(&mut self, task: &TaskKey, why: &str) {
+        self.timers.stop(&Timer::Kill(task.clone()));
+        self.cancel_pre_stop(task);
+        self.release(task);
+        self.end_watch(task);
+        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        (runtime.stage, runtime.is_standing_down) = (Stage::Dormant, false);
+        (runtime.kill, runtime.tries, runtime.used) = (None, None, None);
+        runtime.networks.clear();
+        self.output(Output::Forget { task: task.clone() });
+        self.report_idle(task, &format!("the standby is idle again: {why}"));
+    }
+
+    /// An update from the agent carries no check results, so those of the last process do not reach the next one.
+    fn report_idle(&mut self, task: &TaskKey, message: &str) {
+        let idle = Minted::of(TaskState::Starting, Source::Agent, self.timestamp());
+        self.mint(task, idle.saying(message));
+    }
+
+    fn set_stage(&mut self, task: &TaskKey, stage: Stage) {
+        let runtime = self.runtime.get_mut(task);
+        runtime.expect("each task has a runtime").stage = stage;
+    }
+}

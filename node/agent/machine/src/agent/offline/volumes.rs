@@ -1,0 +1,275 @@
+//! Lets the tasks of a site use only the current copy of a volume, and reports generations to masters.
+//!
+//! The site machine decides. A task that may not start is parked, as it is for a local override.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use prost::Message as _;
+use shoal_api::session::AgentMessage;
+use shoal_api::site_volumes::{GenerationReport, LEVEL, VolumeGeneration};
+use shoal_api::task::Assignment;
+use shoal_api::trash::Disposal;
+use shoal_api::{FormatLevel, TaskKey, Terms, named};
+use shoal_site::State;
+use shoal_site::volumes::{self, Access, Mount, MountState, Usage};
+
+use crate::agent::lifecycle::Stage;
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::{Record, Ticket};
+use crate::io::Output;
+
+/// What the agent tracks about generations. None of it is checkpointed.
+#[derive(Debug, Default)]
+pub(crate) struct VolumeGate {
+    /// The record for which the site machine waits.
+    write: Option<Ticket>,
+    /// What the agent has sent since the last ping or plan.
+    reported: Vec<VolumeGeneration>,
+    /// The number of pins of jobs that may not use their volumes.
+    blocked_jobs: usize,
+}
+
+impl VolumeGate {
+    pub fn report_again(&mut self) {
+        self.reported.clear();
+    }
+}
+
+/// The subject and the copy of each volume of these tasks.
+pub(crate) fn copies<'a>(
+    tasks: impl IntoIterator<Item = &'a Assignment>,
+) -> BTreeSet<(&'a str, u64)> {
+    let all = tasks.into_iter().flat_map(|task| {
+        let homes = task
+            .spec
+            .resources
+            .iter()
+            .filter_map(|it| Some((home_of(it.terms.as_deref()?)?, 0)));
+        homes.chain(
+            task.spec
+                .named_volumes()
+                .iter()
+                .map(|it| (&*it.name, it.created)),
+        )
+    });
+    all.collect()
+}
+
+/// The id of a sized volume is `HOME-POSITION`.
+fn home_of(terms: &Terms) -> Option<&str> {
+    Some(terms.volume()?.id.rsplit_once('-')?.0)
+}
+
+/// The mounts of one task or pod.
+pub(crate) fn mounts(
+    service: &str,
+    copies: BTreeSet<(&str, u64)>,
+    state: MountState,
+) -> Vec<Mount> {
+    let mount = |(subject, copy): (&str, u64)| Mount {
+        service: service.to_owned(),
+        subject: subject.to_owned(),
+        copy,
+        state,
+    };
+    copies.into_iter().map(mount).collect()
+}
+
+impl Agent {
+    /// Until its upgrade is confirmed, an agent reports its previous version, which may be unable to read these records.
+    pub(crate) fn knows_generations(&self) -> bool {
+        FormatLevel::of_agent(&self.config.info.version) >= LEVEL
+    }
+
+    /// A task's pod as masters launched it, with the executor first.
+    pub(crate) fn launched_pod(&self, task: &TaskKey) -> impl Iterator<Item = &Arc<Assignment>> {
+        let keys = self.book.tasks[task]
+            .assignment
+            .host()
+            .into_iter()
+            .chain(self.pod_of(task));
+        keys.filter_map(|it| Some(&self.book.tasks.get(&it)?.launched))
+    }
+
+    fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
+        copies(self.launched_pod(task).map(|it| &**it))
+    }
+
+    /// What a task may do with the volumes of its pod.
+    pub(crate) fn volume_access(&self, task: &TaskKey) -> Access {
+        let copies = self
+            .book
+            .tasks
+            .contains_key(task)
+            .then(|| self.copies_of(task));
+        let Some(copies) = copies.filter(|it| !it.is_empty() && self.knows_generations()) else {
+            return Access::Open;
+        };
+        let (node, is_standby) = (self.config.info.node, self.is_standby(task));
+        let all = copies.into_iter().map(|(subject, copy)| {
+            match self
+                .site
+                .plan()
+                .and_then(|it| self.site.volumes().access(it, node, subject, copy))
+            {
+                Some(access) => access,
+                None if is_standby => {
+                    Access::Wait("the standby has no copy of its volumes".to_owned())
+                }
+                None => Access::Open,
+            }
+        });
+        let is_taken = !is_standby
+            && self
+                .siblings(task)
+                .any(|it| self.is_standby(it) && self.may_have_process(it));
+        let taken =
+            is_taken.then(|| Access::Wait("a standby is handing over its volumes".to_owned()));
+        all.chain(taken).max().unwrap_or(Access::Open)
+    }
+
+    pub(crate) fn may_use_volumes(&self, task: &TaskKey) -> bool {
+        self.volume_access(task) == Access::Open
+    }
+
+    pub(crate) fn is_superseded(&self, task: &TaskKey) -> bool {
+        self.book.generations.is_some() && matches!(self.volume_access(task), Access::Superseded(_))
+    }
+
+    /// Whether the site has made this copy the current one, and masters do not know that yet.
+    pub(crate) fn is_claimed(&self, terms: &Terms) -> bool {
+        let unreported = self
+            .site
+            .plan()
+            .map(|it| self.site.volumes().unreported(it));
+        let mut own = unreported
+            .iter()
+            .flatten()
+            .filter(|it| it.owner == self.config.info.node.into());
+        own.any(|it| {
+            home_of(terms) == Some(&it.subject) || named::terms(&it.subject, it.copy) == *terms
+        })
+    }
+
+    /// The live tasks of the same service that have a copy in common with a task.
+    fn siblings(&self, task: &TaskKey) -> impl Iterator<Item = &TaskKey> {
+        let service = |key: &TaskKey| {
+            let live = self.book.tasks.get(key).filter(|it| !it.is_ended());
+            Some(&live?.assignment.spec.site_task()?.service)
+        };
+        let (own, copies) = (service(task), self.copies_of(task));
+        self.site_tasks.keys().filter(move |it| {
+            own.is_some() && service(it) == own && !self.copies_of(it).is_disjoint(&copies)
+        })
+    }
+
+    fn may_have_process(&self, task: &TaskKey) -> bool {
+        match self.runtime[task].stage {
+            _ if self.is_pin(task) => self.pins.runs.contains_key(task),
+            Stage::Recovered | Stage::Asked | Stage::Running => true,
+            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
+        }
+    }
+
+    /// What the site machine needs to know about the agent's volumes.
+    pub(crate) fn volume_usage(&self) -> Option<Usage> {
+        let mut tasks = Vec::from_iter(
+            self.site_tasks
+                .keys()
+                .map(|it| (it, self.copies_of(it)))
+                .filter(|it| !it.1.is_empty()),
+        );
+        tasks.sort_by_key(|(task, _)| task.launch);
+        let live = tasks.into_iter().filter_map(|(task, copies)| {
+            let standing = &self.book.tasks[task];
+            let is_unprepared =
+                self.is_standby(task) && self.pod_state(&self.pod_of(task)) == State::Preparing;
+            let state = match self.may_have_process(task) {
+                true => MountState::Active,
+                false if is_unprepared || standing.kill.is_some() => return None,
+                false => MountState::Waiting,
+            };
+            let service = standing
+                .assignment
+                .spec
+                .site_task()
+                .map_or("", |it| it.service.as_str());
+            Some(mounts(service, copies, state))
+        });
+        self.knows_generations().then(|| Usage {
+            mounts: live.flatten().chain(self.interrupted_mounts()).collect(),
+            has_fresh_plan: self.plan_feed.is_fresh(),
+            is_shutting_down: self.is_shutting_down(),
+        })
+    }
+
+    pub(crate) fn volume_output(&mut self, output: volumes::Output) {
+        match output {
+            volumes::Output::Store(bytes) => {
+                self.volumes.write = Some(self.record(Record::Generations(bytes)))
+            }
+            volumes::Output::Discard(volume) => {
+                self.output(Output::TrashVolume(Box::new(volume), Disposal::Removed))
+            }
+            volumes::Output::Diverged(volume) => {
+                self.output(Output::TrashVolume(Box::new(volume), Disposal::Diverged))
+            }
+        }
+    }
+
+    /// Starts and stops standbys as the generations say, and reports those. Runs at the end of each step.
+    pub(crate) fn follow_generations(&mut self) {
+        if self
+            .volumes
+            .write
+            .take_if(|it| *it <= self.written)
+            .is_some()
+        {
+            self.step_site(shoal_site::Input::Volumes(volumes::Input::Stored));
+        }
+        let plan = self
+            .site
+            .plan()
+            .filter(|it| !it.volumes.is_empty())
+            .cloned();
+        let Some(plan) = plan.filter(|_| self.keeper == Keeper::Known && !self.is_stopping())
+        else {
+            return;
+        };
+        let standbys = self
+            .site_tasks
+            .keys()
+            .filter(|it| self.is_standby(it) && !self.copies_of(it).is_empty());
+        for task in Vec::from_iter(standbys.cloned()) {
+            if self.siblings(&task).any(|it| !self.is_standby(it)) {
+                self.stand_down(&task);
+            } else if !self.is_suspended(&task)
+                && self.pod_state(&self.pod_of(&task)) == State::Idle
+            {
+                self.pod_of(&task).iter().for_each(|it| self.take_over(it));
+            }
+        }
+        let blocked = self
+            .site_tasks
+            .keys()
+            .filter(|it| self.is_pin(it) && !self.may_use_volumes(it))
+            .count();
+        if std::mem::replace(&mut self.volumes.blocked_jobs, blocked) > blocked {
+            self.look_at_jobs();
+        }
+        let generations = self.site.volumes().unreported(&plan);
+        if let Some(connection) = self.session.open().filter(|_| self.plan_feed.is_fresh())
+            && !generations.is_empty()
+            && generations != self.volumes.reported
+        {
+            self.volumes.reported.clone_from(&generations);
+            let message =
+                AgentMessage::Generations(GenerationReport { generations }.encode_to_vec().into());
+            self.output(Output::Send {
+                connection,
+                message,
+            });
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! Stops all processes when the machine shuts down.
+//!
+//! The agent first marks each running task as *interrupted*, with a RUNNING update whose reason is `AgentRestarted`.
+//! The update takes the instance out of the routes. Once it is on disk, the task stops as for a kill, and its exit code
+//! is ignored. Pins, standbys and tasks with `Offline::Restart` do not end, so they resume after a boot without
+//! a master. A service keeps running, and stays in the routes, while [`StopOrder`] lets it wait for its dependents.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use shoal_api::standing::Offline;
+use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
+
+use crate::agent::lifecycle::{Kill, Stage};
+use crate::agent::stop_order::StopOrder;
+use crate::agent::updates::Minted;
+use crate::agent::{Agent, Keeper};
+use crate::checkpoint::Record;
+use crate::io::{Output, Timer};
+use crate::limits;
+
+/// The phase of a shutdown.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Shutdown {
+    /// Processes are left.
+    Stopping {
+        /// The tasks whose preparation has been cancelled.
+        cancelled: BTreeSet<TaskKey>,
+    },
+    /// Updates are on their way to the ledger.
+    Reporting,
+    /// The machine may power off.
+    Done,
+}
+
+impl Agent {
+    /// Whether the machine has rebooted, and the agent has not recovered its tasks since.
+    pub(crate) fn is_rebooted(&self) -> bool {
+        self.book.boot.is_some_and(|boot| boot != self.config.boot)
+    }
+
+    /// Whether [`crate::Input::MachineShutdown`] has arrived.
+    pub fn is_shutting_down(&self) -> bool {
+        self.shutdown.is_some()
+    }
+
+    /// Whether the shutdown has nothing more to wait for.
+    pub fn is_ready_for_power_off(&self) -> bool {
+        self.shutdown == Some(Shutdown::Done)
+    }
+
+    pub(crate) fn begin_shutdown(&mut self) {
+        if self.is_shutting_down() {
+            return;
+        }
+        let cancelled = BTreeSet::new();
+        self.shutdown = Some(Shutdown::Stopping { cancelled });
+        let mut stop_times = BTreeMap::<String, Duration>::new();
+        for task in self.with_process() {
+            if let Some(service) = self.service_name(task) {
+                let longest = stop_times.entry(service).or_default();
+                *longest = self.stop_time(task).max(*longest);
+            }
+        }
+        self.stop_order = StopOrder::new(self.now, &self.book.dependencies, &stop_times);
+        let last_turn = self.stop_order.deadlines().max().unwrap_or(self.now);
+        let longest = self.with_process().map(|task| self.stop_time(task)).max();
+        let wait = longest
+            .unwrap_or_default()
+            .saturating_add(last_turn.since(self.now))
+            .saturating_add(limits::SHUTDOWN_SLACK);
+        self.timers.set(
+            Timer::Shutdown,
+            self.now + wait.min(limits::MACHINE_SHUTDOWN),
+        );
+        self.tell_room();
+    }
+
+    /// Stores the dependencies from a master. During a shutdown they lack the stopped services, which the boot needs.
+    pub(crate) fn store_dependencies(&mut self, graph: bytes::Bytes) {
+        if !self.is_shutting_down() && graph != self.book.encoded_dependencies() {
+            self.record(Record::Dependencies(graph));
+        }
+    }
+
+    /// The id of a task's service.
+    pub(crate) fn service_name(&self, task: &TaskKey) -> Option<String> {
+        Some(self.book.tasks[task].assignment.service_id()?.to_string())
+    }
+
+    /// Whether a task keeps running in a shutdown because its dependents have not stopped.
+    pub(crate) fn awaits_dependents(&self, task: &TaskKey) -> bool {
+        self.service_name(task)
+            .is_some_and(|it| self.stop_order.is_waiting(&it))
+    }
+
+    fn advance_stop_order(&mut self) {
+        // A task whose launch is being written ends in this step.
+        let tasks = self
+            .with_process()
+            .filter(|it| self.runtime[*it].stage != Stage::Writing);
+        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.service_name(it)));
+        self.stop_order
+            .advance(self.now, &self.book.dependencies, &live);
+        match self.stop_order.deadlines().min() {
+            Some(at) => self.timers.set(Timer::StopOrder, at),
+            None => self.timers.stop(&Timer::StopOrder),
+        }
+    }
+
+    /// The longest time that a graceful stop of a task takes.
+    fn stop_time(&self, task: &TaskKey) -> Duration {
+        let standing = &self.book.tasks[task];
+        let steps = standing.assignment.spec.lifecycle();
+        let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
+        self.grace_of(task, standing.kill)
+            .saturating_add(steps.unwrap_or_default())
+            .saturating_add(
+                self.stops_after(task)
+                    .map_or(Duration::ZERO, |main| self.stop_time(main)),
+            )
+    }
+
+    /// The tasks that have a process of their own, or are about to get one.
+    fn with_process(&self) -> impl Iterator<Item = &TaskKey> {
+        let live = self.runtime.iter().filter(|(task, own)| match own.stage {
+            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Running => {
+                !own.hosted && !self.is_pin(task) && !self.is_stand_in(task)
+            }
+            Stage::Down | Stage::Dormant | Stage::Ended => false,
+        });
+        live.map(|(task, _)| task)
+    }
+
+    /// Advances a shutdown at the end of each step.
+    pub(crate) fn advance_shutdown(&mut self) {
+        if !self.is_shutting_down() || self.is_stopping() || self.keeper != Keeper::Known {
+            return;
+        }
+        self.advance_stop_order();
+        for task in self.with_process().cloned().collect::<Vec<_>>() {
+            self.interrupt(&task);
+        }
+        if matches!(self.shutdown, Some(Shutdown::Stopping { .. }))
+            && self.with_process().next().is_none()
+        {
+            self.shutdown = Some(Shutdown::Reporting);
+            self.timers
+                .set(Timer::Shutdown, self.now + limits::SHUTDOWN_REPORT);
+        }
+        let is_unconfirmed =
+            || self.is_connected() && self.runtime.values().any(|own| own.flight.is_some());
+        if self.shutdown == Some(Shutdown::Reporting)
+            && self.written == self.last_ticket()
+            && !is_unconfirmed()
+        {
+            self.shutdown = Some(Shutdown::Done);
+            self.timers.stop(&Timer::Shutdown);
+        }
+    }
+
+    fn interrupt(&mut self, task: &TaskKey) {
+        let runtime = &self.runtime[task];
+        if self.book.tasks[task].kill.is_some() || runtime.is_standing_down {
+            return;
+        }
+        match runtime.stage {
+            Stage::Writing => {
+                let dropped = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
+                    .because(Reason::TaskKilledDuringLaunch)
+                    .saying("the machine shut down before the task started");
+                self.end(task, dropped);
+            }
+            Stage::Asked => {
+                if let Some(Shutdown::Stopping { cancelled }) = &mut self.shutdown
+                    && cancelled.insert(task.clone())
+                {
+                    self.output(Output::GiveUp { task: task.clone() });
+                }
+            }
+            Stage::Running if self.awaits_dependents(task) => {}
+            Stage::Running if self.is_standby(task) => self.stand_down(task),
+            Stage::Running if !self.is_interrupted(task) => {
+                self.release(task);
+                self.end_watch(task);
+                let mark = Minted::of(TaskState::Running, Source::Executor, self.timestamp())
+                    .because(Reason::AgentRestarted)
+                    .saying("the machine is shutting down");
+                let ticket = self.mint(task, mark);
+                let mut kill = Kill::quiet(self.now + self.grace_of(task, None));
+                // A full disk must not prevent the graceful stop.
+                if self.room == Room::Free {
+                    kill.recorded = ticket;
+                }
+                let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+                runtime.kill.get_or_insert(kill);
+                self.advance_process(task);
+            }
+            Stage::Recovered | Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => {}
+        }
+    }
+
+    /// Whether a shutdown or a reboot has stopped the task's process, or is stopping it.
+    pub(crate) fn is_interrupted(&self, task: &TaskKey) -> bool {
+        let latest = self.book.tasks[task].latest();
+        // While the keeper starts a new process, the update still describes the previous one.
+        self.runtime[task].stage != Stage::Asked
+            && latest.is_some_and(|update| update.reason == Some(Reason::AgentRestarted))
+    }
+
+    /// The process of an interrupted task has exited, or will not start.
+    pub(crate) fn end_interrupted(&mut self, task: &TaskKey, at: Timestamp) {
+        let state = match self.book.tasks[task].kill {
+            Some(_) => TaskState::Killed,
+            None => TaskState::Failed,
+        };
+        let end = Minted::of(state, Source::Agent, at)
+            .because(Reason::AgentRestarted)
+            .saying("the machine shut down, which stopped the task");
+        let offline = self.restart_policy(task).map(|own| own.restarts.offline);
+        match offline {
+            _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
+            Some(Offline::Restart) => self.hold_down(task, end),
+            Some(Offline::Wait | Offline::Keep) | None => self.end(task, end),
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Sidecars that restart within their task, and sidecars that stop after the main process of their pod.
+//!
+//! Nothing here is checkpointed. After a restart of the agent, the keeper reports each process again.
+
+use shoal_api::standing::{RestartPolicy, Restarts};
+use shoal_api::{TaskKey, TaskState};
+
+use crate::agent::Agent;
+use crate::agent::lifecycle::Stage;
+use crate::io::Timer;
+
+impl Agent {
+    /// The main task of a sidecar's pod, unless it has ended.
+    fn main_of(&self, sidecar: &TaskKey) -> Option<&TaskKey> {
+        let own = &self.book.tasks.get(sidecar)?.assignment;
+        let first = own.spec.host()?.group?.first;
+        let main = self.executors.of(&own.host()?)?.tasks.get(&first);
+        main.filter(|main| *main != sidecar)
+    }
+
+    /// Whether it is the main task of a pod whose sidecars do not outlive it.
+    pub(crate) fn ends_its_pod(&self, task: &TaskKey) -> bool {
+        let own = &self.book.tasks[task].assignment;
+        own.spec.supervision().ends_with_main() && !own.is_sidecar()
+    }
+
+    /// The policy of a sidecar that restarts whether or not a master is reachable.
+    pub(crate) fn sidecar_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
+        let standing = &self.book.tasks[task];
+        let backoff = standing.assignment.spec.supervision().restart_sidecars?;
+        let is_wanted = standing.kill.is_none()
+            && standing.state() == TaskState::Running
+            && self.main_of(task).is_some()
+            && !self.is_rebooted();
+        let restarts = Restarts::default();
+        is_wanted.then_some(RestartPolicy { restarts, backoff })
+    }
+
+    /// The main task, if this sidecar stops after it and it has a process or is about to get one.
+    pub(crate) fn stops_after(&self, task: &TaskKey) -> Option<&TaskKey> {
+        let main = self.main_of(task)?;
+        let rules = self.book.tasks[task].assignment.spec.supervision();
+        match self.runtime[main].stage {
+            Stage::Recovered | Stage::Asked | Stage::Running => {
+                rules.stop_sidecars_last.then_some(main)
+            }
+            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => None,
+        }
+    }
+
+    /// Whether TERM for a task must wait for the main process of its pod.
+    pub(crate) fn awaits_main(&mut self, task: &TaskKey) -> bool {
+        let kill = *self.kill_mut(task);
+        let Some(main) = self.stops_after(task).filter(|_| !kill.asked).cloned() else {
+            if self.waiting_sidecars.remove(task) && kill.given.is_none() {
+                self.kill_mut(task).deadline =
+                    self.now + self.grace_of(task, self.book.tasks[task].kill);
+            }
+            return false;
+        };
+        let is_killed = self.book.tasks[task].kill.is_some();
+        // The sidecar's end would kill the main task anyway.
+        if is_killed && self.book.tasks[&main].kill.is_none() {
+            self.kill(self.book.fence, &main, kill.given, kill.saying);
+        }
+        let waits = is_killed || self.is_interrupted(task) || self.runtime[&main].kill.is_some();
+        if waits {
+            self.waiting_sidecars.insert(task.clone());
+            // An explicit grace period includes the wait.
+            if kill.given.is_some() {
+                self.timers.set(Timer::Kill(task.clone()), kill.deadline);
+            }
+        }
+        waits
+    }
+
+    /// Continues the kills of the sidecars whose main process has exited.
+    pub(crate) fn stop_waiting_sidecars(&mut self) {
+        let due = self
+            .waiting_sidecars
+            .iter()
+            .filter(|task| self.stops_after(task).is_none());
+        for task in due.cloned().collect::<Vec<_>>() {
+            self.advance(&task);
+            self.waiting_sidecars.remove(&task);
+        }
+    }
+}

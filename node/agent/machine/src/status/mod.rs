@@ -1,0 +1,3 @@
+//! Status updates.
+
+pub(crate) mod exit_message;
