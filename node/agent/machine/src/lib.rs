@@ -19,12 +19,13 @@ mod io;
 pub mod limits;
 mod offline;
 mod status;
+mod store;
 
-pub use agent::{Agent, AgentView, Counters, TaskView, explains_checks};
+pub use agent::{Agent, AgentView, TaskView, explains_checks};
 pub use checkpoint::{BootId, Record, RecordError, Ticket, frames};
 pub use config::{Config, Recovered, Share};
 pub use io::{
-    ConnectionId, End, ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Failure,
-    Input, KeeperEvent, KeeperTask, Manual, Output, OverrideInput, OverrideOutput, Process,
-    RequestNumber, SessionChange, Signal, Spawn, Start, Use,
+    ConnectionId, Counters, End, ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest,
+    Failure, Input, KeeperEvent, KeeperTask, Manual, Output, OverrideInput, OverrideOutput,
+    Process, RequestNumber, SessionChange, Signal, Spawn, Start, Use,
 };

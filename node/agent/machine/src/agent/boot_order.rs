@@ -13,7 +13,7 @@ use crate::agent::lifecycle::Stage;
 use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, BootId};
-use crate::io::{Output, Start, Timer};
+use crate::io::{Start, Timer};
 use crate::limits;
 
 /// The dependents that were on this agent before the reboot, and have not started since.
@@ -53,13 +53,13 @@ impl Agent {
         if self.boot_order.services.is_empty() || self.is_standby(task) {
             return false;
         }
-        let Some(service) = self.service_name(task) else {
+        let Some(service) = self.store[task].service_name() else {
             return false;
         };
         let Some(since) = self.boot_order.services.get_mut(&service) else {
             return false;
         };
-        since.get_or_insert(self.now);
+        since.get_or_insert(self.io.now);
         self.boot_order
             .tasks
             .entry(task.clone())
@@ -84,7 +84,7 @@ impl Agent {
             }
             if let Some((until, edge)) = self.unmet_dependency(&service, &progress) {
                 let name = edge.dependency;
-                if self.now < until {
+                if self.io.now < until {
                     let event = if edge.is_start_enough {
                         "start"
                     } else {
@@ -114,10 +114,9 @@ impl Agent {
             runtime.stage = Stage::Asked;
             self.spawn(&task, start);
         }
-        match deadlines.into_iter().min() {
-            Some(at) => self.timers.set(Timer::BootOrder, at),
-            None => self.timers.stop(&Timer::BootOrder),
-        }
+        self.io
+            .timers
+            .set_or_stop(Timer::BootOrder, deadlines.into_iter().min());
     }
 
     /// Returns whether a kill, an override or a shutdown has taken over a held task.
@@ -126,12 +125,12 @@ impl Agent {
             .runtime
             .get(task)
             .is_some_and(|it| it.stage == Stage::Down)
-            && self.book.tasks[task].kill.is_none();
+            && !self.store[task].is_killed();
         if is_held && !self.is_shutting_down() {
             return self.is_parked(task);
         }
         // The shell may have begun to prepare the task at its launch.
-        self.output(Output::GiveUp { task: task.clone() });
+        self.io.cancel(task);
         if is_held {
             self.end_interrupted(task, self.timestamp());
         }
@@ -145,7 +144,7 @@ impl Agent {
         progress: &BTreeMap<String, Progress>,
     ) -> Option<(Instant, Edge)> {
         let since = (*self.boot_order.services.get(service)?)?;
-        let unmet = self.book.dependencies.of(service).filter_map(|edge| {
+        let unmet = self.store.dependencies.of(service).filter_map(|edge| {
             let wait = match progress.get(&edge.dependency) {
                 Some(Progress::Healthy) => return None,
                 Some(Progress::Started) if edge.is_start_enough => return None,
@@ -159,14 +158,14 @@ impl Agent {
 
     /// The most advanced instance of each service on this agent or in its site.
     fn service_progress(&self) -> BTreeMap<String, Progress> {
-        let own = self.book.tasks.iter().filter(|(task, it)| {
+        let own = self.store.tasks.iter().filter(|(task, it)| {
             !it.is_ended()
                 && it.kill.is_none()
                 && !it.assignment.is_sidecar()
                 && !self.is_suspended(task)
         });
         let mut all = Vec::from_iter(own.filter_map(|(task, _)| {
-            let (service, pod) = (self.service_name(task)?, self.pod_of(task));
+            let (service, pod) = (self.store[task].service_name()?, self.pod_of(task));
             let least = pod.iter().filter_map(|it| self.task_progress(it)).min()?;
             Some((service, least))
         }));
@@ -192,13 +191,7 @@ impl Agent {
 
     fn task_progress(&self, task: &TaskKey) -> Option<Progress> {
         let runtime = &self.runtime[task];
-        let is_checked = self.book.tasks[task]
-            .assignment
-            .spec
-            .health_checks()
-            .next()
-            .is_some();
-        let is_healthy = !is_checked || self.findings(task).healthy == Some(true);
+        let is_healthy = self.store[task].is_healthy();
         match runtime.stage {
             Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),
             Stage::Running => Some(Progress::Started),
@@ -214,7 +207,7 @@ impl Agent {
         if self.last_message(task) == Some(message) {
             return;
         }
-        let state = self.book.tasks[task].state();
+        let state = self.store[task].state();
         let mut update = Minted::of(state, Source::Executor, self.timestamp());
         // This reason keeps the instance out of the routes.
         if state == TaskState::Running {

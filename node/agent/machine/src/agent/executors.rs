@@ -118,7 +118,7 @@ impl Agent {
     ) {
         let key = assignment.key.clone();
         if let Some(minted) = refusal {
-            self.counters.refused += 1;
+            self.io.counters.refused += 1;
             self.turn_away(fence, &key, minted);
             self.end_group(&assignment);
             return;
@@ -132,21 +132,21 @@ impl Agent {
             container,
         });
         self.runtime.insert(key.clone(), Runtime::hosted(launched));
-        self.counters.launched += 1;
+        self.io.counters.launched += 1;
         self.running += 1;
         self.allocated
             .add(&wanted)
             .expect("what fits does not overlap");
-        self.wait_for(launched, &key);
+        self.store.wait_for(launched, &key);
         self.hold(&key);
     }
 
     /// The resources of an executor and its tasks together.
     pub(crate) fn holds(&self, task: &TaskKey) -> Resources {
-        let mut sum = self.book.tasks[task].assignment.spec.resources.clone();
+        let mut sum = self.store[task].spec().resources.clone();
         let own = self.executors.all.get(task);
         for hosted in own.into_iter().flat_map(|own| own.tasks.values()) {
-            let held = &self.book.tasks[hosted].assignment.spec.resources;
+            let held = &self.store[hosted].spec().resources;
             sum.add(&held.taken())
                 .expect("what is allocated does not overlap");
         }
@@ -155,7 +155,7 @@ impl Agent {
 
     /// A task's hard limits. An executor's include those of its tasks.
     pub(crate) fn limits(&self, task: &TaskKey) -> ResourceLimits {
-        let spec = |task: &TaskKey| &*self.book.tasks[task].assignment.spec;
+        let spec = |task: &TaskKey| &*self.store[task].assignment.spec;
         let own = self.executors.all.get(task);
         let hosted = own.into_iter().flat_map(|own| own.tasks.values());
         ResourceLimits::together(std::iter::once(task).chain(hosted).map(spec))
@@ -163,11 +163,11 @@ impl Agent {
 
     /// Updates the limits of a task's executor, if that is running.
     fn hold(&mut self, task: &TaskKey) {
-        let executor = self.book.tasks[task].assignment.process();
+        let executor = self.store[task].assignment.process();
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
         if self.runtime.get(&executor).is_some_and(runs) {
             let (resources, limits) = (self.holds(&executor), self.limits(&executor));
-            self.output(Output::Hold {
+            self.io.emit(Output::Hold {
                 executor,
                 resources,
                 limits,
@@ -179,7 +179,7 @@ impl Agent {
     pub(crate) fn host_refusal(&mut self, assignment: &Assignment) -> Option<Minted> {
         let host = assignment.host()?;
         let group = assignment.spec.host().and_then(|host| host.group);
-        let standing = self.book.tasks.get(&host);
+        let standing = self.store.get(&host);
         if !standing.is_some_and(|host| !host.is_ended() && host.kill.is_none()) {
             let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp());
             let why = "Executor terminated before the task reached it";
@@ -194,11 +194,12 @@ impl Agent {
 
     /// Delivers a hosted task's launch or kill once it is on disk.
     pub(crate) fn advance_hosted(&mut self, task: &TaskKey) {
-        let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        let killed = runtime.kill.filter(|kill| kill.recorded <= written);
+        let killed = runtime
+            .kill
+            .filter(|kill| self.store.is_written(kill.recorded));
         match runtime.stage {
-            Stage::Writing if runtime.launched <= written => {
+            Stage::Writing if self.store.is_written(runtime.launched) => {
                 runtime.stage = Stage::Asked;
                 self.hand_over(task);
             }
@@ -219,7 +220,7 @@ impl Agent {
 
     /// Ends a task that never reached its executor, and the rest of its group.
     pub(crate) fn end_undelivered(&mut self, task: &TaskKey) {
-        let assignment = Arc::clone(&self.book.tasks[task].assignment);
+        let assignment = Arc::clone(&self.store[task].assignment);
         self.end_unlaunched(task);
         self.end_group(&assignment);
     }
@@ -237,7 +238,7 @@ impl Agent {
     }
 
     fn pass_kill_on(&mut self, task: &TaskKey, grace: Option<Duration>) {
-        let host = self.book.tasks[task].assignment.host();
+        let host = self.store[task].assignment.host();
         let stream = host.and_then(|host| self.executors.stream_of(&host));
         let Some(stream) = stream else {
             return;
@@ -251,12 +252,12 @@ impl Agent {
     }
 
     fn tell_executor(&mut self, stream: RequestNumber, event: ExecutorEvent) {
-        self.output(Output::ToExecutor { stream, event });
+        self.io.emit(Output::ToExecutor { stream, event });
     }
 
     /// Delivers a task if its executor is subscribed. A group is delivered only when it is complete.
     fn hand_over(&mut self, task: &TaskKey) {
-        let assignment = Arc::clone(&self.book.tasks[task].assignment);
+        let assignment = Arc::clone(&self.store[task].assignment);
         let host = assignment.host().expect("a task without a process has one");
         let Some(stream) = self.executors.stream_of(&host) else {
             return;
@@ -270,7 +271,7 @@ impl Agent {
         let waits = |task: &TaskKey| self.runtime[task].stage == Stage::Asked;
         if tasks.len() == group.tasks as usize && tasks.iter().all(waits) {
             tasks.iter().for_each(|task| self.delivered(task));
-            let assignment = |task: &TaskKey| Arc::clone(&self.book.tasks[task].assignment);
+            let assignment = |task: &TaskKey| Arc::clone(&self.store[task].assignment);
             let event = ExecutorEvent::LaunchGroup {
                 own: assignment(&host),
                 tasks: tasks.iter().map(assignment).collect(),
@@ -311,14 +312,13 @@ impl Agent {
         // More tasks may have arrived while it started.
         self.hold(executor);
         if self.executors.stream_of(executor).is_none() {
-            let at = self.now + wait;
-            self.timers.set(Timer::Executor(executor.clone()), at);
+            self.io.schedule(Timer::Executor(executor.clone()), wait);
         }
     }
 
     /// An executor did not subscribe in time.
     pub(crate) fn executor_late(&mut self, executor: &TaskKey) {
-        let is_stand_in = self.is_stand_in(executor);
+        let is_stand_in = self.store.is_stand_in(executor);
         let Some(own) = self.executors.all.get_mut(executor) else {
             return;
         };
@@ -336,7 +336,7 @@ impl Agent {
             false => Reason::ExecutorRegistrationTimeout,
         });
         let now = Some(Duration::ZERO);
-        self.kill(self.book.fence, executor, now, Saying::Nothing);
+        self.kill(self.store.fence, executor, now, Saying::Nothing);
     }
 
     /// The latest launch of an executor here that is not forgotten, with its sandbox.
@@ -346,13 +346,8 @@ impl Agent {
         executor: &ExecutorId,
     ) -> Option<(&TaskKey, ContainerId)> {
         let id = TaskId::of_executor(executor, self.id()?);
-        let key = |launch| TaskKey {
-            framework: framework.clone(),
-            task: id.clone(),
-            launch: LaunchIndex(launch),
-        };
-        let found = self.book.tasks.range(key(0)..=key(u64::MAX)).next_back();
-        found.map(|(key, standing)| (key, standing.container))
+        let found = self.store.latest_launch(framework, &id)?;
+        Some((&found.assignment.key, found.container))
     }
 
     pub(crate) fn executor_request(&mut self, request: ExecutorRequest) {
@@ -364,34 +359,38 @@ impl Agent {
         } = request;
         let answer = |answer| Output::Answer { number, answer };
         if self.id().is_none() || self.keeper == Keeper::Unheard {
-            self.output(answer(ExecutorAnswer::Recovering));
+            self.io.emit(answer(ExecutorAnswer::Recovering));
             return;
         }
         let found = self.find_executor(&framework, &executor);
         let Some(executor) = found.map(|(key, _)| key.clone()) else {
-            let known = self.book.tasks.keys().any(|key| key.framework == framework);
-            self.output(answer(match known {
+            let known = self
+                .store
+                .tasks
+                .keys()
+                .any(|key| key.framework == framework);
+            self.io.emit(answer(match known {
                 true => ExecutorAnswer::UnknownExecutor,
                 false => ExecutorAnswer::UnknownFramework,
             }));
             return;
         };
         if let ExecutorCall::Subscribe { tasks, updates } = call {
-            self.output(answer(ExecutorAnswer::Subscribed));
+            self.io.emit(answer(ExecutorAnswer::Subscribed));
             self.subscribed(&executor, number, &tasks, updates);
             return;
         }
         if self.executors.stream_of(&executor).is_none() {
-            self.output(answer(ExecutorAnswer::NotSubscribed));
+            self.io.emit(answer(ExecutorAnswer::NotSubscribed));
             return;
         }
         let is_late = self.executors.receipts.len() >= limits::RECEIPTS;
         if is_late && matches!(call, ExecutorCall::Update(_)) {
             self.executors.refused.insert(executor);
-            self.output(answer(ExecutorAnswer::Recovering));
+            self.io.emit(answer(ExecutorAnswer::Recovering));
             return;
         }
-        self.output(answer(ExecutorAnswer::Accepted));
+        self.io.emit(answer(ExecutorAnswer::Accepted));
         match call {
             ExecutorCall::Subscribe { .. } | ExecutorCall::Heartbeat => {}
             ExecutorCall::Update(update) => self.told(&executor, update),
@@ -409,12 +408,9 @@ impl Agent {
     /// An executor says something to its framework; without a master that is lost.
     fn say(&mut self, words: Words) {
         if let Some(connection) = self.session.open() {
-            self.counters.words += 1;
+            self.io.counters.words += 1;
             let message = AgentMessage::Words(words);
-            self.output(Output::Send {
-                connection,
-                message,
-            });
+            self.io.send(connection, message);
         }
     }
 
@@ -427,10 +423,10 @@ impl Agent {
         let stream = all.find(|(key, _)| of(key)).and_then(|(_, own)| own.stream);
         match stream {
             Some(stream) => {
-                self.counters.words += 1;
+                self.io.counters.words += 1;
                 self.tell_executor(stream, ExecutorEvent::Words(words.data));
             }
-            None => self.counters.ignored += 1,
+            None => self.io.counters.ignored += 1,
         }
     }
 
@@ -442,19 +438,19 @@ impl Agent {
         known: &BTreeSet<TaskId>,
         updates: Vec<ExecutorUpdate>,
     ) {
-        let standing = &self.book.tasks[executor];
+        let standing = &self.store[executor];
         let (assignment, ends) = (Arc::clone(&standing.assignment), standing.kill.is_some());
         let own = self.executors.all.get_mut(executor);
         let Some(own) = own.filter(|_| !ends) else {
             self.tell_executor(stream, ExecutorEvent::Shutdown);
-            self.output(Output::HangUp { stream });
+            self.io.emit(Output::HangUp { stream });
             return;
         };
         let older = own.stream.replace(stream);
         own.was_here = true;
-        self.timers.stop(&Timer::Executor(executor.clone()));
+        self.io.timers.stop(&Timer::Executor(executor.clone()));
         if let Some(stream) = older {
-            self.output(Output::HangUp { stream });
+            self.io.emit(Output::HangUp { stream });
         }
         self.tell_executor(stream, ExecutorEvent::Subscribed(assignment));
         for update in updates {
@@ -477,7 +473,6 @@ impl Agent {
 
     /// Reconciles a delivered task with an executor that has resubscribed.
     fn resume(&mut self, task: &TaskKey, known: &BTreeSet<TaskId>) {
-        let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match runtime.stage {
             Stage::Recovered | Stage::Running => {
@@ -485,7 +480,7 @@ impl Agent {
                 if let Some(kill) = &mut runtime.kill {
                     kill.asked = false;
                 }
-                let silent = self.book.tasks[task].state() == TaskState::Staging;
+                let silent = self.store[task].state() == TaskState::Staging;
                 if silent && !known.contains(&task.task) {
                     // It may have reached the executor, and must not run twice.
                     let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
@@ -493,7 +488,7 @@ impl Agent {
                         .saying("Task was lost on its way to the executor");
                     self.end(task, minted);
                 } else {
-                    self.kill_again(task, written);
+                    self.kill_again(task);
                 }
             }
             Stage::Writing | Stage::Asked | Stage::Down | Stage::Dormant | Stage::Ended => {}
@@ -501,10 +496,10 @@ impl Agent {
     }
 
     /// Repeats a kill that is on disk, including a recovered one.
-    fn kill_again(&mut self, task: &TaskKey, written: Ticket) {
-        let standing = self.book.tasks[task].kill;
+    fn kill_again(&mut self, task: &TaskKey) {
+        let standing = self.store[task].kill;
         let kill = self.runtime[task].kill;
-        if kill.is_none_or(|kill| kill.recorded <= written) && standing.is_some() {
+        if kill.is_none_or(|kill| self.store.is_written(kill.recorded)) && standing.is_some() {
             self.pass_kill_on(task, kill.and_then(|kill| kill.given));
         }
     }
@@ -519,24 +514,19 @@ impl Agent {
 
     /// Handles an executor's status update. One about a foreign or terminal task is acknowledged and dropped.
     fn told(&mut self, executor: &TaskKey, update: ExecutorUpdate) {
-        let key = |launch| TaskKey {
-            framework: executor.framework.clone(),
-            task: update.task.clone(),
-            launch: LaunchIndex(launch),
-        };
-        let found = self.book.tasks.range(key(0)..=key(u64::MAX)).next_back();
-        let own = found.filter(|(_, standing)| {
-            let runs_it = standing.assignment.spec.command.is_none();
+        let found = self.store.latest_launch(&executor.framework, &update.task);
+        let own = found.filter(|standing| {
+            let runs_it = standing.spec().command.is_none();
             runs_it && standing.assignment.host().as_ref() == Some(executor)
         });
-        let news = own.filter(|(_, task)| !task.is_ended() && !task.heard.contains(&update.id));
-        if let Some(task) = news.map(|(key, _)| key.clone()) {
+        let news = own.filter(|task| !task.is_ended() && !task.heard.contains(&update.id));
+        if let Some(task) = news.map(|it| it.assignment.key.clone()) {
             self.take_told(&task, &update);
         } else {
-            self.counters.ignored += u64::from(own.is_none());
+            self.io.counters.ignored += u64::from(own.is_none());
         }
         self.executors.receipts.push_back(Receipt {
-            ticket: self.last_ticket(),
+            ticket: self.store.last_ticket(),
             executor: executor.clone(),
             task: update.task,
             update: update.id,
@@ -564,7 +554,7 @@ impl Agent {
     /// resend.
     pub(crate) fn acknowledge_executors(&mut self) {
         while let Some(receipt) = self.executors.receipts.front() {
-            if receipt.ticket > self.written {
+            if !self.store.is_written(receipt.ticket) {
                 break;
             }
             let receipt = self.executors.receipts.pop_front().expect("it was seen");
@@ -578,7 +568,7 @@ impl Agent {
         {
             let own = self.executors.all.get_mut(&executor);
             if let Some(stream) = own.and_then(|own| own.stream.take()) {
-                self.output(Output::HangUp { stream });
+                self.io.emit(Output::HangUp { stream });
             }
         }
     }
@@ -597,14 +587,14 @@ impl Agent {
         let Some(own) = self.executors.all.remove(executor) else {
             return;
         };
-        self.timers.stop(&Timer::Executor(executor.clone()));
+        self.io.timers.stop(&Timer::Executor(executor.clone()));
         if let Some(stream) = own.stream {
-            self.output(Output::HangUp { stream });
+            self.io.emit(Output::HangUp { stream });
         }
         let minted = end.of_executor(own.fault, self.timestamp());
         for task in own.tasks.values() {
             let undelivered = self.runtime[task].stage == Stage::Asked;
-            if undelivered && self.book.tasks[task].kill.is_some() {
+            if undelivered && self.store[task].is_killed() {
                 self.end_unlaunched(task);
             } else {
                 self.end(task, minted.clone());
@@ -614,7 +604,7 @@ impl Agent {
 
     /// A task with an executor has ended.
     pub(crate) fn left_executor(&mut self, task: &TaskKey) {
-        let Some(host) = self.book.tasks[task].assignment.host() else {
+        let Some(host) = self.store[task].assignment.host() else {
             return;
         };
         let Some(own) = self.executors.all.get_mut(&host) else {
@@ -622,14 +612,14 @@ impl Agent {
         };
         own.tasks.remove(&task.launch);
         let needless = own.tasks.is_empty() && !own.was_here && !own.inherited;
-        if self.is_stand_in(&host) {
+        if self.store.is_stand_in(&host) {
             self.left_stand_in(task, &host);
             return;
         }
         self.hold(task);
         // An executor is not needed if all its tasks were killed before it subscribed.
-        if needless && self.book.tasks[&host].kill.is_none() {
-            self.kill(self.book.fence, &host, None, Saying::Nothing);
+        if needless && !self.store[&host].is_killed() {
+            self.kill(self.store.fence, &host, None, Saying::Nothing);
         }
     }
 }

@@ -6,12 +6,11 @@
 
 use shoal_api::executor::Group;
 use shoal_api::task::{Assignment, Exit};
-use shoal_api::{LaunchIndex, Resources, Source, TaskKey, TaskState};
+use shoal_api::{LaunchIndex, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Saying, Stage};
 use crate::agent::updates::Minted;
-use crate::checkpoint::Standing;
 use crate::io::Timer;
 use crate::limits;
 
@@ -37,7 +36,7 @@ impl Agent {
         let Missing { count, broken } = *missing;
         if count == 0 {
             own.missing.remove(&group.first);
-        } else if self.is_stand_in(host) {
+        } else if self.store.is_stand_in(host) {
             self.expect_group(host);
         }
         broken
@@ -45,8 +44,8 @@ impl Agent {
 
     /// Starts the timeout for a default executor's missing tasks.
     fn expect_group(&mut self, host: &TaskKey) {
-        let at = self.now + limits::EXECUTOR_THERE;
-        self.timers.set(Timer::Executor(host.clone()), at);
+        self.io
+            .schedule(Timer::Executor(host.clone()), limits::EXECUTOR_THERE);
     }
 
     /// Kills the rest of a rejected task's group.
@@ -58,11 +57,11 @@ impl Agent {
         self.joins_broken(&host, group);
         self.break_group(&host, group);
         for task in self.members(&host, group) {
-            if self.book.tasks[&task].kill.is_none() {
-                self.kill(self.book.fence, &task, None, Saying::Nothing);
+            if !self.store[&task].is_killed() {
+                self.kill(self.store.fence, &task, None, Saying::Nothing);
             }
         }
-        if self.is_stand_in(&host) {
+        if self.store.is_stand_in(&host) {
             self.settle_stand_in(&host);
         }
     }
@@ -87,33 +86,13 @@ impl Agent {
         }
     }
 
-    /// Whether a task is an executor without a command.
-    pub(crate) fn is_stand_in(&self, task: &TaskKey) -> bool {
-        let without = |standing: &Standing| standing.assignment.spec.command.is_none();
-        task.task.is_executor() && self.book.tasks.get(task).is_some_and(without)
-    }
-
-    /// The volumes of a task's default executor.
-    pub(crate) fn host_volumes(&self, task: &TaskKey) -> Resources {
-        let host = self.book.tasks[task].assignment.host();
-        let host = host.filter(|host| self.is_stand_in(host));
-        let Some(host) = host.and_then(|host| self.book.tasks.get(&host)) else {
-            return Resources::new();
-        };
-        let resources = &host.assignment.spec.resources;
-        resources.filter(|one| {
-            let terms = one.terms.as_ref();
-            terms.is_some_and(|terms| terms.volume().is_some())
-        })
-    }
-
     /// Starts or recovers a default executor.
     pub(crate) fn stand_in(&mut self, executor: &TaskKey) {
         let runtime = self.runtime.get_mut(executor);
         runtime.expect("each task has a runtime").stage = Stage::Running;
         self.say_running(executor, self.timestamp());
         self.expect_group(executor);
-        if self.book.tasks[executor].kill.is_some() {
+        if self.store[executor].is_killed() {
             self.end_stand_in(executor);
         }
     }
@@ -124,7 +103,7 @@ impl Agent {
         let tasks = own.into_iter().flat_map(|own| own.tasks.values());
         let tasks: Vec<TaskKey> = tasks.cloned().collect();
         for task in &tasks {
-            self.kill(self.book.fence, task, None, Saying::Nothing);
+            self.kill(self.store.fence, task, None, Saying::Nothing);
         }
         self.settle_stand_in(executor);
     }
@@ -134,7 +113,7 @@ impl Agent {
         let Some(own) = self.executors.of(executor) else {
             return;
         };
-        let killed = self.book.tasks[executor].kill.is_some();
+        let killed = self.store[executor].is_killed();
         if !own.tasks.is_empty() || (!killed && !own.missing.is_empty()) {
             return;
         }
@@ -148,13 +127,13 @@ impl Agent {
 
     /// Handles the end of a default executor's task.
     pub(crate) fn left_stand_in(&mut self, task: &TaskKey, executor: &TaskKey) {
-        let standing = &self.book.tasks[task];
-        let group = standing.assignment.spec.host().and_then(|host| host.group);
-        if standing.state() != TaskState::Finished || self.ends_its_pod(task) {
+        let standing = &self.store[task];
+        let group = standing.spec().host().and_then(|host| host.group);
+        if standing.state() != TaskState::Finished || self.store[task].ends_its_pod() {
             self.break_group(executor, group);
             for other in self.members(executor, group) {
-                if self.book.tasks[&other].kill.is_none() {
-                    self.kill(self.book.fence, &other, None, Saying::Nothing);
+                if !self.store[&other].is_killed() {
+                    self.kill(self.store.fence, &other, None, Saying::Nothing);
                 }
             }
         }

@@ -49,14 +49,14 @@ impl Agent {
     pub(crate) fn begin_watch(&mut self, task: &TaskKey, since: Timestamp) {
         let ran = self.timestamp().as_nanos().saturating_sub(since.as_nanos());
         let ran = Duration::from_nanos(u64::try_from(ran).unwrap_or(0));
-        let healthy = self.findings(task).healthy;
-        let spec = &self.book.tasks[task].assignment.spec;
+        let healthy = self.store[task].findings().healthy;
+        let spec = self.store[task].spec();
         let delay = |kind| spec.probe(kind).map(|(_, pace)| (kind, pace.delay));
         let delays: Vec<(CheckKind, Duration)> = spec.checks().filter_map(delay).collect();
         let health = spec.health_checks().map(|check| {
             let grace = check.grace.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
             Look {
-                grace: self.now + grace,
+                grace: self.io.now + grace,
                 failures: 0,
                 // Which of several was bad is not known after a restart: each has to be good again.
                 good: healthy,
@@ -73,34 +73,32 @@ impl Agent {
         }
         runtime.watch = Some(Watch {
             health,
-            began: (self.now, ran),
+            began: (self.io.now, ran),
             unready: 0,
         });
         for (kind, delay) in delays {
-            let at = self.now + delay.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
-            self.timers.set(Timer::Check(task.clone(), kind), at);
+            let at = self.io.now + delay.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
+            self.io.timers.set(Timer::Check(task.clone(), kind), at);
         }
         if let Some(most) = most {
             let left = most.saturating_sub(ran).min(limits::CHECK_WAIT_MAX);
-            self.timers
-                .set(Timer::Completion(task.clone()), self.now + left);
+            self.io.schedule(Timer::Completion(task.clone()), left);
         }
     }
 
     /// A task ends or is to end: nobody looks at it any more.
     pub(crate) fn end_watch(&mut self, task: &TaskKey) {
-        let standing = self.book.tasks.get(task);
-        let checks = standing.map(|standing| standing.assignment.spec.checks().collect());
+        let standing = self.store.get(task);
+        let checks = standing.map(|standing| standing.spec().checks().collect());
         let checks: Vec<CheckKind> = checks.unwrap_or_default();
         for kind in &checks {
-            self.timers.stop(&Timer::Check(task.clone(), *kind));
+            self.io.timers.stop(&Timer::Check(task.clone(), *kind));
         }
-        self.timers.stop(&Timer::Completion(task.clone()));
+        self.io.timers.stop(&Timer::Completion(task.clone()));
         let runtime = self.runtime.get_mut(task);
         let watched = runtime.is_some_and(|runtime| runtime.watch.take().is_some());
         if watched && !checks.is_empty() {
-            let task = task.clone();
-            self.output(Output::GiveUp { task });
+            self.io.cancel(task);
         }
     }
 
@@ -109,8 +107,8 @@ impl Agent {
         if self.watched(task, kind).is_none() {
             return;
         }
-        let standing = &self.book.tasks[task];
-        self.output(Output::Probe {
+        let standing = &self.store[task];
+        self.io.emit(Output::Probe {
             task: task.clone(),
             container: standing.container,
             assignment: standing.assignment.clone(),
@@ -124,7 +122,7 @@ impl Agent {
         if runtime.stage != Stage::Running || runtime.watch.is_none() {
             return None;
         }
-        self.book.tasks[task].assignment.spec.probe(kind)
+        self.store[task].spec().probe(kind)
     }
 
     /// What a check found.
@@ -135,7 +133,7 @@ impl Agent {
         let interval = match kind {
             CheckKind::State => pace.interval,
             CheckKind::Health(place) => {
-                let (now, look) = (self.now, self.look(task, place));
+                let (now, look) = (self.io.now, self.look(task, place));
                 let is_starting = look.good.is_none() && now < look.grace && !found.is_good();
                 let own = look.timing.map_or(pace.interval, |it| it.interval);
                 // An image's long interval must not delay the first success.
@@ -148,15 +146,14 @@ impl Agent {
         };
         // A check without a pause would do nothing else.
         let wait = interval.clamp(limits::CHECK_WAIT_MIN, limits::CHECK_WAIT_MAX);
-        self.timers
-            .set(Timer::Check(task.clone(), kind), self.now + wait);
+        self.io.schedule(Timer::Check(task.clone(), kind), wait);
         match kind {
             CheckKind::State => self.state_found(task, found, why),
             CheckKind::Health(place) if found.is_good() => self.health_good(task, place, why),
             CheckKind::Health(place) if self.needs_recheck(task, place) => {
                 self.look(task, place).rechecks += 1;
-                let at = self.now + wait.min(limits::HEALTH_RECHECK_WAIT);
-                self.timers.set(Timer::Check(task.clone(), kind), at);
+                let at = self.io.now + wait.min(limits::HEALTH_RECHECK_WAIT);
+                self.io.timers.set(Timer::Check(task.clone(), kind), at);
             }
             CheckKind::Health(place) => self.health_bad(task, place, why),
         }
@@ -166,11 +163,7 @@ impl Agent {
     /// files have short timeouts, and one stall of a host would take all its instances out of the routes.
     fn needs_recheck(&mut self, task: &TaskKey, place: u8) -> bool {
         let look = *self.look(task, place);
-        self.book.tasks[task]
-            .assignment
-            .spec
-            .settings()
-            .docker_rules
+        self.store[task].spec().settings().docker_rules
             && look.good == Some(true)
             && look.rechecks < limits::HEALTH_RECHECKS
     }
@@ -179,8 +172,7 @@ impl Agent {
     pub(crate) fn not_probed(&mut self, task: &TaskKey, kind: CheckKind) {
         if let Some((_, pace)) = self.watched(task, kind) {
             let wait = (pace.interval).clamp(limits::CHECK_WAIT_MIN, limits::CHECK_RETRY);
-            self.timers
-                .set(Timer::Check(task.clone(), kind), self.now + wait);
+            self.io.schedule(Timer::Check(task.clone(), kind), wait);
         }
     }
 
@@ -197,7 +189,7 @@ impl Agent {
     }
 
     fn state_found(&mut self, task: &TaskKey, found: Found, why: &str) {
-        let findings = self.findings(task);
+        let findings = self.store[task].findings();
         if self.stays_ready(task, findings.check, found) {
             return;
         }
@@ -216,12 +208,7 @@ impl Agent {
 
     /// Counts the failures of a continuous readiness check. Returns whether there are too few to report this one.
     fn stays_ready(&mut self, task: &TaskKey, reported: Option<Found>, found: Found) -> bool {
-        let Some(rule) = self.book.tasks[task]
-            .assignment
-            .spec
-            .supervision()
-            .readiness
-        else {
+        let Some(rule) = self.store[task].spec().supervision().readiness else {
             return false;
         };
         let counts = reported.is_some_and(|it| rule.accepts(it)) && !rule.accepts(found);
@@ -233,7 +220,7 @@ impl Agent {
 
     /// Told once, and again after failures.
     fn health_good(&mut self, task: &TaskKey, place: u8, warning: &str) {
-        let findings = self.findings(task);
+        let findings = self.store[task].findings();
         let look = self.look(task, place);
         (look.failures, look.rechecks, look.good) = (0, 0, Some(true));
         let healthy = self.healthy(task);
@@ -247,12 +234,12 @@ impl Agent {
     }
 
     fn health_bad(&mut self, task: &TaskKey, place: u8, why: &str) {
-        let findings = self.findings(task);
-        let spec = &self.book.tasks[task].assignment.spec;
+        let findings = self.store[task].findings();
+        let spec = self.store[task].spec();
         let count = spec.health_checks().count();
         let check = spec.health_checks().nth(usize::from(place));
         let most = check.expect("it was probed").failures;
-        let now = self.now;
+        let now = self.io.now;
         let look = self.look(task, place);
         if look.good.is_none() && now < look.grace {
             look.early_failures = look.early_failures.saturating_add(1);
@@ -289,13 +276,13 @@ impl Agent {
     pub(crate) fn is_past_grace(&self, task: &TaskKey) -> bool {
         let is_over = |watch: &Watch| {
             let (began, ran) = watch.began;
-            ran + self.now.since(began) >= limits::READY_WITHIN
+            ran + self.io.now.since(began) >= limits::READY_WITHIN
                 && watch
                     .health
                     .iter()
-                    .all(|look| look.good.is_some() && look.grace <= self.now)
+                    .all(|look| look.good.is_some() && look.grace <= self.io.now)
         };
-        self.findings(task).healthy == Some(false)
+        self.store[task].findings().healthy == Some(false)
             || self.runtime[task].watch.as_ref().is_some_and(is_over)
     }
 
@@ -321,14 +308,6 @@ impl Agent {
         &mut self.watch(task).health[usize::from(place)]
     }
 
-    /// What the checks of a task found last.
-    pub(crate) fn findings(&self, task: &TaskKey) -> Findings {
-        let standing = &self.book.tasks[task];
-        standing
-            .latest()
-            .map_or_else(Findings::default, |latest| latest.source.findings())
-    }
-
     fn say_found(&mut self, task: &TaskKey, findings: Findings, reason: Reason, message: &str) {
         let source = Source::Checked(findings);
         let minted = Minted::of(TaskState::Running, source, self.timestamp())
@@ -345,7 +324,7 @@ impl Agent {
             self.record(Record::Overdue { task: task.clone() });
             let is_job = task.framework.as_str() == shoal_api::job::FRAMEWORK_ID;
             let grace = (!is_job).then_some(Duration::ZERO);
-            self.kill(self.book.fence, task, grace, Saying::Nothing);
+            self.kill(self.store.fence, task, grace, Saying::Nothing);
         }
     }
 }

@@ -14,7 +14,7 @@ use shoal_api::{Amount, Instant, LaunchIndex, Resource, Resources, TaskKey, Valu
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Saying, Stage};
 use crate::checkpoint::Record;
-use crate::io::{Output, Use};
+use crate::io::Use;
 use crate::limits;
 
 /// CPUs and MB of memory, in thousandths.
@@ -156,8 +156,8 @@ struct Balance {
 impl Agent {
     /// Whether a task has revocable CPUs.
     pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
-        self.book.tasks.get(task).is_some_and(|standing| {
-            let resources = &standing.assignment.spec.resources;
+        self.store.get(task).is_some_and(|standing| {
+            let resources = &standing.spec().resources;
             resources.named("cpus").any(Resource::is_revocable)
         })
     }
@@ -170,7 +170,7 @@ impl Agent {
         if self.is_stopping() {
             return;
         }
-        self.lending.read(self.now, tasks);
+        self.lending.read(self.io.now, tasks);
         let balance = self.balance();
         let steps = [limits::LEND_CPUS, limits::LEND_MEM];
         let part = |amount: i64, step: i64| {
@@ -183,9 +183,9 @@ impl Agent {
             .expect("they have two names");
         self.preempt(&balance);
         let less = !lent.contains(&self.lending.lent);
-        if less || (lent != self.lending.lent && self.lending.more_at <= self.now) {
+        if less || (lent != self.lending.lent && self.lending.more_at <= self.io.now) {
             self.lending.lent = lent;
-            self.lending.more_at = self.now + limits::LEND_MORE;
+            self.lending.more_at = self.io.now + limits::LEND_MORE;
             self.lending.told = true;
             self.tell_lent();
         }
@@ -197,8 +197,8 @@ impl Agent {
             room: Load::of(&self.config.info.resources),
             borrowers: BTreeMap::new(),
         };
-        for (task, standing) in self.book.tasks.iter().filter(|(_, task)| !task.is_ended()) {
-            let resources = &standing.assignment.spec.resources;
+        for (task, standing) in self.store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
+            let resources = &standing.spec().resources;
             let held = Load::of(&resources.lasting());
             let meter = self.lending.meters.get(task);
             let known = meter.filter(|meter| meter.before.is_some());
@@ -232,16 +232,16 @@ impl Agent {
             if runtime.stage != Stage::Running || runtime.kill.is_some() {
                 continue;
             }
-            let own = self.book.tasks[task].assignment.spec.kill_grace;
+            let own = self.store[task].spec().kill_grace;
             let grace = own.unwrap_or(limits::KILL_GRACE).min(limits::PREEMPT_GRACE);
-            self.counters.preempted += 1;
-            let host = self.book.tasks[task].assignment.host();
+            self.io.counters.preempted += 1;
+            let host = self.store[task].assignment.host();
             let holder = host.filter(|_| runtime.hosted);
             let holder = holder.as_ref().unwrap_or(task);
             self.record(Record::Preempted {
                 task: holder.clone(),
             });
-            self.kill(self.book.fence, holder, Some(grace), Saying::Nothing);
+            self.kill(self.store.fence, holder, Some(grace), Saying::Nothing);
         }
     }
 
@@ -252,10 +252,7 @@ impl Agent {
         };
         if self.lending.told {
             let resources = self.lending.lent.clone();
-            self.output(Output::Send {
-                connection,
-                message: AgentMessage::Lends { resources },
-            });
+            self.io.send(connection, AgentMessage::Lends { resources });
         }
     }
 }

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::check::Findings;
 use shoal_api::network::Joined;
 use shoal_api::task::{Assignment, Exit};
 use shoal_api::usage::Used;
@@ -155,12 +154,12 @@ impl Agent {
     /// Launches or rejects a task. The fence has been checked.
     pub(crate) fn launch(&mut self, fence: Fence, assignment: Arc<Assignment>) {
         let key = assignment.key.clone();
-        if self.book.tasks.contains_key(&key) || self.tombstones.contains_key(&key) {
-            self.counters.ignored += 1;
+        if self.store.tasks.contains_key(&key) || self.tombstones.contains_key(&key) {
+            self.io.counters.ignored += 1;
             return;
         }
         if let Some(refusal) = self.no_room() {
-            self.counters.refused += 1;
+            self.io.counters.refused += 1;
             self.turn_away(fence, &key, refusal);
             self.lacks(&assignment);
             return;
@@ -182,11 +181,11 @@ impl Agent {
             .insert(key.clone(), Runtime::new(Stage::Writing));
         match refusal {
             Some(minted) => {
-                self.counters.refused += 1;
+                self.io.counters.refused += 1;
                 self.end(&key, minted);
             }
             None => {
-                self.counters.launched += 1;
+                self.io.counters.launched += 1;
                 self.running += 1;
                 self.allocated
                     .add(&assignment.spec.resources.taken())
@@ -207,7 +206,7 @@ impl Agent {
                     runtime.launched = Ticket(0);
                     self.advance_process(&key);
                 } else if self.is_expected(&key) {
-                    self.output(Output::Expect(self.order(&key, Start::First)));
+                    self.io.emit(Output::Expect(self.order(&key, Start::First)));
                 }
             }
         }
@@ -238,7 +237,7 @@ impl Agent {
                 "this agent cannot run the task: it has no command",
             );
         }
-        if self.book.tasks.len() >= limits::TASKS {
+        if self.store.tasks.len() >= limits::TASKS {
             return minted(
                 TaskState::Dropped,
                 Reason::ResourcesUnknown,
@@ -268,7 +267,7 @@ impl Agent {
         grace: Option<Duration>,
         saying: Saying,
     ) {
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             self.interim.cancel(task);
             self.bury(fence, task);
             return;
@@ -278,14 +277,14 @@ impl Agent {
             return;
         }
         let given = grace;
-        let grace = self.grace_of(task, given);
+        let grace = self.store[task].grace(given);
         let recorded = self.record(Record::Killed {
             fence,
             task: task.clone(),
             grace,
         });
         self.end_watch(task);
-        let deadline = self.now + grace;
+        let deadline = self.io.now + grace;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match &mut runtime.kill {
             Some(kill) => {
@@ -310,18 +309,8 @@ impl Agent {
         } else if runtime.stage == Stage::Writing {
             self.end_unlaunched(task);
         } else {
-            self.wait_for(recorded, task);
+            self.store.wait_for(recorded, task);
         }
-    }
-
-    /// The time between TERM and KILL: that of the request, else the task's, else the default.
-    pub(crate) fn grace_of(&self, task: &TaskKey, given: Option<Duration>) -> Duration {
-        let usual = match task.task.is_executor() {
-            true => limits::SHUTDOWN_GRACE,
-            false => limits::KILL_GRACE,
-        };
-        let grace = given.or(self.book.tasks[task].assignment.spec.kill_grace);
-        grace.unwrap_or(usual).min(limits::KILL_GRACE_MAX)
     }
 
     /// Ends a task that was killed before its process started.
@@ -334,7 +323,6 @@ impl Agent {
 
     /// Continues a launch or a kill whose record may have reached the disk.
     pub(crate) fn advance_process(&mut self, task: &TaskKey) {
-        let written = self.written;
         let Some(runtime) = self.runtime.get_mut(task) else {
             return;
         };
@@ -343,7 +331,7 @@ impl Agent {
             return;
         }
         match runtime.stage {
-            Stage::Writing if runtime.launched <= written => {
+            Stage::Writing if self.store.is_written(runtime.launched) => {
                 runtime.stage = Stage::Asked;
                 self.spawn(task, Start::First);
             }
@@ -360,11 +348,11 @@ impl Agent {
             return;
         };
         self.begin_executor(task);
-        if self.is_stand_in(task) {
+        if self.store.is_stand_in(task) {
             self.stand_in(task);
             return;
         }
-        if self.is_pin(task) {
+        if self.store.is_pin(task) {
             self.begin_pin(task);
             return;
         }
@@ -374,13 +362,13 @@ impl Agent {
         match start {
             Start::First if self.is_standby(task) => self.prepare_standby(task),
             _ if self.is_exclusive(task) => self.defer_for_lease(task, start),
-            Start::First | Start::Again => self.output(Output::Spawn(self.order(task, start))),
+            Start::First | Start::Again => self.io.emit(Output::Spawn(self.order(task, start))),
         }
     }
 
     /// Whether the shell may prepare a task while its launch is being written.
     fn is_expected(&self, task: &TaskKey) -> bool {
-        let has_image = self.book.tasks[task].assignment.spec.image().is_some();
+        let has_image = self.store[task].spec().image().is_some();
         // An executor's resources change meanwhile, with each of its tasks.
         let is_own = !self.runtime[task].hosted && !task.task.is_executor();
         has_image
@@ -388,19 +376,19 @@ impl Agent {
             && !self.followers.contains_key(task)
             && !self.is_standby(task)
             && !self.is_exclusive(task)
-            && !self.is_stand_in(task)
-            && !self.is_pin(task)
+            && !self.store.is_stand_in(task)
+            && !self.store.is_pin(task)
     }
 
     pub(crate) fn order(&self, task: &TaskKey, start: Start) -> Spawn {
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         Spawn {
             task: task.clone(),
             container: standing.container,
             assignment: Arc::clone(&standing.assignment),
             holds: self.granted(task),
             limits: self.limits(task),
-            host_volumes: self.host_volumes(task),
+            host_volumes: self.store.host_volumes(task),
             start,
         }
     }
@@ -408,36 +396,34 @@ impl Agent {
     /// Cancels the preparation of a task that has been killed.
     fn give_up(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
-        let own = &self.book.tasks[task].assignment;
+        let own = &self.store[task].assignment;
         let fetches = !own.spec.uris().is_empty()
             || own.spec.image().is_some()
             || own.needs_network_namespace();
-        if fetches && kill.is_some_and(|kill| kill.recorded <= self.written) {
-            let task = task.clone();
-            self.output(Output::GiveUp { task });
+        if fetches && kill.is_some_and(|kill| self.store.is_written(kill.recorded)) {
+            self.io.cancel(task);
         }
     }
 
     /// Once a running task's kill is on disk: reports KILLING, runs the pre-stop steps, sends TERM and schedules KILL.
     fn terminate(&mut self, task: &TaskKey) {
-        let written = self.written;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         let Some(kill) = &mut runtime.kill else {
             return;
         };
-        if kill.recorded > written || kill.forced {
+        if !self.store.is_written(kill.recorded) || kill.forced {
             return;
         }
-        if self.is_stand_in(task) {
+        if self.store.is_stand_in(task) {
             self.end_stand_in(task);
             return;
         }
-        if self.is_pin(task) {
+        if self.store.is_pin(task) {
             self.end_pin(task);
             return;
         }
         let saying = self.kill_mut(task).saying;
-        if saying == Saying::Killing && self.book.tasks[task].state() == TaskState::Running {
+        if saying == Saying::Killing && self.store[task].state() == TaskState::Running {
             let minted = Minted::of(TaskState::Killing, Source::Executor, self.timestamp());
             self.mint(task, minted);
         }
@@ -447,17 +433,14 @@ impl Agent {
         let kill = self.kill_mut(task);
         let (deadline, asked) = (kill.deadline, std::mem::replace(&mut kill.asked, true));
         if !asked && !self.dismiss(task) {
-            self.output(Output::Signal {
-                task: task.clone(),
-                signal: Signal::Term,
-            });
+            self.io.signal(task, Signal::Term);
         }
-        self.timers.set(Timer::Kill(task.clone()), deadline);
+        self.io.timers.set(Timer::Kill(task.clone()), deadline);
     }
 
     /// Sends KILL after the grace period, and again until the process exits.
     pub(crate) fn kill_due(&mut self, task: &TaskKey) {
-        if self.is_pin(task) {
+        if self.store.is_pin(task) {
             self.end_run_of(task);
             return;
         }
@@ -469,20 +452,17 @@ impl Agent {
             return;
         };
         kill.forced = true;
-        self.output(Output::Signal {
-            task: task.clone(),
-            signal: Signal::Kill,
-        });
-        let again = self.now + limits::KILL_AGAIN;
-        self.timers.set(Timer::Kill(task.clone()), again);
+        self.io.signal(task, Signal::Kill);
+        self.io
+            .schedule(Timer::Kill(task.clone()), limits::KILL_AGAIN);
     }
 
     /// Reconciles the stored tasks with the keeper's list of processes.
     pub(crate) fn listed(&mut self, tasks: Vec<KeeperTask>) {
-        let rebooted = self.is_rebooted();
+        let rebooted = self.store.is_rebooted();
         let mut seen: BTreeMap<TaskKey, Process> =
             tasks.into_iter().map(|t| (t.task, t.process)).collect();
-        let keys: Vec<TaskKey> = self.book.tasks.keys().cloned().collect();
+        let keys: Vec<TaskKey> = self.store.tasks.keys().cloned().collect();
         let mut pins = Vec::new();
         for key in keys {
             match seen.remove(&key) {
@@ -491,7 +471,7 @@ impl Agent {
                     end: End::Unknown, ..
                 }) if rebooted => self.lost_in_reboot(&key),
                 // A shutdown of the machine signals every process, and some then exit with status 0.
-                Some(Process::Ended { .. }) if rebooted && self.outlives_machine(&key) => {
+                Some(Process::Ended { .. }) if rebooted && self.store.outlives_machine(&key) => {
                     self.lost_in_reboot(&key);
                 }
                 Some(process) => {
@@ -502,11 +482,11 @@ impl Agent {
                     }
                     self.observe(&key, process);
                 }
-                None if self.is_pin(&key) => pins.push(key),
+                None if self.store.is_pin(&key) => pins.push(key),
                 None if rebooted => self.lost_in_reboot(&key),
                 // A hosted task follows its executor's process.
                 None if self.runtime[&key].hosted => {}
-                None if self.is_stand_in(&key) => {
+                None if self.store.is_stand_in(&key) => {
                     if self.runtime[&key].stage == Stage::Recovered {
                         self.stand_in(&key);
                     }
@@ -517,7 +497,7 @@ impl Agent {
         for (key, process) in seen {
             self.stray(&key, &process);
         }
-        if self.book.boot != Some(self.config.boot) {
+        if self.store.boot != Some(self.config.boot) {
             self.record(Record::Booted(self.config.boot));
         }
         self.shed_excess();
@@ -531,7 +511,7 @@ impl Agent {
 
     /// The keeper does not know a task.
     fn unseen(&mut self, task: &TaskKey) {
-        let ran = match self.book.tasks[task].state() {
+        let ran = match self.store[task].state() {
             TaskState::Staging | TaskState::Starting => false,
             TaskState::Running
             | TaskState::Killing
@@ -546,7 +526,7 @@ impl Agent {
             | TaskState::GoneByOperator
             | TaskState::Unknown => true,
         };
-        let killed = self.book.tasks[task].kill.is_some();
+        let killed = self.store[task].is_killed();
         let (now, overcommitted) = (self.timestamp(), self.is_overcommitted());
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         match runtime.stage {
@@ -570,20 +550,20 @@ impl Agent {
     fn stray(&mut self, task: &TaskKey, process: &Process) {
         match process {
             // Only an explicit kill may stop a process. The counter alerts the operator.
-            Process::Running { .. } => self.counters.strays += 1,
+            Process::Running { .. } => self.io.counters.strays += 1,
             Process::Ended { .. } | Process::NotStarted { .. } => {
-                self.output(Output::Forget { task: task.clone() });
+                self.io.emit(Output::Forget { task: task.clone() });
             }
         }
     }
 
     fn lost_in_reboot(&mut self, task: &TaskKey) {
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         if standing.is_ended() {
             return;
         }
         // It has no process, and ends with the last of its tasks.
-        if self.is_stand_in(task) && self.restart_policy(task).is_some() {
+        if self.store.is_stand_in(task) && self.store.restart_policy(task).is_some() {
             self.stand_in(task);
             return;
         }
@@ -607,10 +587,7 @@ impl Agent {
         if runtime.stage == Stage::Ended {
             match process {
                 // The task has a terminal state, so it must not run.
-                Process::Running { .. } => self.output(Output::Signal {
-                    task: task.clone(),
-                    signal: Signal::Kill,
-                }),
+                Process::Running { .. } => self.io.signal(task, Signal::Kill),
                 Process::Ended { .. } | Process::NotStarted { .. } => {}
             }
             return;
@@ -628,9 +605,11 @@ impl Agent {
     }
 
     fn observe_running(&mut self, task: &TaskKey, since: Timestamp) {
-        let resumed = self.is_interrupted(task).then(|| self.grace_of(task, None));
-        let grace = self.book.tasks[task].kill.or(resumed);
-        let (now, was_parked) = (self.now, self.is_resumed(task));
+        let resumed = self
+            .is_interrupted(task)
+            .then(|| self.store[task].grace(None));
+        let grace = self.store[task].kill.or(resumed);
+        let (now, was_parked) = (self.io.now, self.is_resumed(task));
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         let before = std::mem::replace(&mut runtime.stage, Stage::Running);
         runtime.used = None;
@@ -650,15 +629,12 @@ impl Agent {
 
     /// Reports RUNNING, unless the task is RUNNING or KILLING already.
     pub(crate) fn say_running(&mut self, task: &TaskKey, since: Timestamp) {
-        let state = self.book.tasks[task].state();
+        let state = self.store[task].state();
         if state != TaskState::Running && state != TaskState::Killing {
-            let check = self.book.tasks[task].assignment.spec.check();
-            let source = check.map_or(Source::Executor, |check| {
-                Source::Checked(Findings {
-                    healthy: None,
-                    check: Some(check.probe.nothing()),
-                })
-            });
+            let findings = self.store[task].initial_findings();
+            let source = findings
+                .check
+                .map_or(Source::Executor, |_| Source::Checked(findings));
             self.mint(task, Minted::of(TaskState::Running, source, since));
         }
     }
@@ -668,9 +644,9 @@ impl Agent {
             return self.end_interrupted(task, at);
         }
         self.say_running(task, at);
-        let killed = self.book.tasks[task].kill.is_some() || self.runtime[task].kill.is_some();
+        let killed = self.store[task].is_killed() || self.runtime[task].kill.is_some();
         let minted = match end {
-            _ if self.book.tasks[task].preempted => {
+            _ if self.store[task].preempted => {
                 let minted = Minted::of(TaskState::Gone, Source::Agent, at)
                     .because(Reason::ContainerPreempted)
                     .saying("the agent reclaimed the task's revocable resources");
@@ -679,8 +655,8 @@ impl Agent {
                     End::OutOfMemory { .. } | End::Unknown => minted,
                 }
             }
-            _ if self.book.tasks[task].exceeded.is_some() => self.over_quota(task, end, at),
-            End::Exit(exit) | End::OutOfProcesses { exit, .. } if self.book.tasks[task].overdue => {
+            _ if self.store[task].exceeded.is_some() => self.over_quota(task, end, at),
+            End::Exit(exit) | End::OutOfProcesses { exit, .. } if self.store[task].overdue => {
                 Minted::of(TaskState::Failed, Source::Executor, at)
                     .because(Reason::MaxCompletionTimeReached)
                     .saying(&exit_message::describe(*exit))
@@ -733,7 +709,7 @@ impl Agent {
                 let end = End::Exit(Exit::Code(1));
                 self.observe_end(task, &end, at);
             }
-            Failure::Setup(_) if self.book.tasks[task].kill.is_some() => self.end_unlaunched(task),
+            Failure::Setup(_) if self.store[task].is_killed() => self.end_unlaunched(task),
             Failure::Setup(_) if self.is_shutting_down() => self.end_interrupted(task, at),
             Failure::Setup(why) => {
                 let minted = Minted::of(TaskState::Failed, Source::Agent, at)
@@ -749,20 +725,20 @@ impl Agent {
         self.end_tasks_of(task, &minted);
         let is_unborn = matches!(self.runtime[task].stage, Stage::Writing | Stage::Asked);
         if (is_unborn && self.is_expected(task)) || self.runtime[task].stage == Stage::Dormant {
-            self.output(Output::GiveUp { task: task.clone() });
+            self.io.cancel(task);
         }
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         if standing.latest().is_some() || standing.is_hosted() {
             self.running -= 1;
             self.allocated
-                .subtract(&standing.assignment.spec.resources.taken())
+                .subtract(&standing.spec().resources.taken())
                 .expect("a task that has not ended holds its resources");
         }
         self.cancel_pre_stop(task);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.stage = Stage::Ended;
         runtime.kill = None;
-        self.timers.stop(&Timer::Kill(task.clone()));
+        self.io.timers.stop(&Timer::Kill(task.clone()));
         self.release(task);
         self.end_watch(task);
         self.mint(task, minted);
@@ -772,12 +748,12 @@ impl Agent {
     /// Removes a task that has ended. The fence has been checked.
     pub(crate) fn forget(&mut self, fence: Fence, task: &TaskKey) {
         self.drop_tombstone(task);
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             return;
         };
         if !standing.is_ended() {
             // Only a kill may end a task.
-            self.counters.ignored += 1;
+            self.io.counters.ignored += 1;
             return;
         }
         let view = TaskView::of(standing, true);
@@ -787,7 +763,7 @@ impl Agent {
             task: task.clone(),
         });
         self.runtime.remove(task);
-        self.timers.stop(&Timer::Resend(task.clone()));
-        self.output(Output::Forget { task: task.clone() });
+        self.io.timers.stop(&Timer::Resend(task.clone()));
+        self.io.emit(Output::Forget { task: task.clone() });
     }
 }

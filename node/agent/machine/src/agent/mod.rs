@@ -28,9 +28,7 @@ use std::time::Duration;
 
 use shoal_api::session::SessionRefusal;
 use shoal_api::task::Assignment;
-use shoal_api::{
-    ContainerId, Dice, Instant, Plant, Resources, Room, TaskKey, TaskState, Timestamp,
-};
+use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
 use crate::agent::boot_order::BootOrder;
 use crate::agent::executors::Executors;
@@ -48,45 +46,15 @@ use crate::agent::session::Session;
 use crate::agent::shutdown::Shutdown;
 use crate::agent::stop_order::StopOrder;
 use crate::agent::updates::Tombstone;
-use crate::checkpoint::{Book, Excess, Record, Ticket};
+use crate::checkpoint::{Excess, Record, Ticket};
 use crate::config::{Config, Recovered};
-use crate::io::{ExecutorAnswer, ExecutorRequest, Input, KeeperEvent, Output, Timer, Timers};
+use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, KeeperEvent, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
+use crate::store::Store;
 
 pub use health::explains_checks;
 pub use view::{AgentView, TaskView};
-
-/// Monotonic counters, which the shell exports as metrics.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Counters {
-    /// Launches accepted.
-    pub launched: u64,
-    /// Launches rejected with a terminal update.
-    pub refused: u64,
-    /// Commands with a fence that was too low.
-    pub stale: u64,
-    /// Updates sent, repetitions included.
-    pub updates_sent: u64,
-    /// Updates sent again.
-    pub updates_resent: u64,
-    /// Connection attempts.
-    pub dials: u64,
-    /// Sessions opened.
-    pub sessions: u64,
-    /// Processes that the keeper knows and this agent does not.
-    pub strays: u64,
-    /// Unexpected messages.
-    pub ignored: u64,
-    /// Tasks preempted from revocable resources.
-    pub preempted: u64,
-    /// Messages forwarded between frameworks and executors.
-    pub words: u64,
-    /// Processes that were restarted within their task.
-    pub restarted: u64,
-    /// Processes that were stopped because their exclusive lease expired.
-    pub leases_expired: u64,
-}
 
 /// The state machine of one agent.
 ///
@@ -95,57 +63,54 @@ pub struct Counters {
 /// - No [`Output::Spawn`] precedes the write of the task's launch and first update.
 #[derive(Debug)]
 pub struct Agent {
-    pub(crate) config: Config,
-    pub(crate) now: Instant,
-    pub(crate) clock: Clock,
-    pub(crate) update_dice: Dice,
-    pub(crate) dial_dice: Dice,
-    pub(crate) run_dice: Dice,
-    pub(crate) book: Book,
-    pub(crate) allocated: Resources,
-    pub(crate) running: usize,
-    pub(crate) runtime: BTreeMap<TaskKey, Runtime>,
-    pub(crate) executors: Executors,
-    pub(crate) tombstones: BTreeMap<TaskKey, Tombstone>,
-    pub(crate) forgotten: VecDeque<TaskView>,
-    pub(crate) session: Session,
-    pub(crate) keeper: Keeper,
-    pub(crate) timers: Timers,
-    pub(crate) counters: Counters,
-    pub(crate) reads: usize,
+    config: Config,
+    io: Io,
+    clock: Clock,
+    update_dice: Dice,
+    dial_dice: Dice,
+    run_dice: Dice,
+    store: Store,
+    allocated: Resources,
+    running: usize,
+    runtime: BTreeMap<TaskKey, Runtime>,
+    executors: Executors,
+    tombstones: BTreeMap<TaskKey, Tombstone>,
+    forgotten: VecDeque<TaskView>,
+    session: Session,
+    keeper: Keeper,
+
+    reads: usize,
     /// Set once the agent is marked gone or evicted. It then kills its tasks and exits.
-    pub(crate) gone: Option<SessionRefusal>,
+    gone: Option<SessionRefusal>,
     /// The cluster revoked this node.
-    pub(crate) evicted: bool,
+    evicted: bool,
     /// Set once the machine shuts down.
-    pub(crate) shutdown: Option<Shutdown>,
-    pub(crate) stop_order: StopOrder,
-    pub(crate) boot_order: BootOrder,
+    shutdown: Option<Shutdown>,
+    stop_order: StopOrder,
+    boot_order: BootOrder,
     /// Whether it can write to its disk.
-    pub(crate) room: Room,
-    pub(crate) lanes: Lanes,
-    pub(crate) lending: Lending,
-    pub(crate) pins: Pins,
-    pub(crate) paused: BTreeSet<TaskKey>,
-    pub(crate) written: Ticket,
-    pub(crate) site: shoal_site::Site,
-    pub(crate) site_tasks: SiteTasks,
-    pub(crate) plan_feed: PlanFeed,
+    room: Room,
+    lanes: Lanes,
+    lending: Lending,
+    pins: Pins,
+    paused: BTreeSet<TaskKey>,
+
+    site: shoal_site::Site,
+    site_tasks: SiteTasks,
+    plan_feed: PlanFeed,
     /// The tasks that can follow local overrides.
-    pub(crate) followers: BTreeMap<TaskKey, Follower>,
+    followers: BTreeMap<TaskKey, Follower>,
     /// The numbers of the local commands that wait for a record.
-    pub(crate) unanswered: VecDeque<(Ticket, u64)>,
-    pub(crate) exclusive: Exclusive,
-    pub(crate) interim: Interim,
-    pub(crate) volumes: VolumeGate,
-    /// Sidecars whose TERM waits for their main process. A subset of the book's tasks.
-    pub(crate) waiting_sidecars: BTreeSet<TaskKey>,
-    last: Ticket,
-    waiting: BTreeMap<Ticket, TaskKey>,
+    unanswered: VecDeque<(Ticket, u64)>,
+    exclusive: Exclusive,
+    interim: Interim,
+    volumes: VolumeGate,
+    /// Sidecars whose TERM waits for their main process. A subset of the store's tasks.
+    waiting_sidecars: BTreeSet<TaskKey>,
+
     stopping: bool,
     stopped: bool,
     given_up: bool,
-    outputs: VecDeque<Output>,
 }
 
 /// The state of the connection to the keeper.
@@ -162,37 +127,34 @@ pub(crate) enum Keeper {
 impl Agent {
     /// Recovers an agent from its checkpoint log. It dials no master before [`KeeperEvent::Listed`].
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
-        let mut book = Book::replay(&recovered.records);
-        if config.plants.has(Plant::ForgetTimes) {
-            book.forget_times();
-        }
-        let allocated = book.allocated();
-        let runtime = book
+        let store = Store::recovered(&config, &recovered.records);
+        let allocated = store.allocated();
+        let runtime = store
             .tasks
             .iter()
             .map(|(key, standing)| (key.clone(), Runtime::recovered(standing)))
             .collect();
-        let running = book.tasks.values().filter(|s| !s.is_ended()).count();
+        let running = store.tasks.values().filter(|s| !s.is_ended()).count();
         let dice = Dice::new(config.seed);
-        let (executors, pins) = (Executors::recovered(&book), Pins::recovered(&book));
+        let (executors, pins) = (Executors::recovered(&store), Pins::recovered(&store));
         Agent {
-            now,
-            clock: Clock::new(now, book.last_time()),
+            io: Io::new(now),
+            clock: Clock::new(now, store.last_time()),
             update_dice: dice.child("update"),
             dial_dice: dice.child("dial"),
-            lanes: Lanes::recovered(now, &book, dice.child("lanes"), config.plants),
+            lanes: Lanes::recovered(now, &store, dice.child("lanes"), config.plants),
             run_dice: dice.child("run"),
-            site: offline::site::recover(now, &config, &book),
-            site_tasks: SiteTasks::recovered(&book),
-            plan_feed: PlanFeed::recovered(&book),
-            followers: Follower::recovered(&book),
+            site: offline::site::recover(now, &config, &store),
+            site_tasks: SiteTasks::recovered(&store),
+            plan_feed: PlanFeed::recovered(&store),
+            followers: Follower::recovered(&store),
             unanswered: VecDeque::new(),
-            interim: Interim::recovered(now, &book),
+            interim: Interim::recovered(now, &store),
             volumes: Default::default(),
-            exclusive: Exclusive::recovered(now, &config, &book),
-            boot_order: BootOrder::recovered(&book, config.boot),
+            exclusive: Exclusive::recovered(now, &config, &store),
+            boot_order: BootOrder::recovered(&store, config.boot),
             stop_order: Default::default(),
-            book,
+            store,
             allocated,
             running,
             runtime,
@@ -201,8 +163,7 @@ impl Agent {
             forgotten: VecDeque::new(),
             session: Session::default(),
             keeper: Keeper::Unheard,
-            timers: Timers::default(),
-            counters: Counters::default(),
+
             reads: 0,
             gone: None,
             evicted: false,
@@ -211,22 +172,21 @@ impl Agent {
             lending: Lending::default(),
             pins,
             paused: Default::default(),
-            written: Ticket(0),
+
             waiting_sidecars: Default::default(),
-            last: Ticket(0),
-            waiting: BTreeMap::new(),
+
             stopping: false,
             stopped: false,
             given_up: false,
-            outputs: VecDeque::new(),
+
             config,
         }
     }
 
     /// Handles one input. `now` must not decrease.
     pub fn step(&mut self, now: Instant, input: Input) {
-        assert!(now >= self.now, "agent: time went back to {now}");
-        self.now = now;
+        assert!(now >= self.io.now, "agent: time went back to {now}");
+        self.io.now = now;
         // The clock is updated before timers fire, because it decides whether a job is due.
         if let Input::Calendar(time) = input {
             self.set_clock(|clock, company| clock.read(now, time, company));
@@ -248,7 +208,7 @@ impl Agent {
             Input::Executor(request) if !self.stopping => self.executor_request(request),
             Input::Executor(ExecutorRequest { number, .. }) => {
                 let answer = ExecutorAnswer::Recovering;
-                self.output(Output::Answer { number, answer });
+                self.io.emit(Output::Answer { number, answer });
             }
             Input::ExecutorGone(number) => self.executor_gone(number),
             Input::Checkpointed { ticket } => self.checkpointed(ticket),
@@ -321,10 +281,10 @@ impl Agent {
 
     /// Emits [`Output::Stopped`] or [`Output::Fatal`] once the remaining work is done.
     fn end_if_over(&mut self) {
-        let all_written = self.written == self.last;
+        let all_written = self.store.is_synced();
         if self.stopping && !self.stopped && all_written {
             self.stopped = true;
-            self.output(Output::Stopped);
+            self.io.emit(Output::Stopped);
         }
         if let Some(gone) = &self.gone
             && !self.stopping
@@ -334,13 +294,13 @@ impl Agent {
         {
             let gone = gone.clone();
             self.given_up = true;
-            self.output(Output::Fatal(gone));
+            self.io.emit(Output::Fatal(gone));
         }
     }
 
     /// The next action for the shell.
     pub fn poll_output(&mut self) -> Option<Output> {
-        self.outputs.pop_front()
+        self.io.poll()
     }
 
     /// The latest time for the next [`Input::Wake`], which an [`Input::Calendar`] should precede.
@@ -348,23 +308,23 @@ impl Agent {
         if self.stopping {
             return None;
         }
-        self.timers.next()
+        self.io.timers.next()
     }
 
     /// A snapshot that can replace the checkpoint log. Records that have not been polled may follow it, because replay
     /// is idempotent.
     pub fn image(&self) -> Vec<Record> {
-        self.book.image()
+        self.store.image()
     }
 
     /// The counts since the agent started.
     pub fn counters(&self) -> Counters {
-        self.counters
+        self.io.counters
     }
 
     /// The agent's id, once the ledger gave it one.
     pub fn id(&self) -> Option<shoal_api::AgentId> {
-        self.book.bound.map(|(_, agent)| agent)
+        self.store.bound.map(|(_, agent)| agent)
     }
 
     /// Whether a session is open.
@@ -374,7 +334,7 @@ impl Agent {
 
     /// Every task that is not forgotten, with its latest state and its sandbox, in order of key.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = (&TaskKey, TaskState, ContainerId)> {
-        self.book
+        self.store
             .tasks
             .iter()
             .map(|(key, standing)| (key, standing.state(), standing.container))
@@ -382,19 +342,19 @@ impl Agent {
 
     /// A task that is not forgotten, and its sandbox.
     pub fn find_task(&self, task: &TaskKey) -> Option<(&Arc<Assignment>, ContainerId)> {
-        let standing = self.book.tasks.get(task)?;
+        let standing = self.store.get(task)?;
         Some((&standing.assignment, standing.container))
     }
 
     /// The message of a task's latest status update.
     pub fn last_message(&self, task: &TaskKey) -> Option<&str> {
-        Some(&self.book.tasks.get(task)?.latest()?.message)
+        self.store.get(task)?.message()
     }
 
     /// The sandbox of a task that is not forgotten, if it has an image.
     pub fn find_with_image(&self, task: &TaskKey) -> Option<ContainerId> {
-        let standing = self.book.tasks.get(task)?;
-        let has_image = standing.assignment.spec.image().is_some();
+        let standing = self.store.get(task)?;
+        let has_image = standing.spec().image().is_some();
         has_image.then_some(standing.container)
     }
 
@@ -403,11 +363,11 @@ impl Agent {
     pub fn running_tasks(
         &self,
     ) -> impl Iterator<Item = (&Arc<Assignment>, ContainerId, Option<Resources>)> {
-        let all = self.book.tasks.iter();
+        let all = self.store.tasks.iter();
         let all = all.filter(|(_, task)| !task.is_ended() && !task.is_hosted());
-        let all = all.filter(|(key, _)| !self.is_pin(key));
+        let all = all.filter(|(key, _)| !self.store.is_pin(key));
         all.map(|(key, task)| {
-            let holds = match self.is_stand_in(key) {
+            let holds = match self.store.is_stand_in(key) {
                 true => None,
                 false => self.granted(key),
             };
@@ -439,13 +399,9 @@ impl Agent {
         self.stopping
     }
 
-    pub(crate) fn output(&mut self, output: Output) {
-        self.outputs.push_back(output);
-    }
-
     /// The wall-clock time of this step.
     pub(crate) fn timestamp(&self) -> Timestamp {
-        self.clock.own(self.now)
+        self.clock.own(self.io.now)
     }
 
     /// Applies a clock sample. Reschedules local jobs if the time jumped or the trust in it changed.
@@ -454,7 +410,7 @@ impl Agent {
             true => Company::Masters,
             false => Company::CutOff,
         };
-        let now = self.now;
+        let now = self.io.now;
         let standing = |clock: &Clock| (clock.is_trusted(), clock.is_witnessed());
         let (time, was) = (self.clock.best(now), standing(&self.clock));
         learn(&mut self.clock, company);
@@ -466,31 +422,12 @@ impl Agent {
 
     /// Applies a record, and requests its write.
     pub(crate) fn record(&mut self, record: Record) -> Ticket {
-        self.book.apply(&record);
-        self.last = Ticket(self.last.0 + 1);
-        self.output(Output::Checkpoint {
-            ticket: self.last,
-            record,
-        });
-        self.last
-    }
-
-    /// Queues a task to be advanced once this ticket is written.
-    pub(crate) fn wait_for(&mut self, ticket: Ticket, task: &TaskKey) {
-        self.waiting.insert(ticket, task.clone());
+        self.store.record(&mut self.io, record)
     }
 
     fn checkpointed(&mut self, ticket: Ticket) {
-        assert!(
-            ticket <= self.last,
-            "agent: a record is on disk that was never written, {ticket:?}"
-        );
-        self.written = self.written.max(ticket);
-        while let Some(first) = self.waiting.first_entry() {
-            if *first.key() > self.written {
-                break;
-            }
-            let task = first.remove();
+        self.store.confirm(ticket);
+        while let Some(task) = self.store.pop_ready() {
             self.advance(&task);
         }
         self.acknowledge_executors();
@@ -503,11 +440,6 @@ impl Agent {
             || self.gone.is_some()
             || !self.unanswered.is_empty()
             || self.executors.has_receipts()
-    }
-
-    /// The newest record.
-    pub(crate) fn last_ticket(&self) -> Ticket {
-        self.last
     }
 
     /// Continues a task's work that waited for a write.
@@ -524,7 +456,7 @@ impl Agent {
 
     fn expire(&mut self) {
         while !self.stopping {
-            let Some(timer) = self.timers.expired(self.now) else {
+            let Some(timer) = self.io.timers.expired(self.io.now) else {
                 break;
             };
             match timer {
@@ -558,7 +490,7 @@ impl Agent {
         }
         let why = format!("it has {total}, but its tasks use {held}");
         let refusal = SessionRefusal::ResourcesShrunk(Arc::from(why));
-        self.output(Output::Fatal(refusal));
+        self.io.emit(Output::Fatal(refusal));
     }
 
     fn keeper_event(&mut self, event: KeeperEvent) {

@@ -25,7 +25,7 @@ impl Agent {
     /// Adds the check results and the addresses, which every update repeats once they are known.
     pub(crate) fn complete(&self, task: &TaskKey, source: Source) -> Source {
         let findings = match source {
-            Source::Executor => self.findings(task),
+            Source::Executor => self.store[task].findings(),
             Source::Checked(findings) => findings,
             Source::Master
             | Source::Agent
@@ -37,7 +37,7 @@ impl Agent {
         };
         let networks = match &self.runtime[task].networks[..] {
             // The task may have joined before the agent restarted.
-            [] => self.book.tasks[task]
+            [] => self.store[task]
                 .latest()
                 .map_or(&[][..], |latest| latest.source.networks()),
             known => known,

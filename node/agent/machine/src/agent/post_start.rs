@@ -24,7 +24,7 @@ pub(crate) enum PostStart {
 impl Agent {
     /// Runs the hooks of a new process, or else reports that it runs. `before` is the task's previous stage.
     pub(crate) fn begin_post_start(&mut self, task: &TaskKey, since: Timestamp, before: Stage) {
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         let (assignment, is_reported) = (
             Arc::clone(&standing.assignment),
             standing.state() == TaskState::Running,
@@ -38,7 +38,7 @@ impl Agent {
             return self.finish_start(task, since);
         }
         runtime.post_start = Some(PostStart::Running(since));
-        self.output(Output::PostStart(assignment, since));
+        self.io.emit(Output::PostStart(assignment, since));
         // A standby that is STARTING counts as idle.
         if is_reported || self.is_standby(task) {
             return self.say_running(task, since);
@@ -69,7 +69,7 @@ impl Agent {
         if !is_awaited {
             return;
         }
-        let deadline = self.now + self.grace_of(task, None);
+        let deadline = self.io.now + self.store[task].grace(None);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.post_start = result.err().map(PostStart::Failed);
         if runtime.post_start.is_none() {
@@ -83,10 +83,10 @@ impl Agent {
     pub(crate) fn end_post_start(&mut self, task: &TaskKey, at: Timestamp) -> Option<Minted> {
         match self.runtime.get_mut(task)?.post_start.take()? {
             PostStart::Running(_) => {
-                self.output(Output::GiveUp { task: task.clone() });
+                self.io.cancel(task);
                 None
             }
-            PostStart::Failed(_) if self.book.tasks[task].kill.is_some() => None,
+            PostStart::Failed(_) if self.store[task].is_killed() => None,
             PostStart::Failed(why) => {
                 Some(Minted::of(TaskState::Failed, Source::Executor, at).saying(&why))
             }

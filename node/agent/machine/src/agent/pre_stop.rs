@@ -28,13 +28,15 @@ pub(crate) enum PreStop {
 impl Agent {
     /// Takes the steps that are due for a running task whose kill is on disk. Returns whether TERM may follow.
     pub(crate) fn advance_pre_stop(&mut self, task: &TaskKey) -> bool {
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         let (assignment, container) = (Arc::clone(&standing.assignment), standing.container);
-        let grace = standing.kill.unwrap_or_else(|| self.grace_of(task, None));
+        let grace = standing
+            .kill
+            .unwrap_or_else(|| self.store[task].grace(None));
         let Some(lifecycle) = assignment.spec.lifecycle() else {
             return true;
         };
-        let now = self.now;
+        let now = self.io.now;
         let after = |wait: Duration| now + wait.min(limits::KILL_GRACE_MAX);
         let mut kill = *self.kill_mut(task);
         // A kill with an explicit grace period is urgent: that period also bounds these steps.
@@ -45,14 +47,15 @@ impl Agent {
                 PreStop::Done => break true,
                 PreStop::Pending => PreStop::Delay(after(lifecycle.shutdown_delay)),
                 PreStop::Delay(until) | PreStop::Hook(until) if now < bounded(until) => {
-                    self.timers
+                    self.io
+                        .timers
                         .set(Timer::PreStop(task.clone()), bounded(until));
                     break false;
                 }
                 PreStop::Delay(_)
                     if lifecycle.pre_stop.is_some() && cutoff.is_none_or(|at| now < at) =>
                 {
-                    self.output(Output::PreStop {
+                    self.io.emit(Output::PreStop {
                         task: task.clone(),
                         container,
                         assignment: Arc::clone(&assignment),
@@ -74,25 +77,24 @@ impl Agent {
     pub(crate) fn pre_stopped(&mut self, task: &TaskKey) {
         let kill = self.runtime.get_mut(task).and_then(|own| own.kill.as_mut());
         if let Some(kill) = kill.filter(|kill| matches!(kill.pre_stop, PreStop::Hook(_))) {
-            kill.pre_stop = PreStop::Hook(self.now);
+            kill.pre_stop = PreStop::Hook(self.io.now);
             self.advance(task);
         }
     }
 
     /// Stops waiting for the steps, and kills the hook in case it still runs.
     pub(crate) fn cancel_pre_stop(&mut self, task: &TaskKey) {
-        self.timers.stop(&Timer::PreStop(task.clone()));
+        self.io.timers.stop(&Timer::PreStop(task.clone()));
         let kill = self.runtime[task].kill;
         if kill.is_some_and(|kill| matches!(kill.pre_stop, PreStop::Hook(_))) {
-            let task = task.clone();
-            self.output(Output::GiveUp { task });
+            self.io.cancel(task);
         }
     }
 
     /// The rest of the grace period of a task that is being killed.
     pub fn grace_left(&self, task: &TaskKey) -> Duration {
         let kill = self.runtime.get(task).and_then(|runtime| runtime.kill);
-        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.now))
+        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.io.now))
     }
 
     pub(crate) fn kill_mut(&mut self, task: &TaskKey) -> &mut Kill {

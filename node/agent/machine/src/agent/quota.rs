@@ -21,12 +21,17 @@ impl Agent {
             return;
         }
         self.record(excess.record(task.clone(), why));
-        self.kill(self.book.fence, task, Some(Duration::ZERO), Saying::Nothing);
+        self.kill(
+            self.store.fence,
+            task,
+            Some(Duration::ZERO),
+            Saying::Nothing,
+        );
     }
 
     /// How such a task ended.
     pub(crate) fn over_quota(&self, task: &TaskKey, end: &End, at: Timestamp) -> Minted {
-        let exceeded = self.book.tasks[task].exceeded.as_ref();
+        let exceeded = self.store[task].exceeded.as_ref();
         let (excess, why) = exceeded.expect("the caller looked");
         let minted = Minted::of(TaskState::Failed, Source::Agent, at)
             .because(excess.reason())

@@ -78,7 +78,7 @@ impl Agent {
         if let Some(connection) = self.session.open
             && self.session.holder.as_ref().is_some_and(is_gone)
         {
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
             self.session_lost("other members report the master as failed");
             return;
         }
@@ -122,7 +122,7 @@ impl Agent {
     }
 
     fn dial_to(&mut self, to: HostPort) {
-        self.timers.stop(&Timer::Dial);
+        self.io.timers.stop(&Timer::Dial);
         self.session.last += 1;
         let connection = ConnectionId(self.session.last);
         self.session.attempt = Some(Attempt {
@@ -131,10 +131,10 @@ impl Agent {
             reported: None,
             reported_dead: false,
         });
-        let deadline = self.now + self.by_link(limits::DIAL_TIMEOUT, REMOTE_DIAL);
-        self.timers.set(Timer::Attempt, deadline);
-        self.counters.dials += 1;
-        self.output(Output::Dial { connection, to });
+        let deadline = self.io.now + self.by_link(limits::DIAL_TIMEOUT, REMOTE_DIAL);
+        self.io.timers.set(Timer::Attempt, deadline);
+        self.io.counters.dials += 1;
+        self.io.emit(Output::Dial { connection, to });
     }
 
     /// Schedules the next attempt after a failure: at once within a round of all masters, and with backoff between
@@ -147,7 +147,7 @@ impl Agent {
         self.session.failures += 1;
         let rounds = self.session.failures / masters;
         if !self.session.failures.is_multiple_of(masters) {
-            self.timers.set(Timer::Dial, self.now);
+            self.io.timers.set(Timer::Dial, self.io.now);
             return;
         }
         let doublings = u32::try_from(rounds - 1).unwrap_or(u32::MAX).min(16);
@@ -156,7 +156,7 @@ impl Agent {
         // Jitter spreads the reconnects of a failed master's agents.
         let half = u64::try_from(wait.as_nanos() / 2).expect("the wait is bounded");
         let jitter = Duration::from_nanos(self.dial_dice.below(half + 1));
-        self.timers.set(Timer::Dial, self.now + wait / 2 + jitter);
+        self.io.schedule(Timer::Dial, wait / 2 + jitter);
     }
 
     pub(crate) fn connected(&mut self, connection: ConnectionId) {
@@ -166,11 +166,11 @@ impl Agent {
             .as_ref()
             .is_some_and(|a| a.connection == connection && a.reported.is_none());
         if !ours || self.is_stopping() {
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
             return;
         }
         if let Some(old) = self.session.open {
-            self.output(Output::Close { connection: old });
+            self.io.emit(Output::Close { connection: old });
             self.session_closed("the agent is switching to another master");
         }
         let (tasks, reported) = self.report();
@@ -179,35 +179,30 @@ impl Agent {
             info: self.config.info.clone(),
             generation: self.config.generation,
             number: connection.0,
-            cluster: self.book.bound.map(|(cluster, _)| cluster),
-            agent: self.book.bound.map(|(_, agent)| agent),
-            fence: self.book.fence,
+            cluster: self.store.bound.map(|(cluster, _)| cluster),
+            agent: self.store.bound.map(|(_, agent)| agent),
+            fence: self.store.fence,
             tasks,
         };
         let attempt = self.session.attempt.as_mut().expect("checked above");
         attempt.reported = Some(reported);
         attempt.reported_dead = reported_dead;
-        self.output(Output::Send {
-            connection,
-            message: AgentMessage::Hello(Box::new(hello)),
-        });
-        let deadline = self.now + self.by_link(limits::WELCOME_TIMEOUT, REMOTE_SILENCE);
-        self.timers.set(Timer::Attempt, deadline);
+        self.io
+            .send(connection, AgentMessage::Hello(Box::new(hello)));
+        let deadline = self.io.now + self.by_link(limits::WELCOME_TIMEOUT, REMOTE_SILENCE);
+        self.io.timers.set(Timer::Attempt, deadline);
     }
 
     /// The task reports of a hello, and the highest pending update of each task that they include.
     fn report(&mut self) -> (Vec<TaskReport>, Vec<(TaskKey, u64)>) {
-        let keys: Vec<TaskKey> = self.book.tasks.keys().cloned().collect();
+        let keys: Vec<TaskKey> = self.store.tasks.keys().cloned().collect();
         let mut tasks = Vec::with_capacity(keys.len());
         let mut reported = Vec::new();
         let mut raw_bytes = 0;
         for key in keys {
             let written = self.written_sequence(&key);
-            let standing = &self.book.tasks[&key];
-            if standing.assignment.spec.local_run().is_some()
-                || is_lane_task(&key)
-                || key.is_interim()
-            {
+            let standing = &self.store[&key];
+            if standing.spec().local_run().is_some() || is_lane_task(&key) || key.is_interim() {
                 continue;
             }
             let mut updates = Vec::new();
@@ -244,7 +239,7 @@ impl Agent {
                         .cloned(),
                 );
             }
-            raw_bytes += standing.assignment.spec.raw.len();
+            raw_bytes += standing.spec().raw.len();
             let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {
                 Arc::clone(&standing.launched)
             } else {
@@ -276,14 +271,14 @@ impl Agent {
 
     fn attempt_failed(&mut self) {
         self.session.attempt = None;
-        self.timers.stop(&Timer::Attempt);
+        self.io.timers.stop(&Timer::Attempt);
         self.dial_later();
     }
 
     pub(crate) fn attempt_timed_out(&mut self) {
         if let Some(attempt) = &self.session.attempt {
             let connection = attempt.connection;
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
             self.attempt_failed();
         }
     }
@@ -313,22 +308,19 @@ impl Agent {
         self.session.told_room |= room != Room::Free;
         if self.session.told_room {
             let message = AgentMessage::Room(room);
-            self.output(Output::Send {
-                connection,
-                message,
-            });
+            self.io.send(connection, message);
         }
     }
 
     fn session_closed(&mut self, why: &str) {
         self.session.open = None;
         self.session.told_room = false;
-        self.timers.stop(&Timer::Silence);
-        self.interim.session_closed(self.now);
+        self.io.timers.stop(&Timer::Silence);
+        self.interim.session_closed(self.io.now);
         while let Some((task, _)) = self.tombstones.pop_first() {
-            self.timers.stop(&Timer::Resend(task));
+            self.io.timers.stop(&Timer::Resend(task));
         }
-        self.output(Output::Session(SessionChange::Closed {
+        self.io.emit(Output::Session(SessionChange::Closed {
             why: Arc::from(why),
         }));
         self.session.next = 0;
@@ -342,7 +334,7 @@ impl Agent {
 
     pub(crate) fn master_silent(&mut self) {
         if let Some(connection) = self.session.open() {
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
             self.session_lost("the master did not respond in time");
         }
     }
@@ -352,19 +344,17 @@ impl Agent {
         if let Some(connection) = self.session.open.take() {
             if let Some(back_within) = restarting {
                 let back_within = back_within.min(limits::RESTART_MAX);
-                self.output(Output::Send {
-                    connection,
-                    message: AgentMessage::Restarting { back_within },
-                });
+                self.io
+                    .send(connection, AgentMessage::Restarting { back_within });
             }
-            self.output(Output::Close { connection });
-            self.output(Output::Session(SessionChange::Closed {
+            self.io.emit(Output::Close { connection });
+            self.io.emit(Output::Session(SessionChange::Closed {
                 why: Arc::from("the agent is stopping"),
             }));
         }
         if let Some(attempt) = self.session.attempt.take() {
             let connection = attempt.connection;
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
         }
     }
 
@@ -377,7 +367,7 @@ impl Agent {
             return;
         }
         if self.session.open() != Some(connection) {
-            self.counters.ignored += 1;
+            self.io.counters.ignored += 1;
             return;
         }
         self.heard();
@@ -388,7 +378,7 @@ impl Agent {
     fn command(&mut self, connection: ConnectionId, message: MasterMessage) {
         match message {
             MasterMessage::Welcome { .. } | MasterMessage::Refused(_) => {
-                self.counters.ignored += 1;
+                self.io.counters.ignored += 1;
             }
             MasterMessage::Launch { fence, assignment } => {
                 // Below level 3 the master would answer a refusal with another launch. It handles this one as lost.
@@ -422,10 +412,10 @@ impl Agent {
             }
             MasterMessage::ReadFile(read) => self.read_file(connection, read),
             MasterMessage::Words(words) => self.framework_says(words),
-            MasterMessage::OpenTunnel(tunnel) => self.output(Output::OpenTunnel(tunnel)),
+            MasterMessage::OpenTunnel(tunnel) => self.io.emit(Output::OpenTunnel(tunnel)),
             MasterMessage::RemoveVolume { fence, terms } => {
                 if self.obeys(connection, fence) && self.may_destroy(&terms) {
-                    self.output(Output::RemoveVolume { terms });
+                    self.io.emit(Output::RemoveVolume { terms });
                 }
             }
             MasterMessage::SitePlan { fence, plan } => {
@@ -454,10 +444,7 @@ impl Agent {
 
     /// Also repeats the reports that a former leader may have lost.
     fn answer_ping(&mut self, connection: ConnectionId) {
-        self.output(Output::Send {
-            connection,
-            message: AgentMessage::Pong,
-        });
+        self.io.send(connection, AgentMessage::Pong);
         self.tell_room();
         self.tell_lent();
         self.report_overrides();
@@ -466,13 +453,13 @@ impl Agent {
 
     /// Restarts the silence timeout. A master pings well within it.
     fn heard(&mut self) {
-        let deadline = self.now + self.by_link(limits::SILENCE, REMOTE_SILENCE);
-        self.timers.set(Timer::Silence, deadline);
+        let deadline = self.io.now + self.by_link(limits::SILENCE, REMOTE_SILENCE);
+        self.io.timers.set(Timer::Silence, deadline);
     }
 
     /// Whether a command's fence is current. Answers `Stale` if it is not.
     fn obeys(&mut self, connection: ConnectionId, fence: Fence) -> bool {
-        let highest = self.book.fence;
+        let highest = self.store.fence;
         let plants = self.config.plants;
         let of_life = |fence: Fence| (fence.epoch, fence.index);
         if fence >= highest
@@ -481,11 +468,9 @@ impl Agent {
         {
             return true;
         }
-        self.counters.stale += 1;
-        self.output(Output::Send {
-            connection,
-            message: AgentMessage::Stale { fence: highest },
-        });
+        self.io.counters.stale += 1;
+        self.io
+            .send(connection, AgentMessage::Stale { fence: highest });
         false
     }
 
@@ -503,10 +488,7 @@ impl Agent {
                 fence,
             } if greeted => self.welcomed(connection, cluster, agent, fence),
             MasterMessage::Refused(refusal) => self.refused(connection, refusal),
-            MasterMessage::Ping => self.output(Output::Send {
-                connection,
-                message: AgentMessage::Pong,
-            }),
+            MasterMessage::Ping => self.io.send(connection, AgentMessage::Pong),
             MasterMessage::Welcome { .. }
             | MasterMessage::Launch { .. }
             | MasterMessage::Kill { .. }
@@ -523,8 +505,8 @@ impl Agent {
             | MasterMessage::TrashDiverged { .. }
             | MasterMessage::Dependencies { .. }
             | MasterMessage::RemoveVolume { .. } => {
-                self.counters.ignored += 1;
-                self.output(Output::Close { connection });
+                self.io.counters.ignored += 1;
+                self.io.emit(Output::Close { connection });
                 self.attempt_failed();
             }
         }
@@ -537,15 +519,15 @@ impl Agent {
         agent: AgentId,
         fence: Fence,
     ) {
-        let foreign = self.book.bound.is_some_and(|(ours, _)| ours != cluster);
+        let foreign = self.store.bound.is_some_and(|(ours, _)| ours != cluster);
         if foreign || !self.obeys(connection, fence) {
-            self.output(Output::Close { connection });
+            self.io.emit(Output::Close { connection });
             self.attempt_failed();
             return;
         }
         let attempt = self.session.attempt.take().expect("a hello was answered");
-        self.timers.stop(&Timer::Attempt);
-        if self.book.bound != Some((cluster, agent)) {
+        self.io.timers.stop(&Timer::Attempt);
+        if self.store.bound != Some((cluster, agent)) {
             self.record(Record::Bound { cluster, agent });
         }
         self.record(Record::Fenced(fence));
@@ -555,8 +537,8 @@ impl Agent {
         self.heard();
         self.session.failures = 0;
         self.session.next = 0;
-        self.counters.sessions += 1;
-        self.output(Output::Session(SessionChange::Opened {
+        self.io.counters.sessions += 1;
+        self.io.emit(Output::Session(SessionChange::Opened {
             connection,
             master: attempt.to,
             cluster,
@@ -571,7 +553,7 @@ impl Agent {
     }
 
     fn refused(&mut self, connection: ConnectionId, refusal: SessionRefusal) {
-        self.output(Output::Close { connection });
+        self.io.emit(Output::Close { connection });
         let attempt = self.session.attempt.as_ref();
         let reported_dead = attempt.is_some_and(|attempt| attempt.reported_dead);
         match &refusal {
@@ -580,11 +562,12 @@ impl Agent {
             SessionRefusal::Unavailable
             | SessionRefusal::Superseded(_)
             | SessionRefusal::NotFinalized => {
-                self.output(Output::Session(SessionChange::Refused(refusal)));
+                self.io
+                    .emit(Output::Session(SessionChange::Refused(refusal)));
             }
             SessionRefusal::OtherCluster { .. }
             | SessionRefusal::ResourcesShrunk(_)
-            | SessionRefusal::Invalid(_) => self.output(Output::Fatal(refusal)),
+            | SessionRefusal::Invalid(_) => self.io.emit(Output::Fatal(refusal)),
             SessionRefusal::Gone(_) => {
                 self.gone = Some(refusal.clone());
                 self.end_all(refusal);
@@ -608,11 +591,12 @@ impl Agent {
 
     /// Reports a refusal, and kills every task with its own grace period.
     fn end_all(&mut self, refusal: SessionRefusal) {
-        self.output(Output::Session(SessionChange::Refused(refusal)));
-        let running = self.book.tasks.iter().filter(|(_, task)| !task.is_ended());
+        self.io
+            .emit(Output::Session(SessionChange::Refused(refusal)));
+        let running = self.store.tasks.iter().filter(|(_, task)| !task.is_ended());
         let running: Vec<TaskKey> = running.map(|(key, _)| key.clone()).collect();
         for task in running {
-            self.kill(self.book.fence, &task, None, Saying::Nothing);
+            self.kill(self.store.fence, &task, None, Saying::Nothing);
         }
     }
 
@@ -622,14 +606,14 @@ impl Agent {
             return false;
         };
         let uses = |task: &Standing| {
-            task.assignment.spec.volume_terms().any(|terms| {
+            task.spec().volume_terms().any(|terms| {
                 let volume = terms.volume();
                 volume.is_some_and(|v| (&v.id, v.created) == (&gone.id, gone.created))
             })
         };
-        let mut tasks = self.book.tasks.values();
+        let mut tasks = self.store.tasks.values();
         if tasks.any(|task| !task.is_ended() && uses(task)) || self.is_claimed(terms) {
-            self.counters.ignored += 1;
+            self.io.counters.ignored += 1;
             return false;
         }
         self.drop_definitions_with(terms);
@@ -644,17 +628,15 @@ impl Agent {
         disposal: Disposal,
     ) {
         if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
-            self.output(Output::TrashVolume(volume, disposal));
+            self.io.emit(Output::TrashVolume(volume, disposal));
         }
     }
 
     /// Confirms a move to the trash. Without a session, the next one repeats the request.
     pub(crate) fn volume_trashed(&mut self, volume: VolumeKey) {
         if let Some(connection) = self.session.open() {
-            self.output(Output::Send {
-                connection,
-                message: AgentMessage::VolumeTrashed(volume),
-            });
+            self.io
+                .send(connection, AgentMessage::VolumeTrashed(volume));
         }
     }
 
@@ -670,24 +652,23 @@ impl Agent {
             None
         };
         if let Some(problem) = problem {
-            self.output(Output::Send {
+            self.io.send(
                 connection,
-                message: AgentMessage::FilePiece {
+                AgentMessage::FilePiece {
                     request: read.request,
                     piece: Err(problem),
                 },
-            });
+            );
             return;
         }
         let bound = u32::try_from(words::FILE_PIECE_BYTES).expect("a piece is small");
         read.length = read.length.min(bound);
         let complete = self
-            .book
-            .tasks
+            .store
             .get(&read.task)
             .is_none_or(|standing| standing.is_ended());
         self.reads += 1;
-        self.output(Output::ReadFile {
+        self.io.emit(Output::ReadFile {
             connection,
             read,
             complete,
@@ -706,10 +687,8 @@ impl Agent {
         );
         self.reads -= 1;
         if self.session.open() == Some(connection) {
-            self.output(Output::Send {
-                connection,
-                message: AgentMessage::FilePiece { request, piece },
-            });
+            self.io
+                .send(connection, AgentMessage::FilePiece { request, piece });
         }
     }
 }

@@ -19,38 +19,29 @@ impl Agent {
         !total.contains(&self.allocated.lasting())
     }
 
-    /// The task with which `task` stays or goes: its executor, its local job or lane, or itself.
-    fn owner(&self, task: &TaskKey) -> TaskKey {
-        let assignment = &self.book.tasks[task].assignment;
-        let job = assignment.spec.local_run().map(|run| run.pin.clone());
-        job.or_else(|| Some(assignment.spec.lane_task()?.pin.clone()))
-            .or_else(|| assignment.host())
-            .unwrap_or_else(|| task.clone())
-    }
-
     /// The owners of all tasks whose process runs or is being started.
     fn live_owners(&self) -> BTreeSet<TaskKey> {
         let tasks = self.runtime.iter().filter(|(task, runtime)| {
             matches!(
                 runtime.stage,
                 Stage::Writing | Stage::Asked | Stage::Running
-            ) && !self.is_stand_in(task)
-                && !self.is_pin(task)
+            ) && !self.store.is_stand_in(task)
+                && !self.store.is_pin(task)
         });
-        tasks.map(|(task, _)| self.owner(task)).collect()
+        tasks.map(|(task, _)| self.store.owner(task)).collect()
     }
 
     /// What the live owners hold in all, and what each other owner holds.
     fn holdings(&self) -> (Resources, BTreeMap<TaskKey, Resources>) {
         let owners = self.live_owners();
         let (mut live, mut dormant) = (Resources::new(), BTreeMap::new());
-        for (task, standing) in self.book.tasks.iter().filter(|(_, one)| !one.is_ended()) {
-            let owner = self.owner(task);
+        for (task, standing) in self.store.tasks.iter().filter(|(_, one)| !one.is_ended()) {
+            let owner = self.store.owner(task);
             let sum = match owners.contains(&owner) {
                 true => &mut live,
                 false => dormant.entry(owner).or_default(),
             };
-            sum.add(&standing.assignment.spec.resources.taken().lasting())
+            sum.add(&standing.spec().resources.taken().lasting())
                 .expect("launched tasks do not overlap");
         }
         (live, dormant)
@@ -92,17 +83,17 @@ impl Agent {
         let claiming = reports.iter().filter(|report| !report.state.is_terminal());
         claiming
             .map(|report| &report.assignment.key)
-            .any(|task| self.book.tasks[task].is_ended() || !owners.contains(&self.owner(task)))
+            .any(|task| self.store[task].is_ended() || !owners.contains(&self.store.owner(task)))
     }
 
     /// Ends a task without a process, together with the tasks that it owns.
     pub(crate) fn shed(&mut self, task: &TaskKey) {
-        if self.book.tasks.get(task).is_none_or(|one| one.is_ended()) {
+        if self.store.get(task).is_none_or(|one| one.is_ended()) {
             return;
         }
-        if self.is_pin(task) {
+        if self.store.is_pin(task) {
             // A local job ends only after its last run is recorded.
-            self.kill(self.book.fence, task, None, Saying::Nothing);
+            self.kill(self.store.fence, task, None, Saying::Nothing);
         } else if self.runtime[task].stage == Stage::Down {
             // Releases the update that says how its process ended.
             self.heard_of(task, u64::MAX);

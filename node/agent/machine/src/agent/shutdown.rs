@@ -16,7 +16,7 @@ use crate::agent::stop_order::StopOrder;
 use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
-use crate::io::{Output, Timer};
+use crate::io::Timer;
 use crate::limits;
 
 /// The phase of a shutdown.
@@ -34,11 +34,6 @@ pub(crate) enum Shutdown {
 }
 
 impl Agent {
-    /// Whether the machine has rebooted, and the agent has not recovered its tasks since.
-    pub(crate) fn is_rebooted(&self) -> bool {
-        self.book.boot.is_some_and(|boot| boot != self.config.boot)
-    }
-
     /// Whether [`crate::Input::MachineShutdown`] has arrived.
     pub fn is_shutting_down(&self) -> bool {
         self.shutdown.is_some()
@@ -57,40 +52,34 @@ impl Agent {
         self.shutdown = Some(Shutdown::Stopping { cancelled });
         let mut stop_times = BTreeMap::<String, Duration>::new();
         for task in self.with_process() {
-            if let Some(service) = self.service_name(task) {
+            if let Some(service) = self.store[task].service_name() {
                 let longest = stop_times.entry(service).or_default();
                 *longest = self.stop_time(task).max(*longest);
             }
         }
-        self.stop_order = StopOrder::new(self.now, &self.book.dependencies, &stop_times);
-        let last_turn = self.stop_order.deadlines().max().unwrap_or(self.now);
+        self.stop_order = StopOrder::new(self.io.now, &self.store.dependencies, &stop_times);
+        let last_turn = self.stop_order.deadlines().max().unwrap_or(self.io.now);
         let longest = self.with_process().map(|task| self.stop_time(task)).max();
         let wait = longest
             .unwrap_or_default()
-            .saturating_add(last_turn.since(self.now))
+            .saturating_add(last_turn.since(self.io.now))
             .saturating_add(limits::SHUTDOWN_SLACK);
-        self.timers.set(
-            Timer::Shutdown,
-            self.now + wait.min(limits::MACHINE_SHUTDOWN),
-        );
+        self.io
+            .schedule(Timer::Shutdown, wait.min(limits::MACHINE_SHUTDOWN));
         self.tell_room();
     }
 
     /// Stores the dependencies from a master. During a shutdown they lack the stopped services, which the boot needs.
     pub(crate) fn store_dependencies(&mut self, graph: bytes::Bytes) {
-        if !self.is_shutting_down() && graph != self.book.encoded_dependencies() {
+        if !self.is_shutting_down() && graph != self.store.encoded_dependencies() {
             self.record(Record::Dependencies(graph));
         }
     }
 
-    /// The id of a task's service.
-    pub(crate) fn service_name(&self, task: &TaskKey) -> Option<String> {
-        Some(self.book.tasks[task].assignment.service_id()?.to_string())
-    }
-
     /// Whether a task keeps running in a shutdown because its dependents have not stopped.
     pub(crate) fn awaits_dependents(&self, task: &TaskKey) -> bool {
-        self.service_name(task)
+        self.store[task]
+            .service_name()
             .is_some_and(|it| self.stop_order.is_waiting(&it))
     }
 
@@ -99,21 +88,21 @@ impl Agent {
         let tasks = self
             .with_process()
             .filter(|it| self.runtime[*it].stage != Stage::Writing);
-        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.service_name(it)));
+        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.store[it].service_name()));
         self.stop_order
-            .advance(self.now, &self.book.dependencies, &live);
-        match self.stop_order.deadlines().min() {
-            Some(at) => self.timers.set(Timer::StopOrder, at),
-            None => self.timers.stop(&Timer::StopOrder),
-        }
+            .advance(self.io.now, &self.store.dependencies, &live);
+        self.io
+            .timers
+            .set_or_stop(Timer::StopOrder, self.stop_order.deadlines().min());
     }
 
     /// The longest time that a graceful stop of a task takes.
     fn stop_time(&self, task: &TaskKey) -> Duration {
-        let standing = &self.book.tasks[task];
-        let steps = standing.assignment.spec.lifecycle();
+        let standing = &self.store[task];
+        let steps = standing.spec().lifecycle();
         let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
-        self.grace_of(task, standing.kill)
+        self.store[task]
+            .grace(standing.kill)
             .saturating_add(steps.unwrap_or_default())
             .saturating_add(
                 self.stops_after(task)
@@ -125,7 +114,7 @@ impl Agent {
     fn with_process(&self) -> impl Iterator<Item = &TaskKey> {
         let live = self.runtime.iter().filter(|(task, own)| match own.stage {
             Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Running => {
-                !own.hosted && !self.is_pin(task) && !self.is_stand_in(task)
+                !own.hosted && !self.store.is_pin(task) && !self.store.is_stand_in(task)
             }
             Stage::Down | Stage::Dormant | Stage::Ended => false,
         });
@@ -145,23 +134,20 @@ impl Agent {
             && self.with_process().next().is_none()
         {
             self.shutdown = Some(Shutdown::Reporting);
-            self.timers
-                .set(Timer::Shutdown, self.now + limits::SHUTDOWN_REPORT);
+            self.io.schedule(Timer::Shutdown, limits::SHUTDOWN_REPORT);
         }
         let is_unconfirmed =
             || self.is_connected() && self.runtime.values().any(|own| own.flight.is_some());
-        if self.shutdown == Some(Shutdown::Reporting)
-            && self.written == self.last_ticket()
-            && !is_unconfirmed()
+        if self.shutdown == Some(Shutdown::Reporting) && self.store.is_synced() && !is_unconfirmed()
         {
             self.shutdown = Some(Shutdown::Done);
-            self.timers.stop(&Timer::Shutdown);
+            self.io.timers.stop(&Timer::Shutdown);
         }
     }
 
     fn interrupt(&mut self, task: &TaskKey) {
         let runtime = &self.runtime[task];
-        if self.book.tasks[task].kill.is_some() || runtime.is_standing_down {
+        if self.store[task].is_killed() || runtime.is_standing_down {
             return;
         }
         match runtime.stage {
@@ -175,7 +161,7 @@ impl Agent {
                 if let Some(Shutdown::Stopping { cancelled }) = &mut self.shutdown
                     && cancelled.insert(task.clone())
                 {
-                    self.output(Output::GiveUp { task: task.clone() });
+                    self.io.cancel(task);
                 }
             }
             Stage::Running if self.awaits_dependents(task) => {}
@@ -187,7 +173,7 @@ impl Agent {
                     .because(Reason::AgentRestarted)
                     .saying("the machine is shutting down");
                 let ticket = self.mint(task, mark);
-                let mut kill = Kill::quiet(self.now + self.grace_of(task, None));
+                let mut kill = Kill::quiet(self.io.now + self.store[task].grace(None));
                 // A full disk must not prevent the graceful stop.
                 if self.room == Room::Free {
                     kill.recorded = ticket;
@@ -202,7 +188,7 @@ impl Agent {
 
     /// Whether a shutdown or a reboot has stopped the task's process, or is stopping it.
     pub(crate) fn is_interrupted(&self, task: &TaskKey) -> bool {
-        let latest = self.book.tasks[task].latest();
+        let latest = self.store[task].latest();
         // While the keeper starts a new process, the update still describes the previous one.
         self.runtime[task].stage != Stage::Asked
             && latest.is_some_and(|update| update.reason == Some(Reason::AgentRestarted))
@@ -210,14 +196,17 @@ impl Agent {
 
     /// The process of an interrupted task has exited, or will not start.
     pub(crate) fn end_interrupted(&mut self, task: &TaskKey, at: Timestamp) {
-        let state = match self.book.tasks[task].kill {
+        let state = match self.store[task].kill {
             Some(_) => TaskState::Killed,
             None => TaskState::Failed,
         };
         let end = Minted::of(state, Source::Agent, at)
             .because(Reason::AgentRestarted)
             .saying("the machine shut down, which stopped the task");
-        let offline = self.restart_policy(task).map(|own| own.restarts.offline);
+        let offline = self
+            .store
+            .restart_policy(task)
+            .map(|own| own.restarts.offline);
         match offline {
             _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
             Some(Offline::Restart) => self.hold_down(task, end),

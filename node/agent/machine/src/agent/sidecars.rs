@@ -12,26 +12,20 @@ use crate::io::Timer;
 impl Agent {
     /// The main task of a sidecar's pod, unless it has ended.
     fn main_of(&self, sidecar: &TaskKey) -> Option<&TaskKey> {
-        let own = &self.book.tasks.get(sidecar)?.assignment;
+        let own = &self.store.get(sidecar)?.assignment;
         let first = own.spec.host()?.group?.first;
         let main = self.executors.of(&own.host()?)?.tasks.get(&first);
         main.filter(|main| *main != sidecar)
     }
 
-    /// Whether it is the main task of a pod whose sidecars do not outlive it.
-    pub(crate) fn ends_its_pod(&self, task: &TaskKey) -> bool {
-        let own = &self.book.tasks[task].assignment;
-        own.spec.supervision().ends_with_main() && !own.is_sidecar()
-    }
-
     /// The policy of a sidecar that restarts whether or not a master is reachable.
     pub(crate) fn sidecar_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
-        let standing = &self.book.tasks[task];
-        let backoff = standing.assignment.spec.supervision().restart_sidecars?;
+        let standing = &self.store[task];
+        let backoff = standing.spec().supervision().restart_sidecars?;
         let is_wanted = standing.kill.is_none()
             && standing.state() == TaskState::Running
             && self.main_of(task).is_some()
-            && !self.is_rebooted();
+            && !self.store.is_rebooted();
         let restarts = Restarts::default();
         is_wanted.then_some(RestartPolicy { restarts, backoff })
     }
@@ -39,7 +33,7 @@ impl Agent {
     /// The main task, if this sidecar stops after it and it has a process or is about to get one.
     pub(crate) fn stops_after(&self, task: &TaskKey) -> Option<&TaskKey> {
         let main = self.main_of(task)?;
-        let rules = self.book.tasks[task].assignment.spec.supervision();
+        let rules = self.store[task].spec().supervision();
         match self.runtime[main].stage {
             Stage::Recovered | Stage::Asked | Stage::Running => {
                 rules.stop_sidecars_last.then_some(main)
@@ -54,21 +48,21 @@ impl Agent {
         let Some(main) = self.stops_after(task).filter(|_| !kill.asked).cloned() else {
             if self.waiting_sidecars.remove(task) && kill.given.is_none() {
                 self.kill_mut(task).deadline =
-                    self.now + self.grace_of(task, self.book.tasks[task].kill);
+                    self.io.now + self.store[task].grace(self.store[task].kill);
             }
             return false;
         };
-        let is_killed = self.book.tasks[task].kill.is_some();
+        let is_killed = self.store[task].is_killed();
         // The sidecar's end would kill the main task anyway.
-        if is_killed && self.book.tasks[&main].kill.is_none() {
-            self.kill(self.book.fence, &main, kill.given, kill.saying);
+        if is_killed && !self.store[&main].is_killed() {
+            self.kill(self.store.fence, &main, kill.given, kill.saying);
         }
         let waits = is_killed || self.is_interrupted(task) || self.runtime[&main].kill.is_some();
         if waits {
             self.waiting_sidecars.insert(task.clone());
             // An explicit grace period includes the wait.
             if kill.given.is_some() {
-                self.timers.set(Timer::Kill(task.clone()), kill.deadline);
+                self.io.timers.set(Timer::Kill(task.clone()), kill.deadline);
             }
         }
         waits

@@ -14,7 +14,7 @@ use shoal_lanes::worker::is_lane_task;
 
 use crate::agent::Agent;
 use crate::checkpoint::{Record, Ticket};
-use crate::io::{Output, Timer};
+use crate::io::Timer;
 use crate::limits;
 use crate::status::exit_message;
 
@@ -174,12 +174,12 @@ impl Agent {
         if minted.state.is_terminal() {
             minted.source = self.with_usage(task, minted.source);
         }
-        let sequence = self.book.tasks[task].next_sequence();
+        let sequence = self.store[task].next_sequence();
         let id = UpdateId(self.update_dice.next_u128());
         let ticket = self.record(Record::Updated(minted.numbered(task, sequence, id)));
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.unwritten.push_back((sequence, ticket));
-        self.wait_for(ticket, task);
+        self.store.wait_for(ticket, task);
         self.settle_lane_task(task);
         if self.config.plants.has(Plant::ReportBeforeCheckpoint) {
             self.send_head(task);
@@ -189,20 +189,19 @@ impl Agent {
 
     /// The highest update of a task that is on disk.
     pub(crate) fn written_sequence(&mut self, task: &TaskKey) -> u64 {
-        let written = self.written;
         let Some(runtime) = self.runtime.get_mut(task) else {
             return 0;
         };
         while runtime
             .unwritten
             .front()
-            .is_some_and(|(_, ticket)| *ticket <= written)
+            .is_some_and(|(_, ticket)| self.store.is_written(*ticket))
         {
             runtime.unwritten.pop_front();
         }
         match runtime.unwritten.front() {
             Some((sequence, _)) => sequence - 1,
-            None => self.book.tasks[task].next_sequence() - 1,
+            None => self.store[task].next_sequence() - 1,
         }
     }
 
@@ -223,13 +222,13 @@ impl Agent {
         if self.config.plants.has(Plant::ReportBeforeCheckpoint) {
             written = u64::MAX;
         }
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             return;
         };
         let Some(head) = standing.pending.front().filter(|u| u.sequence <= written) else {
             return;
         };
-        let spec = &standing.assignment.spec;
+        let spec = standing.spec();
         if spec.local_run().is_some() {
             // The ledger hears of it by its pin.
             return;
@@ -251,8 +250,8 @@ impl Agent {
         let sequence = ready.last().map_or(head.sequence, |last| last.sequence);
         if hold == Hold::Allowed && sequence == 1 && !goes_alone && may_hold(head) {
             let timer = Timer::Resend(task.clone());
-            if !self.timers.is_set(&timer) {
-                self.timers.set(timer, self.now + limits::START_HOLD);
+            if !self.io.timers.is_set(&timer) {
+                self.io.timers.set(timer, self.io.now + limits::START_HOLD);
             }
             return;
         }
@@ -260,17 +259,14 @@ impl Agent {
             sequence,
             wait: limits::RESEND_FIRST,
         });
-        self.counters.updates_sent += ready.len() as u64;
+        self.io.counters.updates_sent += ready.len() as u64;
         let message = match ready.len() {
             1 => AgentMessage::Update(ready.remove(0)),
             _ => AgentMessage::Updates(ready),
         };
-        self.output(Output::Send {
-            connection,
-            message,
-        });
-        let again = self.now + limits::RESEND_FIRST;
-        self.timers.set(Timer::Resend(task.clone()), again);
+        self.io.send(connection, message);
+        self.io
+            .schedule(Timer::Resend(task.clone()), limits::RESEND_FIRST);
     }
 
     /// A new session: what its hello carried is under way, everything else that waits goes out.
@@ -278,7 +274,7 @@ impl Agent {
         for runtime in self.runtime.values_mut() {
             runtime.flight = None;
         }
-        let again = self.now + limits::RESEND_FIRST;
+        let again = self.io.now + limits::RESEND_FIRST;
         for (task, sequence) in reported {
             let Some(runtime) = self.runtime.get_mut(task) else {
                 continue;
@@ -287,10 +283,10 @@ impl Agent {
                 sequence: *sequence,
                 wait: limits::RESEND_FIRST,
             });
-            self.timers.set(Timer::Resend(task.clone()), again);
+            self.io.timers.set(Timer::Resend(task.clone()), again);
         }
         let waiting: Vec<TaskKey> = self
-            .book
+            .store
             .tasks
             .iter()
             .filter(|(_, standing)| !standing.pending.is_empty())
@@ -312,7 +308,7 @@ impl Agent {
             let Some(runtime) = self.runtime.get_mut(task) else {
                 return;
             };
-            let Some(head) = self.book.tasks[task].pending.front() else {
+            let Some(head) = self.store[task].pending.front() else {
                 return;
             };
             (&mut runtime.flight, head)
@@ -323,21 +319,18 @@ impl Agent {
         // The unanswered message may have carried more than the head; from here on it is the head alone.
         flight.sequence = update.sequence;
         flight.wait = (flight.wait * 2).min(limits::RESEND_MAX);
-        let again = self.now + flight.wait;
+        let again = self.io.now + flight.wait;
         let message = AgentMessage::Update(update.clone());
-        self.timers.set(Timer::Resend(task.clone()), again);
-        self.counters.updates_sent += 1;
-        self.counters.updates_resent += 1;
-        self.output(Output::Send {
-            connection,
-            message,
-        });
+        self.io.timers.set(Timer::Resend(task.clone()), again);
+        self.io.counters.updates_sent += 1;
+        self.io.counters.updates_resent += 1;
+        self.io.send(connection, message);
     }
 
     /// The ledger has a task's updates up to this one.
     pub(crate) fn update_durable(&mut self, task: &TaskKey, sequence: u64) {
         self.drop_tombstone(task);
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             return;
         };
         let news = standing
@@ -354,7 +347,7 @@ impl Agent {
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         if runtime.flight.is_some_and(|f| f.sequence <= sequence) {
             runtime.flight = None;
-            self.timers.stop(&Timer::Resend(task.clone()));
+            self.io.timers.stop(&Timer::Resend(task.clone()));
         }
         // Masters do not restart a standby's process, so its agent does, whether or not they have the update.
         if !self.is_standby(task) {
@@ -376,7 +369,7 @@ impl Agent {
             .because(Reason::TaskKilledDuringLaunch)
             .saying("the task was killed before it reached its agent");
         self.put_tombstone(task, minted, fenced);
-        self.wait_for(fenced, task);
+        self.store.wait_for(fenced, task);
     }
 
     /// The update that rejects a launch, if the agent cannot start tasks.
@@ -423,7 +416,7 @@ impl Agent {
         else {
             return;
         };
-        if tombstone.fenced > self.written || tombstone.flight.is_some() {
+        if !self.store.is_written(tombstone.fenced) || tombstone.flight.is_some() {
             return;
         }
         tombstone.flight = Some(Flight {
@@ -431,18 +424,15 @@ impl Agent {
             wait: limits::RESEND_FIRST,
         });
         let message = AgentMessage::Update(tombstone.update.clone());
-        self.counters.updates_sent += 1;
-        self.output(Output::Send {
-            connection,
-            message,
-        });
-        let again = self.now + limits::RESEND_FIRST;
-        self.timers.set(Timer::Resend(task.clone()), again);
+        self.io.counters.updates_sent += 1;
+        self.io.send(connection, message);
+        self.io
+            .schedule(Timer::Resend(task.clone()), limits::RESEND_FIRST);
     }
 
     pub(crate) fn drop_tombstone(&mut self, task: &TaskKey) {
         if self.tombstones.remove(task).is_some() {
-            self.timers.stop(&Timer::Resend(task.clone()));
+            self.io.timers.stop(&Timer::Resend(task.clone()));
         }
     }
 }

@@ -52,7 +52,7 @@ impl TaskView {
 impl Agent {
     /// Copies the state of all tasks.
     pub fn view(&self) -> AgentView {
-        let held = self.book.tasks.values();
+        let held = self.store.tasks.values();
         let held = held.map(|standing| TaskView::of(standing, false));
         AgentView {
             agent: self.id(),
@@ -64,7 +64,7 @@ impl Agent {
 
     /// The task or executor whose process does the work of a task; `None` if the task is forgotten.
     pub fn process_of(&self, task: &TaskKey) -> Option<TaskKey> {
-        Some(self.book.tasks.get(task)?.assignment.process())
+        Some(self.store.get(task)?.assignment.process())
     }
 
     /// Keeps a completed task for display. At the limit, the oldest is evicted.

@@ -8,13 +8,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
+use shoal_api::check::Findings;
 use shoal_api::dependencies::Dependencies;
 use shoal_api::local::Progress;
 use shoal_api::overrides::Override;
 use shoal_api::task::Assignment;
 use shoal_api::{
     AgentId, Amount, ClusterId, ContainerId, Fence, Reason, Resources, Source, StatusUpdate,
-    TaskKey, TaskState, Timestamp, UpdateId,
+    TaskKey, TaskSpec, TaskState, Timestamp, UpdateId,
 };
 
 use crate::checkpoint::{BootId, Record};
@@ -180,6 +181,58 @@ impl Standing {
             spec,
             ..Assignment::clone(&self.launched)
         }))
+    }
+
+    pub fn spec(&self) -> &TaskSpec {
+        &self.assignment.spec
+    }
+
+    /// Whether a kill was requested.
+    pub fn is_killed(&self) -> bool {
+        self.kill.is_some()
+    }
+
+    /// The message of the latest update.
+    pub fn message(&self) -> Option<&str> {
+        Some(&self.latest()?.message)
+    }
+
+    /// The check results in the latest update.
+    pub fn findings(&self) -> Findings {
+        self.latest()
+            .map_or_else(Findings::default, |it| it.source.findings())
+    }
+
+    /// The results of a process that has not been checked yet.
+    pub fn initial_findings(&self) -> Findings {
+        Findings {
+            healthy: None,
+            check: self.spec().check().map(|it| it.probe.nothing()),
+        }
+    }
+
+    /// Whether it has no health checks, or passes them.
+    pub fn is_healthy(&self) -> bool {
+        self.spec().health_checks().next().is_none() || self.findings().healthy == Some(true)
+    }
+
+    pub fn service_name(&self) -> Option<String> {
+        Some(self.assignment.service_id()?.to_string())
+    }
+
+    /// Whether it is the main task of a pod whose sidecars do not outlive it.
+    pub fn ends_its_pod(&self) -> bool {
+        self.spec().supervision().ends_with_main() && !self.assignment.is_sidecar()
+    }
+
+    /// The time between TERM and KILL: that of the request, else the task's, else the default.
+    pub fn grace(&self, requested: Option<Duration>) -> Duration {
+        let default = match self.assignment.key.task.is_executor() {
+            true => limits::SHUTDOWN_GRACE,
+            false => limits::KILL_GRACE,
+        };
+        let grace = requested.or(self.spec().kill_grace);
+        grace.unwrap_or(default).min(limits::KILL_GRACE_MAX)
     }
 }
 

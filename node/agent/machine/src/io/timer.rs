@@ -86,4 +86,11 @@ impl Timers {
     pub fn next(&self) -> Option<Instant> {
         self.order.first().map(|(at, _)| *at)
     }
+
+    pub fn set_or_stop(&mut self, timer: Timer, at: Option<Instant>) {
+        match at {
+            Some(at) => self.set(timer, at),
+            None => self.stop(&timer),
+        }
+    }
 }

@@ -82,7 +82,7 @@ impl Agent {
         let Some(mut follower) = Follower::of(&task.spec) else {
             return;
         };
-        follower.not_before = self.now + Duration::from_millis(follower.fallback.delay_ms);
+        follower.not_before = self.io.now + Duration::from_millis(follower.fallback.delay_ms);
         let known = follower.fallback.known.clone();
         self.followers.insert(task.key.clone(), follower);
         if let Some(known) = known {
@@ -117,7 +117,7 @@ impl Agent {
 
     /// How far a task has followed. The obstacle is that of its whole pod.
     pub(crate) fn followed(&self, task: &TaskKey) -> Option<Followed> {
-        let (fallback, standing) = (&self.followers.get(task)?.fallback, &self.book.tasks[task]);
+        let (fallback, standing) = (&self.followers.get(task)?.fallback, &self.store[task]);
         let pod = self.pod_of(task);
         let obstacles = pod
             .iter()
@@ -138,7 +138,7 @@ impl Agent {
     pub(crate) fn follow_overrides(&mut self) {
         self.answer_overrides();
         self.followers
-            .retain(|task, _| self.book.tasks.get(task).is_some_and(|it| !it.is_ended()));
+            .retain(|task, _| self.store.live(task).is_some());
         if self.keeper != Keeper::Known || self.is_stopping() || self.is_shutting_down() {
             return;
         }
@@ -149,7 +149,7 @@ impl Agent {
                 || self.is_superseded(task)
         });
         let mut tasks = Vec::from_iter(busy.map(|(task, _)| task.clone()));
-        tasks.retain(|task| self.book.tasks[task].kill.is_none());
+        tasks.retain(|task| !self.store[task].is_killed());
         // The main container of a pod stops first.
         tasks.sort_by_key(|task| task.launch);
         for task in &tasks {
@@ -180,7 +180,7 @@ impl Agent {
                 self.follower(task).phase = Phase::Stopping;
                 self.release(task);
                 self.end_watch(task);
-                let kill = Kill::quiet(self.now + self.grace_of(task, None));
+                let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
                 self.runtime
                     .get_mut(task)
                     .expect("each task has a runtime")
@@ -190,7 +190,7 @@ impl Agent {
             Stage::Asked if must_stop && self.awaits_lease(task) => self.park(task),
             Stage::Asked if must_stop && !self.is_parking(task) => {
                 self.follower(task).phase = Phase::Stopping;
-                self.output(Output::GiveUp { task: task.clone() });
+                self.io.cancel(task);
             }
             // The cancellation of its preparation came too late.
             Stage::Running if !is_stopping && self.is_parking(task) => {
@@ -201,7 +201,7 @@ impl Agent {
                 self.switch(task, next);
                 self.schedule_start(task);
             }
-            Stage::Dormant if self.book.tasks[task].state() != TaskState::Staging => {
+            Stage::Dormant if self.store[task].state() != TaskState::Staging => {
                 self.follower(task).phase = Phase::Ordinary;
                 self.switch(task, next);
             }
@@ -232,8 +232,8 @@ impl Agent {
             .iter()
             .all(|it| !self.must_wait(it) && !self.is_parking(it) && self.may_use_volumes(it))
         {
-            let at = self.not_before(task).max(self.now + limits::PARKED);
-            self.timers.set(Timer::Held(task.clone()), at);
+            let at = self.not_before(task).max(self.io.now + limits::PARKED);
+            self.io.timers.set(Timer::Held(task.clone()), at);
             self.follower(task).phase = Phase::Due;
         }
     }
@@ -249,17 +249,20 @@ impl Agent {
         if !self.followers.contains_key(task) || (is_standby && start == Start::First) {
             return Some(start);
         }
-        if self.must_wait(task) || self.now < self.not_before(task) || !self.may_use_volumes(task) {
+        if self.must_wait(task)
+            || self.io.now < self.not_before(task)
+            || !self.may_use_volumes(task)
+        {
             // It may have to start during a cut.
             if start == Start::First && !self.is_behind(task) {
-                self.output(Output::Override(OverrideOutput::Prefetch(
+                self.io.emit(Output::Override(OverrideOutput::Prefetch(
                     self.order(task, start),
                 )));
             }
             self.park(task);
             return None;
         }
-        let has_run = self.book.tasks[task].state() == TaskState::Running;
+        let has_run = self.store[task].state() == TaskState::Running;
         let is_resumed = has_run && matches!(self.phase(task), Phase::Due | Phase::Resumed);
         self.follower(task).phase = if is_resumed {
             Phase::Resumed
@@ -275,7 +278,7 @@ impl Agent {
 
     /// Handles an exit or a failed start. Returns whether it has parked the task.
     pub(crate) fn park_if_overridden(&mut self, task: &TaskKey) -> bool {
-        if !self.followers.contains_key(task) || self.book.tasks[task].kill.is_some() {
+        if !self.followers.contains_key(task) || self.store[task].is_killed() {
             return false;
         }
         let parks = self.is_parking(task) || self.must_wait(task);
@@ -293,22 +296,22 @@ impl Agent {
             .followers
             .get(task)
             .is_some_and(|it| !it.fallback.previous.is_empty());
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         if !has_previous || standing.kill.is_some() || end.state() == TaskState::Finished {
             return self.end(task, end);
         }
         let has_run = standing.state() == TaskState::Running;
         self.report_down(task, end.message());
         self.hold_down(task, end.clone());
-        self.hold_until(task, Some(end), Some(self.now + limits::PREFETCH_RETRY));
+        self.hold_until(task, Some(end), Some(self.io.now + limits::PREFETCH_RETRY));
         if has_run {
-            self.timers.stop(&Timer::Held(task.clone()));
+            self.io.timers.stop(&Timer::Held(task.clone()));
         }
     }
 
     /// Masters expect the checks of the launched release. Those that the previous release lacks count as passed.
     pub(crate) fn pass_absent_checks(&mut self, task: &TaskKey) {
-        let (standing, mut findings) = (&self.book.tasks[task], self.findings(task));
+        let (standing, mut findings) = (&self.store[task], self.store[task].findings());
         let (launched, own) = (&standing.launched.spec, &standing.assignment.spec);
         if Arc::ptr_eq(launched, own) || standing.state() != TaskState::Running {
             return;
@@ -322,7 +325,7 @@ impl Agent {
                 .and_then(|it| it.ready_statuses.first());
             findings.check = ready.map(|status| Found::Http(Some(*status)));
         }
-        if findings != self.findings(task) {
+        if findings != self.store[task].findings() {
             self.mint(
                 task,
                 Minted::of(
@@ -339,7 +342,9 @@ impl Agent {
             Some(known) if self.is_suspended(task) => {
                 format!("suspended in its site by {}", known.by)
             }
-            _ if self.now < self.not_before(task) => "waiting for the service's backoff".to_owned(),
+            _ if self.io.now < self.not_before(task) => {
+                "waiting for the service's backoff".to_owned()
+            }
             Some(_) | None => match self.volume_access(task) {
                 Access::Wait(why) | Access::Superseded(why) => why,
                 Access::Open => "stopped for a local restart or rollback".to_owned(),
@@ -356,7 +361,7 @@ impl Agent {
 
     fn report_down(&mut self, task: &TaskKey, why: &str) {
         self.end_watch(task);
-        let state = self.book.tasks[task].state();
+        let state = self.store[task].state();
         let source = match state == TaskState::Running {
             true => Source::Checked(Findings {
                 healthy: Some(false),
@@ -371,19 +376,20 @@ impl Agent {
     }
 
     fn prefetch_previous(&mut self, task: &TaskKey) {
-        let now = self.now;
+        let now = self.io.now;
         if self
             .follower(task)
             .prefetch_at
             .take_if(|at| *at <= now)
             .is_some()
-            && let Some(assignment) = self.book.tasks[task].previous()
+            && let Some(assignment) = self.store[task].previous()
         {
             let spawn = Spawn {
                 assignment,
                 ..self.order(task, Start::Again)
             };
-            self.output(Output::Override(OverrideOutput::Prefetch(spawn)));
+            self.io
+                .emit(Output::Override(OverrideOutput::Prefetch(spawn)));
         }
     }
 
@@ -392,7 +398,9 @@ impl Agent {
         let Some(follower) = self.followers.get_mut(task) else {
             return;
         };
-        follower.prefetch_at = result.is_err().then_some(self.now + limits::PREFETCH_RETRY);
+        follower.prefetch_at = result
+            .is_err()
+            .then_some(self.io.now + limits::PREFETCH_RETRY);
         follower.obstacle = result
             .err()
             .map(|why| format!("the previous version is not on the agent: {why:.200}"))
@@ -434,7 +442,7 @@ impl Agent {
             || self
                 .followers
                 .get(task)
-                .is_some_and(|it| self.written < it.recorded)
+                .is_some_and(|it| !self.store.is_written(it.recorded))
     }
 
     /// The change that a task is behind by, if the agent has what that needs.

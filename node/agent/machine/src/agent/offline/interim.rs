@@ -86,7 +86,7 @@ fn copies_in(definition: &Definition) -> BTreeSet<(&str, u64)> {
 
 /// Whether a task ended by itself in a way after which its service may want no successor.
 fn has_concluded(task: &Standing) -> bool {
-    let rules = task.assignment.spec.restart_policy().map(|it| it.restarts);
+    let rules = task.spec().restart_policy().map(|it| it.restarts);
     let is_done = |finished| finished == Finished::Done && task.state() == TaskState::Finished;
     task.is_ended()
         && task.kill.is_none()
@@ -128,12 +128,12 @@ fn repeat(original: &Assignment, random: u64) -> Arc<Assignment> {
 impl Agent {
     /// The stored [`Record::Definition`]s.
     pub fn definitions(&self) -> impl Iterator<Item = (&String, &Vec<Arc<Assignment>>)> {
-        self.book.definitions.iter()
+        self.store.definitions.iter()
     }
 
     /// Launches a master's task, once the interim tasks in its way have stopped.
     pub(crate) fn launch_or_defer(&mut self, fence: Fence, new: Arc<Assignment>) {
-        if self.interim.tasks.is_empty() || self.book.tasks.contains_key(&new.key) {
+        if self.interim.tasks.is_empty() || self.store.tasks.contains_key(&new.key) {
             return self.launch(fence, new);
         }
         let service = |task: &Assignment| task.spec.site_task().map(|it| it.service.clone());
@@ -142,8 +142,7 @@ impl Agent {
             .is_some_and(|it| it.state() == TaskState::Dropped);
         let replaced = service(&new).filter(|_| !new.spec.is_standby());
         let in_the_way = self.interim.tasks.iter().filter(|it| {
-            lacks_room
-                || (replaced.is_some() && service(&self.book.tasks[*it].assignment) == replaced)
+            lacks_room || (replaced.is_some() && service(&self.store[*it].assignment) == replaced)
         });
         let in_the_way = Vec::from_iter(in_the_way.cloned());
         in_the_way.iter().for_each(|it| self.stop_interim(it));
@@ -155,9 +154,9 @@ impl Agent {
     }
 
     fn stop_interim(&mut self, task: &TaskKey) {
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         if standing.kill.is_none() && !standing.is_ended() {
-            self.kill(self.book.fence, task, None, Saying::Nothing);
+            self.kill(self.store.fence, task, None, Saying::Nothing);
         }
     }
 
@@ -182,7 +181,7 @@ impl Agent {
     pub(crate) fn settle_interim(&mut self) {
         let has_volumes = self.site.plan().is_some_and(|it| !it.volumes.is_empty());
         let has_work =
-            has_volumes || !self.book.definitions.is_empty() || !self.interim.tasks.is_empty();
+            has_volumes || !self.store.definitions.is_empty() || !self.interim.tasks.is_empty();
         if !has_work
             || self.keeper != Keeper::Known
             || self.is_stopping()
@@ -203,11 +202,11 @@ impl Agent {
             {
                 self.stop_interim(&task);
             }
-            let standing = &self.book.tasks[&task];
+            let standing = &self.store[&task];
             if standing.is_ended() && standing.next_sequence() == self.written_sequence(&task) + 1 {
                 self.interim.tasks.remove(&task);
-                self.interim.not_before = self.now + limits::INTERIM_AFTER;
-                self.forget(self.book.fence, &task);
+                self.interim.not_before = self.io.now + limits::INTERIM_AFTER;
+                self.forget(self.store.fence, &task);
             }
         }
         if self.is_shutting_down() {
@@ -217,7 +216,7 @@ impl Agent {
             .interim
             .tasks
             .iter()
-            .all(|it| self.book.tasks[it].kill.is_none())
+            .all(|it| !self.store[it].is_killed())
         {
             for (fence, new) in std::mem::take(&mut self.interim.deferred) {
                 self.launch_or_defer(fence, new);
@@ -227,9 +226,9 @@ impl Agent {
         if let Some(definition) = due {
             let random = self.run_dice.next_u64();
             for task in definition.iter().map(|it| repeat(it, random)) {
-                self.launch(self.book.fence, Arc::clone(&task));
+                self.launch(self.store.fence, Arc::clone(&task));
                 self.interim.tasks.extend(
-                    self.book
+                    self.store
                         .tasks
                         .contains_key(&task.key)
                         .then(|| task.key.clone()),
@@ -246,7 +245,7 @@ impl Agent {
         let moved = self
             .definitions()
             .filter(|(_, it)| self.wanted_group(it).is_some_and(has_left));
-        let since = |name| self.interim.moved.get(name).copied().unwrap_or(self.now);
+        let since = |name| self.interim.moved.get(name).copied().unwrap_or(self.io.now);
         self.interim.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
     }
 
@@ -261,7 +260,7 @@ impl Agent {
         });
         let new = running.filter_map(|key| {
             let (task, pod) = (
-                &self.book.tasks[key].launched,
+                &self.store[key].launched,
                 Vec::from_iter(self.launched_pod(key).cloned()),
             );
             let size = task
@@ -270,9 +269,9 @@ impl Agent {
                 .and_then(|it| it.group)
                 .map_or(1, |it| it.tasks as usize + 1);
             let name = self.wanted_group(&pod).and_then(|_| name_of(task))?;
-            let stored = self.book.definitions.get(&name).and_then(|it| main_of(it));
+            let stored = self.store.definitions.get(&name).and_then(|it| main_of(it));
             let is_new = stored.is_none_or(|(it, _)| {
-                it.key.launch < key.launch || !self.book.tasks.contains_key(&it.key)
+                it.key.launch < key.launch || !self.store.tasks.contains_key(&it.key)
             });
             (is_new
                 && pod.len() == size
@@ -323,15 +322,14 @@ impl Agent {
                 .iter()
                 .filter(|it| it.repeats(&main.key))
                 .chain([&main.key]);
-            keys.filter_map(|it| self.book.tasks.get(it))
-                .any(has_concluded)
+            keys.filter_map(|it| self.store.get(it)).any(has_concluded)
         })
     }
 
     /// The definitions without a task, while no master can be asked for one.
     fn interrupted(&self) -> impl Iterator<Item = &Vec<Arc<Assignment>>> {
         let is_cut = !self.is_connected()
-            && self.interim.not_before <= self.now
+            && self.interim.not_before <= self.io.now
             && self.gone.is_none()
             && !self.evicted;
         let all = self
@@ -352,7 +350,7 @@ impl Agent {
         let live = self
             .site_tasks
             .keys()
-            .filter_map(|it| self.book.tasks.get(it))
+            .filter_map(|it| self.store.get(it))
             .filter(|task| {
                 let Assignment { key, spec, .. } = &*task.assignment;
                 let is_spare = || spec.is_standby() && definition.iter().all(|it| it.key != *key);
@@ -367,9 +365,9 @@ impl Agent {
     /// The volumes of the definitions that should run. A move also stalls if only its target has lost the masters.
     pub(crate) fn interrupted_mounts(&self) -> impl Iterator<Item = Mount> {
         let moved = self.interim.moved.iter();
-        let stalled = moved.filter(|(_, since)| **since + limits::MOVE_STALLED <= self.now);
+        let stalled = moved.filter(|(_, since)| **since + limits::MOVE_STALLED <= self.io.now);
         self.interrupted()
-            .chain(stalled.filter_map(|(name, _)| self.book.definitions.get(name)))
+            .chain(stalled.filter_map(|(name, _)| self.store.definitions.get(name)))
             .flat_map(|it| mounts("", copies_in(it), MountState::Interrupted))
     }
 
@@ -381,7 +379,7 @@ impl Agent {
                 .interim
                 .tasks
                 .iter()
-                .all(|it| !self.book.tasks[it].is_ended())
+                .all(|it| !self.store[it].is_ended())
             && self
                 .wanted_group(definition)
                 .is_some_and(|it| !site.may_have_left(it, node))

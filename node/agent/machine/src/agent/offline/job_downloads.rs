@@ -25,8 +25,7 @@ impl Agent {
     /// Starts an attempt, if the pin is that of a site job with something to download.
     pub(crate) fn download_for_job(&mut self, pin: &TaskKey) {
         let standing = self
-            .book
-            .tasks
+            .store
             .get(pin)
             .filter(|it| it.kill.is_none() && !it.is_ended());
         let spec = standing.map(|it| &it.assignment.spec);
@@ -34,7 +33,7 @@ impl Agent {
             it.site().is_some() && (it.image().is_some() || !it.uris().is_empty())
         }) {
             self.pins.downloads.entry(pin.clone()).or_default();
-            self.output(Output::Prepare(self.order(pin, Start::Again)));
+            self.io.emit(Output::Prepare(self.order(pin, Start::Again)));
         } else {
             self.cancel_job_download(pin);
         }
@@ -48,31 +47,22 @@ impl Agent {
             self.pins
                 .downloads
                 .insert(task.clone(), Download { error, backoff });
-            self.timers
-                .set(Timer::JobDownload(task.clone()), self.now + backoff);
+            self.io.schedule(Timer::JobDownload(task.clone()), backoff);
         }
     }
 
     /// Stops the download of a pin, if it has one.
     pub(crate) fn cancel_job_download(&mut self, pin: &TaskKey) {
         if self.pins.downloads.remove(pin).is_some() {
-            self.timers.stop(&Timer::JobDownload(pin.clone()));
-            self.output(Output::GiveUp { task: pin.clone() });
+            self.io.timers.stop(&Timer::JobDownload(pin.clone()));
+            self.io.cancel(pin);
         }
     }
 
     /// The jobs that could not run without the uplink.
     pub(crate) fn job_faults(&self) -> impl Iterator<Item = Fault> {
         self.pins.downloads.iter().filter_map(|(pin, download)| {
-            let job = self
-                .book
-                .tasks
-                .get(pin)?
-                .assignment
-                .spec
-                .local_job()?
-                .name
-                .as_str();
+            let job = self.store.get(pin)?.spec().local_job()?.name.as_str();
             Some(match &download.error {
                 Some(error) => Fault::new(Kind::JobUnprepared, job, 0, error),
                 None => Fault::new(Kind::JobPreparing, job, 0, ""),

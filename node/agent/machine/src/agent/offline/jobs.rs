@@ -52,7 +52,7 @@ pub(crate) struct Pins {
 impl Pins {
     pub fn recovered(book: &Book) -> Pins {
         let runs = book.tasks.iter().filter_map(|(key, standing)| {
-            let run = standing.assignment.spec.local_run()?;
+            let run = standing.spec().local_run()?;
             Some((run.pin.clone(), key.clone()))
         });
         Pins {
@@ -119,39 +119,32 @@ fn again(job: &JobSpec, run: &LocalRun, ended: Timestamp) -> Option<Again> {
 }
 
 impl Agent {
-    /// Whether a task is the pin of a job or of a lane.
-    pub(crate) fn is_pin(&self, task: &TaskKey) -> bool {
-        let standing = self.book.tasks.get(task);
-        standing.is_some_and(|standing| standing.assignment.spec.local_job().is_some())
-            || self.is_lane_pin(task)
-    }
-
     /// See [`Spawn::holds`].
     pub(crate) fn granted(&self, task: &TaskKey) -> Option<Resources> {
-        if let Some(run) = self.book.tasks[task].assignment.spec.local_run() {
-            let pin = self.book.tasks.get(&run.pin)?;
-            return Some(pin.assignment.spec.resources.clone());
+        if let Some(run) = self.store[task].spec().local_run() {
+            let pin = self.store.get(&run.pin)?;
+            return Some(pin.spec().resources.clone());
         }
         let holds = task.task.is_executor().then(|| self.holds(task));
-        holds.or_else(|| self.slot_of(task))
+        holds.or_else(|| self.store.slot_of(task))
     }
 
     /// Activates a new or recovered pin.
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
         let runtime = self.runtime.get_mut(pin);
         runtime.expect("each task has a runtime").stage = Stage::Running;
-        if self.book.tasks[pin].state() != TaskState::Running {
+        if self.store[pin].state() != TaskState::Running {
             self.inherit_mark(pin);
         }
         self.say_running(pin, self.timestamp());
-        if self.is_lane_pin(pin) {
+        if self.store.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
         }
         if let Some(run) = self.pins.runs.get(pin).cloned() {
             self.settle_run(&run);
         }
         self.download_for_job(pin);
-        let is_given_up = self.book.tasks[pin].kill.is_some();
+        let is_given_up = self.store[pin].is_killed();
         match is_given_up {
             true => self.end_pin(pin),
             false => self.look_at_job(pin),
@@ -160,14 +153,14 @@ impl Agent {
 
     /// Stops scheduling a killed pin's job. An active run may finish within the kill's grace period.
     pub(crate) fn end_pin(&mut self, pin: &TaskKey) {
-        if self.is_lane_pin(pin) {
+        if self.store.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
         }
         self.save_mark(pin);
         self.cancel_job_download(pin);
         self.pins.held.remove(pin);
-        self.timers.stop(&Timer::Job(pin.clone()));
-        let standing = &self.book.tasks[pin];
+        self.io.timers.stop(&Timer::Job(pin.clone()));
+        let standing = &self.store[pin];
         if standing.is_ended() {
             return;
         }
@@ -175,8 +168,8 @@ impl Agent {
             // After a restart the grace begins again.
             let grace = standing.kill.unwrap_or_default();
             let kill = self.runtime[pin].kill;
-            let at = kill.map_or(self.now + grace, |kill| kill.deadline);
-            self.timers.set(Timer::Kill(pin.clone()), at);
+            let at = kill.map_or(self.io.now + grace, |kill| kill.deadline);
+            self.io.timers.set(Timer::Kill(pin.clone()), at);
             return;
         }
         let minted = Minted::of(TaskState::Killed, Source::Executor, self.timestamp());
@@ -188,15 +181,19 @@ impl Agent {
         let Some(run) = self.pins.runs.get(pin).cloned() else {
             return;
         };
-        let standing = &self.book.tasks[&run];
+        let standing = &self.store[&run];
         if standing.kill.is_none() && !standing.is_ended() {
-            self.kill(self.book.fence, &run, None, Saying::Nothing);
+            self.kill(self.store.fence, &run, None, Saying::Nothing);
         }
     }
 
     /// Evaluates every local job, such as after a change of the clock or of the disk's state.
     pub(crate) fn look_at_jobs(&mut self) {
-        let pins = self.book.tasks.keys().filter(|task| self.is_pin(task));
+        let pins = self
+            .store
+            .tasks
+            .keys()
+            .filter(|task| self.store.is_pin(task));
         let pins: Vec<TaskKey> = pins.cloned().collect();
         for pin in pins {
             self.look_at_job(&pin);
@@ -206,7 +203,7 @@ impl Agent {
     /// Whether a job may start runs. Each run needs a writable disk for its record.
     pub(crate) fn may_begin(&self, pin: &TaskKey) -> bool {
         let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
-        let standing = self.book.tasks.get(pin);
+        let standing = self.store.get(pin);
         let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
         self.admission() == Room::Free
             && !self.is_stopping()
@@ -218,28 +215,28 @@ impl Agent {
 
     /// Handles a job's due times, and sets its timer.
     pub(crate) fn look_at_job(&mut self, pin: &TaskKey) {
-        self.timers.stop(&Timer::Job(pin.clone()));
+        self.io.timers.stop(&Timer::Job(pin.clone()));
         if !self.may_begin(pin) {
             return;
         }
-        let job = self.book.tasks[pin].assignment.spec.local_job().cloned();
+        let job = self.store[pin].spec().local_job().cloned();
         let Some(job) = job else {
             return;
         };
-        if let Some(until) = self.clock.doubted_until(self.now, job.written) {
-            self.timers.set(Timer::Job(pin.clone()), until);
+        if let Some(until) = self.clock.doubted_until(self.io.now, job.written) {
+            self.io.timers.set(Timer::Job(pin.clone()), until);
             return;
         }
         self.note_time();
         // No event announces a clock change, and an agent without masters may be idle for long, so it polls.
-        let look = self.now + limits::CLOCK_LOOK;
+        let look = self.io.now + limits::CLOCK_LOOK;
         if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
             self.pins.held.insert(pin.clone());
-            self.timers.set(Timer::Job(pin.clone()), look);
+            self.io.timers.set(Timer::Job(pin.clone()), look);
             return;
         }
         // A long backlog is handled in batches, so that it does not block other work.
-        let mut wake = self.now + limits::TIMES_AGAIN;
+        let mut wake = self.io.now + limits::TIMES_AGAIN;
         for _ in 0..limits::TIMES_AT_ONCE {
             let grant = self.take_turn(pin, &job);
             let next = match self.go_on(pin, &job, grant) {
@@ -252,7 +249,7 @@ impl Agent {
                     let Some(at) = at.into_iter().chain(grant.map(|it| it.wake)).min() else {
                         return;
                     };
-                    wake = self.now + self.clock.until(self.now, at);
+                    wake = self.io.now + self.clock.until(self.io.now, at);
                     break;
                 }
                 Next::Over => {
@@ -263,26 +260,26 @@ impl Agent {
                 }
             }
         }
-        self.timers.set(Timer::Job(pin.clone()), wake.min(look));
+        self.io.timers.set(Timer::Job(pin.clone()), wake.min(look));
     }
 
     /// Records the wall-clock time once per [`limits::TIME_NOTED`].
     fn note_time(&mut self) {
-        self.clock.rely(self.now);
-        let time = self.clock.best(self.now);
+        self.clock.rely(self.io.now);
+        let time = self.clock.best(self.io.now);
         let is_recent = |noted: Timestamp| {
             u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()
         };
-        if !self.book.time.is_some_and(is_recent) {
+        if !self.store.time.is_some_and(is_recent) {
             self.record(Record::Time(time));
         }
     }
 
     /// A job's progress in its newest record.
     pub(crate) fn stored_progress(&self, pin: &TaskKey) -> Progress {
-        let told = self.book.tasks[pin].progress().unwrap_or_default();
+        let told = self.store[pin].progress().unwrap_or_default();
         let run = self.pins.runs.get(pin);
-        let run = run.and_then(|run| self.book.tasks[run].assignment.spec.local_run());
+        let run = run.and_then(|run| self.store[run].spec().local_run());
         match run {
             // Times that were skipped during a run are later than that run's.
             Some(run) if run.progress.taken >= told.taken => run.progress,
@@ -292,10 +289,10 @@ impl Agent {
 
     /// Takes one scheduling step. A site job has a `grant`, which limits the times that it may claim.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
-        let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));
+        let (mut progress, now) = (self.progress(pin), self.clock.best(self.io.now));
         let run = self.pins.runs.get(pin);
         let runs = run.is_some();
-        if run.is_some_and(|run| self.book.tasks[run].is_ended()) {
+        if run.is_some_and(|run| self.store[run].is_ended()) {
             // `settle_run` evaluates the job again once the run's end is on disk.
             return Next::Wait(None);
         }
@@ -368,11 +365,11 @@ impl Agent {
             message: Arc::from(why),
             progress,
         };
-        self.tell(pin, report, self.clock.best(self.now));
+        self.tell(pin, report, self.clock.best(self.io.now));
     }
 
     fn tell(&mut self, pin: &TaskKey, report: LocalReport, at: Timestamp) {
-        let state = self.book.tasks[pin].state();
+        let state = self.store[pin].state();
         let minted = Minted::of(state, Source::Ran(Arc::new(report)), at);
         self.mint(pin, minted);
     }
@@ -383,14 +380,14 @@ impl Agent {
         let key = assignment.key.clone();
         let container = assignment.container();
         self.record(Record::Launched {
-            fence: self.book.fence,
+            fence: self.store.fence,
             assignment: Arc::new(assignment),
             container,
         });
         self.runtime
             .insert(key.clone(), Runtime::new(Stage::Writing));
         self.pins.runs.insert(pin.clone(), key.clone());
-        self.counters.launched += 1;
+        self.io.counters.launched += 1;
         self.running += 1;
         let minted = Minted::of(TaskState::Starting, Source::Executor, self.timestamp());
         let ticket = self.mint(&key, minted);
@@ -406,7 +403,7 @@ impl Agent {
         progress: Progress,
     ) -> Assignment {
         let launch = LaunchIndex(OWN_LAUNCH | (self.run_dice.next_u64() >> 1));
-        let of = &self.book.tasks[pin].assignment;
+        let of = &self.store[pin].assignment;
         let job = of.spec.local_job().expect("the caller found a pin");
         let id = job.pin.task_id(&job.name, due, attempt);
         let id = id.expect("the bound on names of jobs leaves room for it");
@@ -445,31 +442,31 @@ impl Agent {
 
     /// Reports a finished run once its end is on disk, and continues its job.
     pub(crate) fn settle_run(&mut self, task: &TaskKey) {
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             return;
         };
-        let Some(run) = standing.assignment.spec.local_run().cloned() else {
+        let Some(run) = standing.spec().local_run().cloned() else {
             return;
         };
         let Some(end) = standing.latest().cloned() else {
             return;
         };
-        let corrected = |time| self.clock.corrected(self.now, time);
+        let corrected = |time| self.clock.corrected(self.io.now, time);
         // The clock may have been set since.
         let ended = corrected(end.timestamp)
             .max(run.due)
-            .min(self.clock.best(self.now));
+            .min(self.clock.best(self.io.now));
         let started = began(standing).map(|time| corrected(time).max(run.due).min(ended));
         if !end.state.is_terminal() || self.written_sequence(task) < end.sequence {
             return;
         }
         let pin = &run.pin;
-        let holder = self.book.tasks.get(pin).filter(|pin| !pin.is_ended());
-        let holder = holder.and_then(|pin| Some((pin.assignment.spec.local_job()?, pin.kill)));
+        let holder = self.store.live(pin);
+        let holder = holder.and_then(|pin| Some((pin.spec().local_job()?, pin.kill)));
         let Some((job, kill)) = holder else {
             // Only a live pin can report it.
             self.pins.runs.remove(pin);
-            self.forget(self.book.fence, task);
+            self.forget(self.store.fence, task);
             return;
         };
         let (job, is_given_up) = (Arc::clone(job), kill.is_some());
@@ -496,12 +493,12 @@ impl Agent {
             },
             progress,
         };
-        let view = TaskView::of(&self.book.tasks[task], true);
+        let view = TaskView::of(&self.store[task], true);
         self.remember(view);
         self.pins.runs.remove(pin);
         self.tell(pin, report, ended);
         self.runtime.remove(task);
-        self.output(Output::Forget { task: task.clone() });
+        self.io.emit(Output::Forget { task: task.clone() });
         match is_given_up {
             true => self.end_pin(pin),
             false => self.look_at_job(pin),

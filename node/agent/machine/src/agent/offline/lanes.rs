@@ -7,9 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::task::{Assignment, Exit};
-use shoal_api::{
-    Dice, Instant, Plant, Plants, Reason, Resources, Room, Source, TaskKey, TaskState,
-};
+use shoal_api::{Dice, Instant, Plant, Plants, Reason, Room, Source, TaskKey, TaskState};
 use shoal_lanes::message::{Fate, Outcome};
 use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
 
@@ -64,7 +62,7 @@ fn outcome(standing: &Standing) -> Option<Outcome> {
         None if end.reason.is_some_and(|why| never_ran.contains(&why)) => Fate::NotStarted,
         None => Fate::Unknown,
     };
-    let message = match standing.assignment.spec.completion_time() {
+    let message = match standing.spec().completion_time() {
         Some(timeout) if standing.overdue => format!("the task timed out after {timeout:?}"),
         Some(_) | None if exit.is_none() || end.reason.is_some() => end.message.to_string(),
         Some(_) | None if end.state == TaskState::Killed => "the task was killed".to_owned(),
@@ -90,21 +88,9 @@ impl Agent {
         self.lanes.worker.view()
     }
 
-    pub(crate) fn is_lane_pin(&self, task: &TaskKey) -> bool {
-        let standing = self.book.tasks.get(task);
-        standing.is_some_and(|standing| standing.assignment.spec.lane_pin().is_some())
-    }
-
-    /// The resources of one slot, for a lane task.
-    pub(crate) fn slot_of(&self, task: &TaskKey) -> Option<Resources> {
-        let pin = &self.book.tasks[task].assignment.spec.lane_task()?.pin;
-        let lane = self.book.tasks.get(pin)?.assignment.spec.lane_pin()?;
-        Some(lane.slot.clone())
-    }
-
     /// Serves a pin that is on disk, or retires it if it has been killed.
     pub(crate) fn sync_lane_pin(&mut self, pin: &TaskKey) {
-        let standing = &self.book.tasks[pin];
+        let standing = &self.store[pin];
         if standing.is_ended() {
             return;
         }
@@ -116,7 +102,7 @@ impl Agent {
 
     pub(crate) fn lane_input(&mut self, input: worker::Input) {
         if !self.is_stopping() {
-            self.lanes.worker.step(self.now, input);
+            self.lanes.worker.step(self.io.now, input);
         }
     }
 
@@ -126,7 +112,7 @@ impl Agent {
             return;
         }
         let written = self.written_sequence(task);
-        let Some(standing) = self.book.tasks.get(task) else {
+        let Some(standing) = self.store.get(task) else {
             return;
         };
         let Some(outcome) = outcome(standing) else {
@@ -138,13 +124,13 @@ impl Agent {
         let is_written = written + 1 == standing.next_sequence();
         // After a crash, the agent would start a task whose launch is on disk and whose end is not.
         if is_written || outcome.fate() != Fate::NotStarted {
-            self.lanes.worker.ended(self.now, task, outcome);
+            self.lanes.worker.ended(self.io.now, task, outcome);
         }
         if is_written && self.lanes.acknowledged.remove(task) {
             // Not `Agent::forget`: lane tasks would displace all others from the list of completed tasks.
-            let (fence, task) = (self.book.fence, task.clone());
+            let (fence, task) = (self.store.fence, task.clone());
             self.runtime.remove(&task);
-            self.output(Output::Forget { task: task.clone() });
+            self.io.emit(Output::Forget { task: task.clone() });
             self.record(Record::Forgotten { fence, task });
         }
     }
@@ -159,33 +145,30 @@ impl Agent {
             false => Readiness::Paused,
         };
         loop {
-            self.lanes.worker.wake(self.now, readiness);
+            self.lanes.worker.wake(self.io.now, readiness);
             match self.lanes.worker.poll_order() {
                 Some(order) => self.obey_worker(order),
                 None => break,
             }
         }
         while let Some(output) = self.lanes.worker.poll_output() {
-            self.output(Output::Lane(output));
+            self.io.emit(Output::Lane(output));
         }
         let deadline = self.lanes.worker.next_deadline();
         if deadline != std::mem::replace(&mut self.lanes.deadline, deadline) {
-            match deadline {
-                Some(at) => self.timers.set(Timer::Lanes, at),
-                None => self.timers.stop(&Timer::Lanes),
-            }
+            self.io.timers.set_or_stop(Timer::Lanes, deadline);
         }
     }
 
     fn obey_worker(&mut self, order: Order) {
         match order {
             Order::Launch(assignment) => self.launch_lane_task(assignment),
-            Order::Kill(task) => self.kill(self.book.fence, &task, None, Saying::Nothing),
+            Order::Kill(task) => self.kill(self.store.fence, &task, None, Saying::Nothing),
             Order::Forget(task) => {
                 self.lanes.acknowledged.insert(task.clone());
                 self.settle_lane_task(&task);
             }
-            Order::Release(pin) if self.book.tasks[&pin].is_ended() => {}
+            Order::Release(pin) if self.store[&pin].is_ended() => {}
             Order::Release(pin) => {
                 let end = Minted::of(TaskState::Killed, Source::Executor, self.timestamp());
                 self.end(&pin, end);
@@ -195,7 +178,7 @@ impl Agent {
 
     fn launch_lane_task(&mut self, assignment: Arc<Assignment>) {
         let task = assignment.key.clone();
-        self.launch(self.book.fence, assignment);
+        self.launch(self.store.fence, assignment);
         if self.config.plants.has(Plant::LaneSpawnBeforeSync)
             && let Some(runtime) = self.runtime.get_mut(&task)
         {

@@ -69,7 +69,7 @@ impl Exclusive {
 impl Agent {
     /// The plan also binds the tasks of versions without `exclusive`.
     pub(crate) fn is_exclusive(&self, task: &TaskKey) -> bool {
-        let spec = &self.book.tasks[task].assignment.spec;
+        let spec = self.store[task].spec();
         spec.site_task().is_some_and(|own| {
             spec.supervision().is_exclusive
                 || self.exclusive.deadlines.contains_key(task)
@@ -99,13 +99,13 @@ impl Agent {
         if self.exclusive.waiting.contains_key(task) {
             return;
         }
-        let spec = &self.book.tasks[task].assignment.spec;
+        let spec = self.store[task].spec();
         let has_standbys = spec.site().is_some_and(|policy| policy.standby > 0);
         let is_preparing = start == Start::First && has_standbys && spec.image().is_some();
         if is_preparing {
-            self.output(Output::Prepare(self.order(task, start)));
+            self.io.emit(Output::Prepare(self.order(task, start)));
         }
-        let (since, reason) = (self.now, LEASE_WAIT.to_owned());
+        let (since, reason) = (self.io.now, LEASE_WAIT.to_owned());
         self.exclusive.deadlines.remove(task);
         self.exclusive.waiting.insert(
             task.clone(),
@@ -128,7 +128,7 @@ impl Agent {
         else {
             return self.standby_prepared(task, result);
         };
-        (waiting.is_preparing, waiting.since) = (false, self.now);
+        (waiting.is_preparing, waiting.since) = (false, self.io.now);
         if let Some(why) = result.err().filter(|_| !self.is_stopping()) {
             self.fail_start(task, why);
         }
@@ -152,10 +152,10 @@ impl Agent {
             .plan()
             .map(|it| self.site.volumes().lease_holders(it));
         self.exclusive.leases.restrict(holders.unwrap_or_default());
-        self.exclusive.leases.step(self.now, input);
+        self.exclusive.leases.step(self.io.now, input);
         while let Some(output) = self.exclusive.leases.poll_output() {
             match output {
-                lease::Output::Send(to, bytes) => self.output(Output::Note { to, bytes }),
+                lease::Output::Send(to, bytes) => self.io.emit(Output::Note { to, bytes }),
                 lease::Output::Store(service, state) => {
                     let ticket = self.record(Record::Lease {
                         service: service.clone(),
@@ -171,10 +171,9 @@ impl Agent {
                 }
             }
         }
-        match self.exclusive.leases.next_deadline() {
-            Some(at) => self.timers.set(Timer::Leases, at),
-            None => self.timers.stop(&Timer::Leases),
-        }
+        self.io
+            .timers
+            .set_or_stop(Timer::Leases, self.exclusive.leases.next_deadline());
     }
 
     /// Claims, renews and releases leases, and starts the tasks that have one. Runs at the end of each step.
@@ -197,7 +196,7 @@ impl Agent {
             .exclusive
             .writes
             .front()
-            .is_some_and(|(ticket, _)| *ticket <= self.written)
+            .is_some_and(|(ticket, _)| self.store.is_written(*ticket))
             && let Some((_, service)) = self.exclusive.writes.pop_front()
         {
             self.step_leases(lease::Input::Stored(service));
@@ -221,11 +220,12 @@ impl Agent {
     /// Turns the end of a process whose lease had expired into a failure that says so.
     pub(crate) fn blame_lease(&mut self, task: &TaskKey, end: Minted) -> Minted {
         let deadline = self.exclusive.deadlines.remove(task);
-        if deadline.is_none_or(|it| self.now + LEASE_GRACE < it) || end.state() != TaskState::Failed
+        if deadline.is_none_or(|it| self.io.now + LEASE_GRACE < it)
+            || end.state() != TaskState::Failed
         {
             return end;
         }
-        self.counters.leases_expired += 1;
+        self.io.counters.leases_expired += 1;
         end.saying(
             "the exclusive lease expired, because the agent did not reach a majority of its site",
         )
@@ -241,10 +241,10 @@ impl Agent {
             else {
                 continue;
             };
-            if self.book.tasks[&task].kill.is_some() {
+            if self.store[&task].is_killed() {
                 if runtime
                     .kill
-                    .is_none_or(|kill| kill.recorded <= self.written)
+                    .is_none_or(|kill| self.store.is_written(kill.recorded))
                 {
                     self.end_unlaunched(&task);
                 }
@@ -257,7 +257,7 @@ impl Agent {
             } else if !self.is_exclusive(&task) && !self.exclusive.waiting[&task].is_preparing {
                 let start = self.exclusive.waiting[&task].start;
                 self.exclusive.waiting.remove(&task);
-                self.output(Output::Spawn(self.order(&task, start)));
+                self.io.emit(Output::Spawn(self.order(&task, start)));
             }
         }
         let stage = |task: &TaskKey| self.runtime.get(task).map(|it| it.stage);
@@ -276,7 +276,7 @@ impl Agent {
 
     /// The processes of a task's service on members that are up, except those that keep failing.
     fn sound_processes(&self, task: &TaskKey) -> Vec<&ProcessView> {
-        let own = self.book.tasks[task].assignment.spec.site_task();
+        let own = self.store[task].spec().site_task();
         let Some((own, view)) = own.zip(self.site.view()) else {
             return Vec::new();
         };
@@ -297,7 +297,7 @@ impl Agent {
 
     /// Whether a waiting standby is not needed.
     fn is_served(&self, task: &TaskKey) -> bool {
-        self.exclusive.waiting[task].since + LEASE_ANSWER <= self.now
+        self.exclusive.waiting[task].since + LEASE_ANSWER <= self.io.now
             && self
                 .sound_processes(task)
                 .iter()
@@ -353,7 +353,7 @@ impl Agent {
         if waiting.is_some() && self.pod_of(task).iter().any(is_preparing) {
             return None;
         }
-        let assignment = &self.book.tasks[task].assignment;
+        let assignment = &self.store[task].assignment;
         let (own, pod) = (
             assignment.spec.site_task()?,
             assignment.host().unwrap_or_else(|| task.clone()),
@@ -380,7 +380,7 @@ impl Agent {
     fn apply_lease(&mut self, task: &TaskKey, want: &Want, plan: &Plan) {
         let kill_at = self.exclusive.leases.deadline(want);
         let is_waiting = self.awaits_lease(task);
-        if is_waiting && kill_at <= self.now + LEASE_GRACE + LEASE_RENEWAL {
+        if is_waiting && kill_at <= self.io.now + LEASE_GRACE + LEASE_RENEWAL {
             return self.explain_wait(task, &self.exclusive.leases.wait(want), plan);
         }
         let known = self
@@ -390,19 +390,19 @@ impl Agent {
             .copied()
             .unwrap_or_default();
         // The keeper may be stopping the process already, and the old deadline explains why.
-        let has_expired = known != Instant::ZERO && known <= self.now;
-        let is_killed = is_waiting && self.book.tasks[task].kill.is_some();
+        let has_expired = known != Instant::ZERO && known <= self.io.now;
+        let is_killed = is_waiting && self.store[task].is_killed();
         if self.keeper != Keeper::Known || kill_at <= known || has_expired || is_killed {
             return;
         }
         self.exclusive.deadlines.insert(task.clone(), kill_at);
-        self.output(Output::Lease {
+        self.io.emit(Output::Lease {
             task: task.clone(),
 
             kill_at,
         });
         if let Some(waiting) = self.exclusive.waiting.remove(task) {
-            self.output(Output::Spawn(self.order(task, waiting.start)));
+            self.io.emit(Output::Spawn(self.order(task, waiting.start)));
         }
     }
 
@@ -416,12 +416,12 @@ impl Agent {
         let Some(reason) = describe(wait, plan).map(|it| format!("{LEASE_WAIT}: {it}")) else {
             return;
         };
-        if self.now < waiting.since + LEASE_ANSWER || waiting.reason == reason {
+        if self.io.now < waiting.since + LEASE_ANSWER || waiting.reason == reason {
             return;
         }
         waiting.reason.clone_from(&reason);
         // The ledger keeps no message of a STAGING update.
-        let has_run = self.book.tasks[task].state() == TaskState::Running;
+        let has_run = self.store[task].state() == TaskState::Running;
         let state = if has_run {
             TaskState::Running
         } else {
@@ -447,7 +447,7 @@ impl Agent {
             if asks_hand_back && self.is_standby(one) {
                 self.stand_down(one);
             } else if is_broken && self.runtime[one].stage == Stage::Running {
-                let kill = Kill::quiet(self.now + self.grace_of(one, None));
+                let kill = Kill::quiet(self.io.now + self.store[one].grace(None));
                 self.runtime
                     .get_mut(one)
                     .expect("each task has a runtime")

@@ -2,7 +2,6 @@
 //!
 //! A pause is not stored. After a restart the agent finds that the processes have ended, and starts them again.
 
-use shoal_api::check::Findings;
 use shoal_api::local::manual_due;
 use shoal_api::{Plant, Source, TaskKey, TaskState};
 
@@ -27,7 +26,7 @@ impl Agent {
                         .get(&task)
                         .is_some_and(|it| it.held.as_ref().is_some_and(|held| !held.is_done));
                     if self.paused.remove(&task) && waits && !self.is_parked(&task) {
-                        self.timers.set(Timer::Held(task), self.now);
+                        self.io.timers.set(Timer::Held(task), self.io.now);
                     }
                 }
                 self.look_at_jobs();
@@ -36,16 +35,12 @@ impl Agent {
     }
 
     fn run_manually(&mut self, pin: &TaskKey) {
-        let job = self
-            .book
-            .tasks
-            .get(pin)
-            .and_then(|it| it.assignment.spec.local_job());
+        let job = self.store.get(pin).and_then(|it| it.spec().local_job());
         let Some(job) = job.filter(|_| self.may_begin(pin) && !self.pins.runs.contains_key(pin))
         else {
             return;
         };
-        let (mut progress, now) = (self.progress(pin), self.clock.best(self.now));
+        let (mut progress, now) = (self.progress(pin), self.clock.best(self.io.now));
         progress.again = None;
         if self.config.plants.has(Plant::ManualRunTakesTime) {
             progress.taken = (self.config.calendar)(job, &progress, now).next;
@@ -55,12 +50,11 @@ impl Agent {
 
     /// Stops the processes that paused tasks still have.
     pub(crate) fn advance_pause(&mut self) {
-        let tasks = &self.book.tasks;
-        self.paused
-            .retain(|key| tasks.get(key).is_some_and(|it| !it.is_ended()));
-        let waiting = self.paused.iter().filter(|it| {
-            self.awaits_lease(it) && self.book.tasks[*it].state() == TaskState::Running
-        });
+        self.paused.retain(|key| self.store.live(key).is_some());
+        let waiting = self
+            .paused
+            .iter()
+            .filter(|it| self.awaits_lease(it) && self.store[*it].state() == TaskState::Running);
         for task in Vec::from_iter(waiting.cloned()) {
             self.hold_paused(&task);
         }
@@ -75,7 +69,7 @@ impl Agent {
         for task in &running {
             self.release(task);
             self.end_watch(task);
-            let kill = Kill::quiet(self.now + self.grace_of(task, None));
+            let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
             self.runtime
                 .get_mut(task)
                 .expect("each task has a runtime")
@@ -86,16 +80,12 @@ impl Agent {
 
     /// A task's process has ended or is about to start. Returns whether a pause keeps the task without one.
     pub(crate) fn hold_paused(&mut self, task: &TaskKey) -> bool {
-        if !self.paused.contains(task) || self.book.tasks[task].kill.is_some() {
+        if !self.paused.contains(task) || self.store[task].is_killed() {
             return false;
         }
         self.release(task);
         self.end_watch(task);
-        let check = self.book.tasks[task].assignment.spec.check();
-        let findings = Findings {
-            healthy: None,
-            check: check.map(|it| it.probe.nothing()),
-        };
+        let findings = self.store[task].initial_findings();
         let now = self.timestamp();
         self.mint(
             task,
@@ -119,7 +109,7 @@ impl Agent {
 
     fn lacks_process(&self, task: &TaskKey) -> bool {
         matches!(self.runtime[task].stage, Stage::Down | Stage::Dormant)
-            || self.is_pin(task)
-            || self.is_stand_in(task)
+            || self.store.is_pin(task)
+            || self.store.is_stand_in(task)
     }
 }

@@ -16,9 +16,10 @@ impl Agent {
             OverrideInput::Command(number, command) => match self.decide_override(&command) {
                 Ok(decided) => {
                     self.step_site(shoal_site::Input::Override(decided));
-                    self.unanswered.push_back((self.last_ticket(), number));
+                    self.unanswered
+                        .push_back((self.store.last_ticket(), number));
                 }
-                Err(refusal) => self.output(Output::Override(OverrideOutput::Answer(
+                Err(refusal) => self.io.emit(Output::Override(OverrideOutput::Answer(
                     number,
                     Err(refusal),
                 ))),
@@ -36,7 +37,7 @@ impl Agent {
         } else {
             return self
                 .site
-                .decide_override(command, self.clock.best(self.now));
+                .decide_override(command, self.clock.best(self.io.now));
         };
         Err(Refusal::Unavailable(format!(
             "this agent {why}; use another agent of the site"
@@ -51,17 +52,18 @@ impl Agent {
     /// Answers the commands that are on disk.
     pub(crate) fn answer_overrides(&mut self) {
         while let Some(&(ticket, number)) = self.unanswered.front()
-            && ticket <= self.written
+            && self.store.is_written(ticket)
         {
             self.unanswered.pop_front();
-            self.output(Output::Override(OverrideOutput::Answer(number, Ok(()))));
+            self.io
+                .emit(Output::Override(OverrideOutput::Answer(number, Ok(()))));
         }
     }
 
     /// Stores and reports the overrides that the site machine has changed.
     pub(crate) fn store_overrides(&mut self) {
         let all = self.site.overrides().iter();
-        let changed = all.filter(|it| self.book.overrides.get(&it.service) != Some(it));
+        let changed = all.filter(|it| self.store.overrides.get(&it.service) != Some(it));
         let changed = Vec::from_iter(changed.map(Override::to_bytes));
         if changed.is_empty() || self.may_be_downgraded() {
             return;
@@ -81,10 +83,7 @@ impl Agent {
             let known = self.site.overrides().get(&service.id);
             if let Some(news) = known.and_then(|it| it.merged(service.overridden.as_ref())) {
                 let message = AgentMessage::Override(news.to_bytes());
-                self.output(Output::Send {
-                    connection,
-                    message,
-                });
+                self.io.send(connection, message);
             }
         }
     }

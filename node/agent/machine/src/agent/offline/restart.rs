@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use shoal_api::check::Findings;
-use shoal_api::standing::{Finished, Offline, PROCESS_EXITED, RestartPolicy};
+use shoal_api::standing::{Finished, PROCESS_EXITED, RestartPolicy};
 use shoal_api::{Instant, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::lifecycle::{Kill, Saying, Stage};
@@ -65,26 +65,6 @@ impl Tries {
 }
 
 impl Agent {
-    /// The policy for an offline restart. `None` if the task has not run, is being killed, or does not survive the
-    /// reboot that has just happened.
-    pub(crate) fn restart_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
-        let standing = &self.book.tasks[task];
-        let policy = standing.assignment.spec.restart_policy()?;
-        let holds = match policy.restarts.offline {
-            Offline::Wait => false,
-            Offline::Keep => !self.is_rebooted(),
-            Offline::Restart => true,
-        };
-        let is_wanted = standing.kill.is_none() && standing.state() == TaskState::Running;
-        (holds && is_wanted).then_some(*policy)
-    }
-
-    /// Whether a task is to run after a reboot, however its last process ended.
-    pub(crate) fn outlives_machine(&self, task: &TaskKey) -> bool {
-        let policy = self.restart_policy(task);
-        policy.is_some_and(|policy| policy.restarts.finished == Finished::Again)
-    }
-
     /// Ends a task whose process has exited, unless it may need a restart.
     pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
         let end = self.blame_lease(task, end);
@@ -95,8 +75,8 @@ impl Agent {
             return self.hold_sidecar(task, end, &policy);
         }
         // A member of a task group that succeeds is done. A standby needs all its tasks for the next takeover.
-        let is_of_group = self.book.tasks[task].assignment.spec.host().is_some()
-            && (self.is_standby(task) || !self.ends_its_pod(task));
+        let is_of_group = self.store[task].spec().host().is_some()
+            && (self.is_standby(task) || !self.store[task].ends_its_pod());
         let is_done = |policy: &RestartPolicy| {
             end.state() == TaskState::Finished
                 && match is_of_group {
@@ -104,11 +84,14 @@ impl Agent {
                     false => policy.restarts.finished == Finished::Done,
                 }
         };
-        let policy = self.restart_policy(task).filter(|policy| !is_done(policy));
+        let policy = self
+            .store
+            .restart_policy(task)
+            .filter(|policy| !is_done(policy));
         let last = self.runtime[task].tries.as_deref().copied();
         // A standby's sidecar that has finished waits without a deadline, and cannot reach the limit.
         let rests = end.state() == TaskState::Finished
-            && self.book.tasks[task].assignment.is_sidecar()
+            && self.store[task].assignment.is_sidecar()
             && self.runtime[task].kill.is_none();
         let policy = policy.map(|mut policy| {
             policy
@@ -117,11 +100,12 @@ impl Agent {
                 .take_if(|_| rests || end.is_interruption());
             policy
         });
-        let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.now)) else {
+        let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.io.now))
+        else {
             self.end_or_keep_for_rollback(task, end);
             return;
         };
-        self.timers.stop(&Timer::Kill(task.clone()));
+        self.io.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         self.end_watch(task);
         let message = format!("{PROCESS_EXITED}{}", end.message());
@@ -139,7 +123,7 @@ impl Agent {
     /// Restarts a sidecar after its backoff. Until then it is unhealthy, so that a crash loop fails a rollout.
     fn hold_sidecar(&mut self, task: &TaskKey, end: Minted, policy: &RestartPolicy) {
         let last = self.runtime[task].tries.as_deref().copied();
-        let tries = Tries::and_one(last, policy, self.now).expect("a sidecar has no limit");
+        let tries = Tries::and_one(last, policy, self.io.now).expect("a sidecar has no limit");
         let cause = match self.runtime[task].kill {
             Some(_) => self.last_message(task).unwrap_or_default(),
             None => end.message(),
@@ -147,7 +131,7 @@ impl Agent {
         let message = format!("{SIDECAR_DOWN}: {cause}");
         let source = Source::Checked(Findings {
             healthy: Some(false),
-            ..self.findings(task)
+            ..self.store[task].findings()
         });
         self.end_watch(task);
         self.mint(
@@ -157,8 +141,8 @@ impl Agent {
         self.hold_down(task, end);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.tries = Some(Box::new(tries));
-        let at = self.now + tries.wait.max(limits::SIDECAR_RESTART);
-        self.timers.set(Timer::Held(task.clone()), at);
+        let at = self.io.now + tries.wait.max(limits::SIDECAR_RESTART);
+        self.io.timers.set(Timer::Held(task.clone()), at);
     }
 
     /// Whether the last update is of a sidecar without a process. The agent may have stopped before it saw the next one.
@@ -171,7 +155,7 @@ impl Agent {
 
     /// Keeps a task without a process, whatever masters confirm. Only a kill ends it.
     pub(crate) fn hold_down(&mut self, task: &TaskKey, end: Minted) {
-        self.timers.stop(&Timer::Kill(task.clone()));
+        self.io.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         (runtime.stage, runtime.kill) = (Stage::Down, None);
@@ -186,19 +170,19 @@ impl Agent {
     pub(crate) fn kill_or_hold(&mut self, task: &TaskKey) {
         if self.sidecar_policy(task).is_some() {
             self.end_watch(task);
-            let kill = Kill::quiet(self.now + self.grace_of(task, None));
+            let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
             self.runtime
                 .get_mut(task)
                 .expect("each task has a runtime")
                 .kill = Some(kill);
             return self.advance(task);
         }
-        if self.restart_policy(task).is_none() {
-            self.kill(self.book.fence, task, None, Saying::Killing);
+        if self.store.restart_policy(task).is_none() {
+            self.kill(self.store.fence, task, None, Saying::Killing);
             return;
         }
         self.end_watch(task);
-        self.hold_until(task, None, Some(self.now + limits::HELD));
+        self.hold_until(task, None, Some(self.io.now + limits::HELD));
     }
 
     pub(crate) fn hold_until(
@@ -207,23 +191,20 @@ impl Agent {
         end: Option<Minted>,
         until: Option<Instant>,
     ) {
-        let sequence = self.book.tasks[task].next_sequence() - 1;
+        let sequence = self.store[task].next_sequence() - 1;
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         runtime.held = Some(Box::new(Held {
             sequence,
             end,
             is_done: until.is_none(),
         }));
-        match until {
-            Some(until) => self.timers.set(Timer::Held(task.clone()), until),
-            None => self.timers.stop(&Timer::Held(task.clone())),
-        }
+        self.io.timers.set_or_stop(Timer::Held(task.clone()), until);
     }
 
     /// Removes a task's hold and its timer.
     pub(crate) fn release(&mut self, task: &TaskKey) -> Option<Box<Held>> {
         let held = self.runtime.get_mut(task)?.held.take()?;
-        self.timers.stop(&Timer::Held(task.clone()));
+        self.io.timers.stop(&Timer::Held(task.clone()));
         Some(held)
     }
 
@@ -233,18 +214,18 @@ impl Agent {
         if held.is_none_or(|held| held.sequence > sequence) {
             return;
         }
-        let is_killed = self.book.tasks[task].kill.is_some();
+        let is_killed = self.store[task].is_killed();
         match self.release(task).and_then(|held| held.end) {
             Some(end) => self.end(task, end),
             None if is_killed => {}
-            None => self.kill(self.book.fence, task, None, Saying::Killing),
+            None => self.kill(self.store.fence, task, None, Saying::Killing),
         }
     }
 
     /// Ends a held task once its kill is on disk.
     pub(crate) fn end_down(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
-        if kill.is_some_and(|kill| kill.recorded <= self.written)
+        if kill.is_some_and(|kill| self.store.is_written(kill.recorded))
             && let Some(end) = self.release(task).and_then(|held| held.end)
         {
             self.end(task, end.killed());
@@ -254,35 +235,30 @@ impl Agent {
     /// Restarts a held task, or stops its unhealthy process, without a master.
     pub(crate) fn held_too_long(&mut self, task: &TaskKey) {
         // The kill ends the task once it is on disk.
-        if self.book.tasks[task].kill.is_some() {
+        if self.store[task].is_killed() {
             return;
         }
         if self.keeper != Keeper::Known || self.is_shutting_down() {
-            self.timers
-                .set(Timer::Held(task.clone()), self.now + limits::HELD);
+            self.io.schedule(Timer::Held(task.clone()), limits::HELD);
             return;
         }
         let held = self.release(task).expect("what is not held has no timer");
-        let grace = self.grace_of(task, None);
+        let grace = self.store[task].grace(None);
         let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
         if held.end.is_none() {
-            runtime.kill = Some(Kill::quiet(self.now + grace));
+            runtime.kill = Some(Kill::quiet(self.io.now + grace));
             self.advance_process(task);
             return;
         }
         runtime.stage = Stage::Asked;
-        self.output(Output::Forget { task: task.clone() });
+        self.io.emit(Output::Forget { task: task.clone() });
         self.spawn(task, Start::Again);
     }
 
     /// Reports a restarted process, and resets the check results of the previous one.
     pub(crate) fn say_restarted(&mut self, task: &TaskKey, since: Timestamp) {
-        self.counters.restarted += 1;
-        let check = self.book.tasks[task].assignment.spec.check();
-        let source = Source::Checked(Findings {
-            healthy: None,
-            check: check.map(|check| check.probe.nothing()),
-        });
+        self.io.counters.restarted += 1;
+        let source = Source::Checked(self.store[task].initial_findings());
         let minted = Minted::of(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
             _ if self.is_resumed(task) && self.override_for(task).is_none() => {

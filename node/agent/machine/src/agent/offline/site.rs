@@ -77,21 +77,21 @@ impl Agent {
         if self.is_stopping() {
             return;
         }
-        self.site.step(self.now, self.clock.best(self.now), input);
+        self.site
+            .step(self.io.now, self.clock.best(self.io.now), input);
         self.store_overrides();
         while let Some(output) = self.site.poll_output() {
             match output {
-                shoal_site::Output::Note { to, bytes } => self.output(Output::Note { to, bytes }),
+                shoal_site::Output::Note { to, bytes } => self.io.emit(Output::Note { to, bytes }),
                 shoal_site::Output::TakeOver(id) => self.with_standby(&id, Agent::take_over),
                 shoal_site::Output::StandDown(id) => self.with_standby(&id, Agent::stand_down),
                 shoal_site::Output::Volumes(output) => self.volume_output(output),
                 shoal_site::Output::JobTaken { job, taken } => self.job_taken(job, taken),
             }
         }
-        match self.site.next_deadline() {
-            Some(at) => self.timers.set(Timer::Site, at),
-            None => self.timers.stop(&Timer::Site),
-        }
+        self.io
+            .timers
+            .set_or_stop(Timer::Site, self.site.next_deadline());
     }
 
     /// Acts on the standby with this task id. The site machine presumes the result, so the next report is not skipped.
@@ -106,7 +106,7 @@ impl Agent {
 
     /// The tasks of an instance or a standby that have not ended. The first represents it in the site.
     pub(crate) fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
-        let own = &self.book.tasks[task].assignment;
+        let own = &self.store[task].assignment;
         match own.host().zip(own.spec.host()) {
             Some((executor, host)) => self.members(&executor, host.group),
             None => vec![task.clone()],
@@ -128,7 +128,7 @@ impl Agent {
     /// Another member took a time of a job. Only a holder of that job needs it after a restart.
     fn job_taken(&mut self, job: String, taken: Timestamp) {
         let keys = self.site_tasks.keys.iter();
-        let mut pins = keys.filter_map(|key| self.book.tasks.get(key)?.assignment.spec.local_job());
+        let mut pins = keys.filter_map(|key| self.store.get(key)?.spec().local_job());
         if !pins.any(|pin| pin.name.as_str() == job) {
             return;
         }
@@ -140,8 +140,7 @@ impl Agent {
 
     /// Reports the agent's site tasks to the site machine if they have changed.
     pub(crate) fn report_to_site(&mut self) {
-        let tasks = &self.book.tasks;
-        (self.site_tasks.keys).retain(|key| tasks.get(key).is_some_and(|task| !task.is_ended()));
+        (self.site_tasks.keys).retain(|key| self.store.live(key).is_some());
         if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
             return;
         }
@@ -172,13 +171,13 @@ impl Agent {
 
     /// The task id under which the site knows a task, if that fails its checks after their grace period.
     fn failing_pod(&self, task: &TaskKey) -> Option<String> {
-        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let own = self.store[task].spec().site_task()?;
         let fails = self.site_state(task, own) == State::Unhealthy && self.is_past_grace(task);
         fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
     }
 
     fn mark(&self, pin: &TaskKey) -> Option<Mark> {
-        let job = self.book.tasks[pin].assignment.spec.local_job()?;
+        let job = self.store[pin].spec().local_job()?;
         Some(Mark {
             job: job.name.to_string(),
             taken: self.job_mark(pin)?.as_nanos(),
@@ -186,7 +185,7 @@ impl Agent {
     }
 
     fn process(&self, task: &TaskKey) -> Option<Process> {
-        let own = self.book.tasks[task].assignment.spec.site_task()?;
+        let own = self.store[task].spec().site_task()?;
         let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
         Some(Process {
             service: own.service.to_string(),
@@ -204,8 +203,8 @@ impl Agent {
     }
 
     fn private_address(&self, task: &TaskKey) -> Option<shoal_site::note::Private> {
-        let standing = &self.book.tasks[task];
-        let own = standing.assignment.spec.private_networks()?;
+        let standing = &self.store[task];
+        let own = standing.spec().private_networks()?;
         let networks = match self.networks_of(task) {
             // The agent has restarted since the task joined.
             [] => standing.latest()?.source.networks(),
@@ -221,7 +220,7 @@ impl Agent {
     /// The state of the task that is furthest from serving. A pod is idle only if all its containers are.
     pub(crate) fn pod_state(&self, pod: &[TaskKey]) -> State {
         let states = pod.iter().filter_map(|task| {
-            let spec = &self.book.tasks[task].assignment.spec;
+            let spec = self.store[task].spec();
             let (own, group) = (spec.site_task()?, spec.host().and_then(|host| host.group));
             let is_partial = group.is_some_and(|group| pod.len() < group.tasks as usize);
             let state = self.site_state(task, own);
@@ -244,7 +243,7 @@ impl Agent {
     }
 
     fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
-        let (standing, runtime) = (&self.book.tasks[task], &self.runtime[task]);
+        let (standing, runtime) = (&self.store[task], &self.runtime[task]);
         let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
@@ -267,13 +266,12 @@ impl Agent {
     }
 
     fn passes_checks(&self, task: &TaskKey, own: &SiteTask) -> bool {
-        let findings = self.findings(task);
-        let mut checks = self.book.tasks[task].assignment.spec.health_checks();
-        let is_healthy = checks.next().is_none() || findings.healthy == Some(true);
+        let findings = self.store[task].findings();
+
         let is_ready = own.ready_statuses.is_empty()
-            || self.book.tasks[task].assignment.is_sidecar()
+            || self.store[task].assignment.is_sidecar()
             || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
-        is_healthy && is_ready
+        self.store[task].is_healthy() && is_ready
     }
 }
 

@@ -26,8 +26,8 @@ pub(crate) struct Holding {
 impl Agent {
     /// Decides which times of a site job this agent may take now. `None` for other local jobs.
     pub(crate) fn take_turn(&mut self, pin: &TaskKey, job: &LocalJob) -> Option<Grant> {
-        self.book.tasks[pin].assignment.spec.site()?;
-        let (stored, now) = (self.stored_progress(pin), self.now);
+        self.store[pin].spec().site()?;
+        let (stored, now) = (self.stored_progress(pin), self.io.now);
         let mut holding = self.pins.holdings.remove(pin).unwrap_or(Holding {
             turn: Turn::default(),
             wake: now,
@@ -51,7 +51,7 @@ impl Agent {
             holding.announces_until = now + JOB_LISTEN;
         }
         holding.wake = now + self.clock.until(now, grant.wake);
-        let tasks = &self.book.tasks;
+        let tasks = &self.store.tasks;
         (self.pins.holdings).retain(|other, _| tasks.contains_key(other));
         self.pins.holdings.insert(pin.clone(), holding);
         Some(grant)
@@ -59,7 +59,7 @@ impl Agent {
 
     /// The job of a pin, if it is a site job.
     fn site_job(&self, pin: &TaskKey) -> Option<Arc<LocalJob>> {
-        let spec = &self.book.tasks[pin].assignment.spec;
+        let spec = &self.store[pin].assignment.spec;
         spec.site().and(spec.local_job().cloned())
     }
 
@@ -74,7 +74,7 @@ impl Agent {
     }
 
     fn doubted_mark(&self, job: &LocalJob) -> Option<Timestamp> {
-        *self.book.doubted_marks.get(job.name.as_str())?
+        *self.store.doubted_marks.get(job.name.as_str())?
     }
 
     fn doubt_mark(&mut self, job: &LocalJob, mark: Option<Timestamp>) {
@@ -135,6 +135,6 @@ impl Agent {
     /// Whether a pin whose times are over must stay, so that the other holders hear its last mark.
     pub(crate) fn is_announcing(&self, pin: &TaskKey) -> bool {
         let holding = self.pins.holdings.get(pin);
-        holding.is_some_and(|holding| self.now < holding.announces_until)
+        holding.is_some_and(|holding| self.io.now < holding.announces_until)
     }
 }

@@ -13,7 +13,7 @@ use shoal_site::plan::FEED_LEVEL;
 use crate::agent::Agent;
 use crate::checkpoint::{Book, Record};
 use crate::config::Config;
-use crate::io::{ConnectionId, Output};
+use crate::io::ConnectionId;
 
 /// The agent's subscription to its site plan.
 #[derive(Clone, Debug)]
@@ -55,7 +55,7 @@ pub(crate) fn stored_plan(config: &Config, book: &Book) -> Option<Arc<Plan>> {
     let mut plan = own_plan(config, book.site_plan.as_deref()?)?;
     if let Some(table) = &mut Arc::make_mut(&mut plan).network {
         let started = book.tasks.iter().filter(|(key, task)| {
-            let spec = &task.assignment.spec;
+            let spec = task.spec();
             task.state() == TaskState::Running
                 && !key.is_interim()
                 && spec.site_task().is_some()
@@ -80,10 +80,7 @@ impl Agent {
 
     fn ask_for_plan(&mut self, connection: ConnectionId, held: Version) {
         let message = AgentMessage::SitePlanHeld(held.encode_to_vec().into());
-        self.output(Output::Send {
-            connection,
-            message,
-        });
+        self.io.send(connection, message);
     }
 
     /// Applies a difference, or asks for a full copy after a gap. Its fence has been checked.
@@ -95,7 +92,7 @@ impl Agent {
     ) {
         let table = &mut self.plan_feed.table;
         if !Update::decode(update).is_ok_and(|it| table.apply(&it).is_ok()) {
-            self.counters.ignored += 1;
+            self.io.counters.ignored += 1;
             return self.ask_for_plan(connection, Version::default());
         }
         let bytes = Plan::with_index(table.bytes(), fence.index);
@@ -107,13 +104,13 @@ impl Agent {
         let known = self.site.plan().map(|plan| plan.version());
         let plan = own_plan(&self.config, &bytes);
         let Some(plan) = plan.filter(|plan| Some(plan.version()) >= known) else {
-            self.counters.ignored += 1;
+            self.io.counters.ignored += 1;
             return;
         };
         let stored = self.plan_feed.stored.as_ref();
         if stored.is_some_and(|it| plan.only_restarts_tasks_of(it)) {
             // The session's epoch is on disk. The index only orders commands within this session, which a crash ends.
-            self.book.raise(fence);
+            self.store.raise_fence(fence);
         } else {
             self.record(Record::SitePlan { fence, plan: bytes });
             self.plan_feed.stored = Some(Arc::clone(&plan));

@@ -18,23 +18,22 @@ const STOOD_DOWN: &str = "the service has enough healthy processes";
 impl Agent {
     /// Whether a task is a standby that has not ended.
     pub fn is_standby(&self, task: &TaskKey) -> bool {
-        let standing = self.book.tasks.get(task);
-        standing
-            .is_some_and(|standing| standing.assignment.spec.is_standby() && !standing.is_ended())
+        self.store.is_standby(task)
     }
 
     /// Asks the shell for everything that a standby needs to start without a master.
     pub(crate) fn prepare_standby(&mut self, task: &TaskKey) {
         self.set_stage(task, Stage::Dormant);
-        self.output(Output::Prepare(self.order(task, Start::First)));
+        self.io
+            .emit(Output::Prepare(self.order(task, Start::First)));
     }
 
     /// The answer to [`Output::Prepare`].
     pub(crate) fn standby_prepared(&mut self, task: &TaskKey, result: Result<(), Arc<str>>) {
         let runtime = self.runtime.get(task);
         let is_awaited = runtime.is_some_and(|runtime| runtime.stage == Stage::Dormant)
-            && self.book.tasks[task].state() == TaskState::Staging
-            && self.book.tasks[task].kill.is_none();
+            && self.store[task].state() == TaskState::Staging
+            && !self.store[task].is_killed();
         if !is_awaited || self.is_stopping() {
             return;
         }
@@ -53,7 +52,7 @@ impl Agent {
         let is_idle = self.runtime[task].stage == Stage::Dormant
             && !self.is_shutting_down()
             && self.may_use_volumes(task);
-        if is_idle && self.book.tasks[task].kill.is_none() && self.keeper == Keeper::Known {
+        if is_idle && !self.store[task].is_killed() && self.keeper == Keeper::Known {
             self.set_stage(task, Stage::Asked);
             self.spawn(task, Start::Again);
         }
@@ -61,7 +60,7 @@ impl Agent {
 
     /// Stops the process of a serving standby as a kill would, with its shutdown delay and its pre-stop hook.
     pub(crate) fn stand_down(&mut self, task: &TaskKey) {
-        if self.book.tasks[task].kill.is_some() {
+        if self.store[task].is_killed() {
             return;
         }
         match self.runtime[task].stage {
@@ -70,7 +69,7 @@ impl Agent {
             Stage::Running => {
                 self.release(task);
                 self.end_watch(task);
-                let kill = Kill::quiet(self.now + self.grace_of(task, None));
+                let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
                 let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
                 runtime.is_standing_down = true;
                 runtime.kill.get_or_insert(kill);
@@ -82,7 +81,7 @@ impl Agent {
 
     /// Handles an exit or a failed start. Returns whether the task is a standby that has become idle.
     pub(crate) fn standby_exited(&mut self, task: &TaskKey) -> bool {
-        if !self.is_standby(task) || self.book.tasks[task].kill.is_some() {
+        if !self.is_standby(task) || self.store[task].is_killed() {
             return false;
         }
         if self.runtime[task].is_standing_down {
@@ -97,8 +96,8 @@ impl Agent {
     /// Ends a standby without a process once its kill is on disk.
     pub(crate) fn end_dormant(&mut self, task: &TaskKey) {
         let kill = self.runtime[task].kill;
-        let is_written = kill.is_none_or(|kill| kill.recorded <= self.written);
-        if self.book.tasks[task].kill.is_some() && is_written {
+        let is_written = kill.is_none_or(|kill| self.store.is_written(kill.recorded));
+        if self.store[task].is_killed() && is_written {
             let killed = Minted::of(TaskState::Killed, Source::Agent, self.timestamp());
             self.end(
                 task,
@@ -112,7 +111,7 @@ impl Agent {
         if !self.is_standby(task) || matches!(process, Some(Process::Running { .. })) {
             return false;
         }
-        let standing = &self.book.tasks[task];
+        let standing = &self.store[task];
         let (state, is_killed) = (standing.state(), standing.kill.is_some());
         let has_served = matches!(state, TaskState::Running | TaskState::Killing);
         match self.runtime[task].stage {
@@ -123,7 +122,9 @@ impl Agent {
             Stage::Writing | Stage::Asked | Stage::Running | Stage::Down | Stage::Ended => {
                 return false;
             }
-            Stage::Recovered if has_served && (is_killed || !self.is_rebooted()) => return false,
+            Stage::Recovered if has_served && (is_killed || !self.store.is_rebooted()) => {
+                return false;
+            }
             Stage::Recovered if has_served => self.return_to_idle(task, "the machine restarted"),
             Stage::Recovered if state == TaskState::Staging && !is_killed => {
                 self.prepare_standby(task);
@@ -131,7 +132,7 @@ impl Agent {
             Stage::Recovered | Stage::Dormant => {
                 self.set_stage(task, Stage::Dormant);
                 if process.is_some() {
-                    self.output(Output::Forget { task: task.clone() });
+                    self.io.emit(Output::Forget { task: task.clone() });
                 }
                 self.end_dormant(task);
             }
@@ -140,7 +141,7 @@ impl Agent {
     }
 
     fn return_to_idle(&mut self, task: &TaskKey, why: &str) {
-        self.timers.stop(&Timer::Kill(task.clone()));
+        self.io.timers.stop(&Timer::Kill(task.clone()));
         self.cancel_pre_stop(task);
         self.release(task);
         self.end_watch(task);
@@ -148,7 +149,7 @@ impl Agent {
         (runtime.stage, runtime.is_standing_down) = (Stage::Dormant, false);
         (runtime.kill, runtime.tries, runtime.used) = (None, None, None);
         runtime.networks.clear();
-        self.output(Output::Forget { task: task.clone() });
+        self.io.emit(Output::Forget { task: task.clone() });
         self.report_idle(task, &format!("the standby is idle again: {why}"));
     }
 

@@ -84,12 +84,12 @@ impl Agent {
 
     /// A task's pod as masters launched it, with the executor first.
     pub(crate) fn launched_pod(&self, task: &TaskKey) -> impl Iterator<Item = &Arc<Assignment>> {
-        let keys = self.book.tasks[task]
+        let keys = self.store[task]
             .assignment
             .host()
             .into_iter()
             .chain(self.pod_of(task));
-        keys.filter_map(|it| Some(&self.book.tasks.get(&it)?.launched))
+        keys.filter_map(|it| Some(&self.store.get(&it)?.launched))
     }
 
     fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
@@ -99,7 +99,7 @@ impl Agent {
     /// What a task may do with the volumes of its pod.
     pub(crate) fn volume_access(&self, task: &TaskKey) -> Access {
         let copies = self
-            .book
+            .store
             .tasks
             .contains_key(task)
             .then(|| self.copies_of(task));
@@ -134,7 +134,8 @@ impl Agent {
     }
 
     pub(crate) fn is_superseded(&self, task: &TaskKey) -> bool {
-        self.book.generations.is_some() && matches!(self.volume_access(task), Access::Superseded(_))
+        self.store.generations.is_some()
+            && matches!(self.volume_access(task), Access::Superseded(_))
     }
 
     /// Whether the site has made this copy the current one, and masters do not know that yet.
@@ -155,8 +156,8 @@ impl Agent {
     /// The live tasks of the same service that have a copy in common with a task.
     fn siblings(&self, task: &TaskKey) -> impl Iterator<Item = &TaskKey> {
         let service = |key: &TaskKey| {
-            let live = self.book.tasks.get(key).filter(|it| !it.is_ended());
-            Some(&live?.assignment.spec.site_task()?.service)
+            let live = self.store.live(key);
+            Some(&live?.spec().site_task()?.service)
         };
         let (own, copies) = (service(task), self.copies_of(task));
         self.site_tasks.keys().filter(move |it| {
@@ -166,7 +167,7 @@ impl Agent {
 
     fn may_have_process(&self, task: &TaskKey) -> bool {
         match self.runtime[task].stage {
-            _ if self.is_pin(task) => self.pins.runs.contains_key(task),
+            _ if self.store.is_pin(task) => self.pins.runs.contains_key(task),
             Stage::Recovered | Stage::Asked | Stage::Running => true,
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
         }
@@ -182,7 +183,7 @@ impl Agent {
         );
         tasks.sort_by_key(|(task, _)| task.launch);
         let live = tasks.into_iter().filter_map(|(task, copies)| {
-            let standing = &self.book.tasks[task];
+            let standing = &self.store[task];
             let is_unprepared =
                 self.is_standby(task) && self.pod_state(&self.pod_of(task)) == State::Preparing;
             let state = match self.may_have_process(task) {
@@ -191,8 +192,7 @@ impl Agent {
                 false => MountState::Waiting,
             };
             let service = standing
-                .assignment
-                .spec
+                .spec()
                 .site_task()
                 .map_or("", |it| it.service.as_str());
             Some(mounts(service, copies, state))
@@ -209,12 +209,12 @@ impl Agent {
             volumes::Output::Store(bytes) => {
                 self.volumes.write = Some(self.record(Record::Generations(bytes)))
             }
-            volumes::Output::Discard(volume) => {
-                self.output(Output::TrashVolume(Box::new(volume), Disposal::Removed))
-            }
-            volumes::Output::Diverged(volume) => {
-                self.output(Output::TrashVolume(Box::new(volume), Disposal::Diverged))
-            }
+            volumes::Output::Discard(volume) => self
+                .io
+                .emit(Output::TrashVolume(Box::new(volume), Disposal::Removed)),
+            volumes::Output::Diverged(volume) => self
+                .io
+                .emit(Output::TrashVolume(Box::new(volume), Disposal::Diverged)),
         }
     }
 
@@ -223,7 +223,7 @@ impl Agent {
         if self
             .volumes
             .write
-            .take_if(|it| *it <= self.written)
+            .take_if(|it| self.store.is_written(*it))
             .is_some()
         {
             self.step_site(shoal_site::Input::Volumes(volumes::Input::Stored));
@@ -253,7 +253,7 @@ impl Agent {
         let blocked = self
             .site_tasks
             .keys()
-            .filter(|it| self.is_pin(it) && !self.may_use_volumes(it))
+            .filter(|it| self.store.is_pin(it) && !self.may_use_volumes(it))
             .count();
         if std::mem::replace(&mut self.volumes.blocked_jobs, blocked) > blocked {
             self.look_at_jobs();
@@ -266,10 +266,7 @@ impl Agent {
             self.volumes.reported.clone_from(&generations);
             let message =
                 AgentMessage::Generations(GenerationReport { generations }.encode_to_vec().into());
-            self.output(Output::Send {
-                connection,
-                message,
-            });
+            self.io.send(connection, message);
         }
     }
 }
