@@ -18,6 +18,7 @@ pub mod image;
 mod io;
 pub mod limits;
 mod offline;
+mod session;
 mod status;
 mod store;
 

@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::session::SessionRefusal;
+use shoal_api::session::{AgentMessage, SessionRefusal};
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
@@ -42,7 +42,6 @@ use crate::agent::offline::leases::Exclusive;
 use crate::agent::offline::site::SiteTasks;
 use crate::agent::offline::site_plan::PlanFeed;
 use crate::agent::offline::volumes::VolumeGate;
-use crate::agent::session::Session;
 use crate::agent::shutdown::Shutdown;
 use crate::agent::stop_order::StopOrder;
 use crate::agent::updates::Tombstone;
@@ -51,6 +50,7 @@ use crate::config::{Config, Recovered};
 use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, KeeperEvent, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
+use crate::session::Session;
 use crate::store::Store;
 
 pub use health::explains_checks;
@@ -67,7 +67,7 @@ pub struct Agent {
     io: Io,
     clock: Clock,
     update_dice: Dice,
-    dial_dice: Dice,
+
     run_dice: Dice,
     store: Store,
     allocated: Resources,
@@ -80,8 +80,8 @@ pub struct Agent {
     keeper: Keeper,
 
     reads: usize,
-    /// Set once the agent is marked gone or evicted. It then kills its tasks and exits.
-    gone: Option<SessionRefusal>,
+    /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
+    was_taken_down: bool,
     /// The cluster revoked this node.
     evicted: bool,
     /// Set once the machine shuts down.
@@ -141,7 +141,7 @@ impl Agent {
             io: Io::new(now),
             clock: Clock::new(now, store.last_time()),
             update_dice: dice.child("update"),
-            dial_dice: dice.child("dial"),
+
             lanes: Lanes::recovered(now, &store, dice.child("lanes"), config.plants),
             run_dice: dice.child("run"),
             site: offline::site::recover(now, &config, &store),
@@ -161,11 +161,11 @@ impl Agent {
             executors,
             tombstones: BTreeMap::new(),
             forgotten: VecDeque::new(),
-            session: Session::default(),
+            session: Session::new(&config, dice.child("dial")),
             keeper: Keeper::Unheard,
 
             reads: 0,
-            gone: None,
+            was_taken_down: false,
             evicted: false,
             shutdown: None,
             room: Room::Free,
@@ -192,6 +192,11 @@ impl Agent {
             self.set_clock(|clock, company| clock.read(now, time, company));
         }
         self.expire();
+        self.handle(now, input);
+        self.finish_step();
+    }
+
+    fn handle(&mut self, now: Instant, input: Input) {
         match input {
             Input::Wake | Input::Calendar(_) => {}
             Input::Witness { node, time } => {
@@ -243,7 +248,11 @@ impl Agent {
                 request,
                 piece,
             } => self.file_read(connection, request, piece),
-            Input::VolumeTrashed(volume) => self.volume_trashed(volume),
+            Input::VolumeTrashed(volume) => {
+                // Without a session, the next one repeats the request.
+                self.session
+                    .send(&mut self.io, AgentMessage::VolumeTrashed(volume));
+            }
             Input::Lane(input) => self.lane_input(input),
             Input::Manual(request) => self.manual(request),
             Input::Override(input) => self.override_input(input),
@@ -251,7 +260,6 @@ impl Agent {
             Input::MachineShutdown => self.begin_shutdown(),
             Input::Shutdown { restarting } => self.shut_down(restarting),
         }
-        self.finish_step();
     }
 
     /// Advances everything that any input may have unblocked.
@@ -276,7 +284,7 @@ impl Agent {
             self.step_site(shoal_site::Input::Restarting { back_within });
         }
         self.stopping = true;
-        self.leave(restarting);
+        self.session.leave(&mut self.io, restarting);
     }
 
     /// Emits [`Output::Stopped`] or [`Output::Fatal`] once the remaining work is done.
@@ -286,7 +294,7 @@ impl Agent {
             self.stopped = true;
             self.io.emit(Output::Stopped);
         }
-        if let Some(gone) = &self.gone
+        if let Some(gone) = self.session.gone()
             && !self.stopping
             && !self.given_up
             && all_written
@@ -437,7 +445,7 @@ impl Agent {
     pub fn awaits_all_records(&self) -> bool {
         self.is_stopping()
             || self.is_shutting_down()
-            || self.gone.is_some()
+            || self.session.gone().is_some()
             || !self.unanswered.is_empty()
             || self.executors.has_receipts()
     }
@@ -463,9 +471,9 @@ impl Agent {
                 // The end of the step handles these.
                 Timer::Lanes | Timer::BootOrder | Timer::StopOrder => {}
                 Timer::Shutdown => self.shutdown = Some(Shutdown::Done),
-                Timer::Dial => self.dial(),
-                Timer::Attempt => self.attempt_timed_out(),
-                Timer::Silence => self.master_silent(),
+                Timer::Dial => self.session.dial(&mut self.io),
+                Timer::Attempt => self.session.abort_attempt(&mut self.io),
+                Timer::Silence => self.abandon_session("the master did not respond in time"),
                 Timer::Resend(task) => self.resend(&task),
                 Timer::Kill(task) => self.kill_due(&task),
                 Timer::PreStop(task) => self.advance_process(&task),
@@ -485,7 +493,7 @@ impl Agent {
     fn begin(&mut self) {
         let (total, held) = (&self.config.info.resources, self.held_by_live_tasks());
         if total.contains(&held) {
-            self.dial_soon();
+            self.session.dial(&mut self.io);
             return;
         }
         let why = format!("it has {total}, but its tasks use {held}");
@@ -506,6 +514,7 @@ impl Agent {
             KeeperEvent::Listed(tasks) => {
                 let first = self.keeper == Keeper::Unheard;
                 self.keeper = Keeper::Known;
+                self.session.activate();
                 self.listed(tasks);
                 if first {
                     self.begin();

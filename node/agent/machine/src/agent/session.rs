@@ -1,15 +1,13 @@
 //! Performs the handshake with a master, and executes its commands.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::session::{
     AgentMessage, FileError, FilePiece, FileRead, Hello, MasterMessage, SessionRefusal, TaskReport,
 };
-use shoal_api::site::{REMOTE_DIAL, REMOTE_SILENCE};
 use shoal_api::task::Assignment;
-use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey};
+use shoal_api::trash::{Disposal, OwnedVolume};
 use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
     limits as words,
@@ -21,160 +19,27 @@ use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
 use crate::io::{ConnectionId, Output, SessionChange, Timer};
 use crate::limits;
-
-/// The connection to a master.
-///
-/// # Invariants
-/// - At most one session is open, and at most one is being opened.
-/// - None is open between a hello and its answer. The hello must still be accurate when the ledger applies it, so the
-///   agent accepts no command and sends no update meanwhile.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Session {
-    masters: Vec<HostPort>,
-    /// The position in the dialling order that is tried next.
-    next: usize,
-    /// Attempts that failed since the last session opened.
-    failures: usize,
-    last: u64,
-    open: Option<ConnectionId>,
-    /// The master of the latest session.
-    holder: Option<HostPort>,
-    /// Whether the agent has reported in this session that it cannot start tasks.
-    told_room: bool,
-    /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
-    was_taken_down: bool,
-    attempt: Option<Attempt>,
-}
-
-#[derive(Clone, Debug)]
-struct Attempt {
-    connection: ConnectionId,
-    to: HostPort,
-    /// What the hello reported, once it is sent: the highest update of each task with any.
-    reported: Option<Vec<(TaskKey, u64)>>,
-    /// Whether the hello claimed resources for a task without a process.
-    reported_dead: bool,
-}
-
-impl Session {
-    /// The connection of the open session.
-    pub fn open(&self) -> Option<ConnectionId> {
-        self.open
-    }
-}
+use crate::session::SentHello;
 
 impl Agent {
     pub(crate) fn masters_known(&mut self, masters: Vec<HostPort>) {
-        if masters == self.session.masters {
-            return;
+        if self.session.set_masters(&mut self.io, masters) {
+            self.abandon_session("other members report the master as failed");
         }
-        let before = std::mem::replace(&mut self.session.masters, masters);
-        self.session.next = 0;
-        self.session.failures = 0;
-        let known = &self.session.masters;
-        let is_gone =
-            |at: &HostPort| before.contains(at) && !known.contains(at) && !known.is_empty();
-        // A master that froze or lost power does not break the connection, and the silence timeout is slow.
-        if let Some(connection) = self.session.open
-            && self.session.holder.as_ref().is_some_and(is_gone)
-        {
-            self.io.emit(Output::Close { connection });
-            self.session_lost("other members report the master as failed");
-            return;
-        }
-        self.dial_soon();
-    }
-
-    /// Chooses between the time for an agent near the masters and that for one in a remote site.
-    fn by_link(&self, near: Duration, remote: Duration) -> Duration {
-        match self.config.info.is_confined() {
-            true => remote,
-            false => near,
-        }
-    }
-
-    /// Dials at once if there is no session and none is being opened.
-    pub(crate) fn dial_soon(&mut self) {
-        if self.session.open.is_none() && self.session.attempt.is_none() {
-            self.dial();
-        }
-    }
-
-    /// Dials the next master.
-    pub(crate) fn dial(&mut self) {
-        let idle = self.session.open.is_none() && self.session.attempt.is_none();
-        let wants = !self.is_stopping() && self.gone.is_none();
-        if !idle || !wants || self.keeper == Keeper::Unheard {
-            return;
-        }
-        let mut masters: Vec<&HostPort> = self.session.masters.iter().collect();
-        // The master of the lost session may be unreachable, and would cost a timeout. A remote site usually loses
-        // its uplink instead, and may have a route to only that master.
-        if !self.config.info.is_confined() {
-            masters.sort_by_key(|at| self.session.holder.as_ref() == Some(at));
-        }
-        let Some(&to) = masters.get(self.session.next % masters.len().max(1)) else {
-            return;
-        };
-        let to = to.clone();
-        self.session.next += 1;
-        self.dial_to(to);
-    }
-
-    fn dial_to(&mut self, to: HostPort) {
-        self.io.timers.stop(&Timer::Dial);
-        self.session.last += 1;
-        let connection = ConnectionId(self.session.last);
-        self.session.attempt = Some(Attempt {
-            connection,
-            to: to.clone(),
-            reported: None,
-            reported_dead: false,
-        });
-        let deadline = self.io.now + self.by_link(limits::DIAL_TIMEOUT, REMOTE_DIAL);
-        self.io.timers.set(Timer::Attempt, deadline);
-        self.io.counters.dials += 1;
-        self.io.emit(Output::Dial { connection, to });
-    }
-
-    /// Schedules the next attempt after a failure: at once within a round of all masters, and with backoff between
-    /// rounds.
-    fn dial_later(&mut self) {
-        if self.session.open.is_some() || self.gone.is_some() {
-            return;
-        }
-        let masters = self.session.masters.len().max(1);
-        self.session.failures += 1;
-        let rounds = self.session.failures / masters;
-        if !self.session.failures.is_multiple_of(masters) {
-            self.io.timers.set(Timer::Dial, self.io.now);
-            return;
-        }
-        let doublings = u32::try_from(rounds - 1).unwrap_or(u32::MAX).min(16);
-        let longest = self.by_link(limits::REDIAL_MAX, limits::REMOTE_REDIAL_MAX);
-        let wait = (limits::REDIAL_FIRST * 2_u32.pow(doublings)).min(longest);
-        // Jitter spreads the reconnects of a failed master's agents.
-        let half = u64::try_from(wait.as_nanos() / 2).expect("the wait is bounded");
-        let jitter = Duration::from_nanos(self.dial_dice.below(half + 1));
-        self.io.schedule(Timer::Dial, wait / 2 + jitter);
     }
 
     pub(crate) fn connected(&mut self, connection: ConnectionId) {
-        let ours = self
-            .session
-            .attempt
-            .as_ref()
-            .is_some_and(|a| a.connection == connection && a.reported.is_none());
+        let ours = self.session.is_opening(connection) && self.session.sent_hello().is_none();
         if !ours || self.is_stopping() {
             self.io.emit(Output::Close { connection });
             return;
         }
-        if let Some(old) = self.session.open {
+        if let Some(old) = self.session.open() {
             self.io.emit(Output::Close { connection: old });
             self.session_closed("the agent is switching to another master");
         }
-        let (tasks, reported) = self.report();
-        let reported_dead = self.reports_dead_tasks(&tasks);
+        let (tasks, updates) = self.report();
+        let has_dead_tasks = self.reports_dead_tasks(&tasks);
         let hello = Hello {
             info: self.config.info.clone(),
             generation: self.config.generation,
@@ -184,13 +49,11 @@ impl Agent {
             fence: self.store.fence,
             tasks,
         };
-        let attempt = self.session.attempt.as_mut().expect("checked above");
-        attempt.reported = Some(reported);
-        attempt.reported_dead = reported_dead;
-        self.io
-            .send(connection, AgentMessage::Hello(Box::new(hello)));
-        let deadline = self.io.now + self.by_link(limits::WELCOME_TIMEOUT, REMOTE_SILENCE);
-        self.io.timers.set(Timer::Attempt, deadline);
+        let sent = SentHello {
+            updates,
+            has_dead_tasks,
+        };
+        self.session.send_hello(&mut self.io, hello, sent);
     }
 
     /// The task reports of a hello, and the highest pending update of each task that they include.
@@ -221,7 +84,7 @@ impl Agent {
                 updates.push(update.clone());
             }
             // A launch that is not on disk yet runs once it is, so the hello must include it.
-            let latest = match self.session.was_taken_down {
+            let latest = match self.was_taken_down {
                 // Masters refuse the session until every task has ended, and that update may not fit into a hello.
                 true => (standing.pending.iter()).rfind(|update| update.sequence <= written),
                 false => updates.last(),
@@ -256,30 +119,10 @@ impl Agent {
 
     pub(crate) fn disconnected(&mut self, connection: ConnectionId, why: &str) {
         if self.session.open() == Some(connection) {
-            self.session_lost(why);
-        } else if self.attempt_is(connection) {
-            self.attempt_failed();
-        }
-    }
-
-    fn attempt_is(&self, connection: ConnectionId) -> bool {
-        self.session
-            .attempt
-            .as_ref()
-            .is_some_and(|a| a.connection == connection)
-    }
-
-    fn attempt_failed(&mut self) {
-        self.session.attempt = None;
-        self.io.timers.stop(&Timer::Attempt);
-        self.dial_later();
-    }
-
-    pub(crate) fn attempt_timed_out(&mut self) {
-        if let Some(attempt) = &self.session.attempt {
-            let connection = attempt.connection;
-            self.io.emit(Output::Close { connection });
-            self.attempt_failed();
+            self.session_closed(why);
+            self.session.dial(&mut self.io);
+        } else if self.session.is_opening(connection) {
+            self.session.attempt_failed(&mut self.io);
         }
     }
 
@@ -299,62 +142,24 @@ impl Agent {
         }
     }
 
-    /// Reports whether the agent can start tasks, unless it always could in this session.
     pub(crate) fn tell_room(&mut self) {
         let room = self.admission();
-        let Some(connection) = self.session.open() else {
-            return;
-        };
-        self.session.told_room |= room != Room::Free;
-        if self.session.told_room {
-            let message = AgentMessage::Room(room);
-            self.io.send(connection, message);
-        }
+        self.session.report_room(&mut self.io, room);
     }
 
     fn session_closed(&mut self, why: &str) {
-        self.session.open = None;
-        self.session.told_room = false;
-        self.io.timers.stop(&Timer::Silence);
+        self.session.closed(&mut self.io, why);
         self.interim.session_closed(self.io.now);
         while let Some((task, _)) = self.tombstones.pop_first() {
             self.io.timers.stop(&Timer::Resend(task));
         }
-        self.io.emit(Output::Session(SessionChange::Closed {
-            why: Arc::from(why),
-        }));
-        self.session.next = 0;
-        self.session.failures = 0;
     }
 
-    fn session_lost(&mut self, why: &str) {
-        self.session_closed(why);
-        self.dial_soon();
-    }
-
-    pub(crate) fn master_silent(&mut self) {
+    /// Closes the open session, and dials another master.
+    pub(crate) fn abandon_session(&mut self, why: &str) {
         if let Some(connection) = self.session.open() {
             self.io.emit(Output::Close { connection });
-            self.session_lost("the master did not respond in time");
-        }
-    }
-
-    /// Closes all connections because the agent stops, and announces a planned restart.
-    pub(crate) fn leave(&mut self, restarting: Option<Duration>) {
-        if let Some(connection) = self.session.open.take() {
-            if let Some(back_within) = restarting {
-                let back_within = back_within.min(limits::RESTART_MAX);
-                self.io
-                    .send(connection, AgentMessage::Restarting { back_within });
-            }
-            self.io.emit(Output::Close { connection });
-            self.io.emit(Output::Session(SessionChange::Closed {
-                why: Arc::from("the agent is stopping"),
-            }));
-        }
-        if let Some(attempt) = self.session.attempt.take() {
-            let connection = attempt.connection;
-            self.io.emit(Output::Close { connection });
+            self.disconnected(connection, why);
         }
     }
 
@@ -362,7 +167,7 @@ impl Agent {
         if self.is_stopping() {
             return;
         }
-        if self.attempt_is(connection) {
+        if self.session.is_opening(connection) {
             self.answered(connection, message);
             return;
         }
@@ -370,75 +175,60 @@ impl Agent {
             self.io.counters.ignored += 1;
             return;
         }
-        self.heard();
+        self.session.keep_alive(&mut self.io);
         self.command(connection, message);
     }
 
     /// A message in the open session.
     fn command(&mut self, connection: ConnectionId, message: MasterMessage) {
         match message {
+            MasterMessage::Launch { fence, .. }
+            | MasterMessage::Kill { fence, .. }
+            | MasterMessage::KillAloud { fence, .. }
+            | MasterMessage::Forget { fence, .. }
+            | MasterMessage::RemoveVolume { fence, .. }
+            | MasterMessage::SitePlan { fence, .. }
+            | MasterMessage::SitePlanUpdate { fence, .. }
+            | MasterMessage::Dependencies { fence, .. }
+            | MasterMessage::TrashVolume { fence, .. }
+            | MasterMessage::TrashDiverged { fence, .. }
+                if !self.obeys(connection, fence) => {}
             MasterMessage::Welcome { .. } | MasterMessage::Refused(_) => {
                 self.io.counters.ignored += 1;
             }
             MasterMessage::Launch { fence, assignment } => {
                 // Below level 3 the master would answer a refusal with another launch. It handles this one as lost.
-                if self.obeys(connection, fence) && !self.is_shutting_down() {
+                if !self.is_shutting_down() {
                     self.launch_or_defer(fence, assignment);
                 }
             }
             MasterMessage::Kill { fence, task, grace } => {
-                if self.obeys(connection, fence) {
-                    self.kill(fence, &task, grace, Saying::Nothing);
-                }
+                self.kill(fence, &task, grace, Saying::Nothing)
             }
             MasterMessage::KillAloud { fence, task, grace } => {
-                if self.obeys(connection, fence) {
-                    self.kill(fence, &task, grace, Saying::Killing);
-                }
+                self.kill(fence, &task, grace, Saying::Killing)
             }
-            MasterMessage::Forget { fence, task } => {
-                if self.obeys(connection, fence) {
-                    self.forget(fence, &task);
-                }
-            }
+            MasterMessage::Forget { fence, task } => self.forget(fence, &task),
             MasterMessage::UpdateDurable { task, sequence } => {
                 self.update_durable(&task, sequence);
             }
             MasterMessage::Ping => self.answer_ping(connection),
-            MasterMessage::Move { peer } => {
-                if self.session.attempt.is_none() {
-                    self.dial_to(peer);
-                }
-            }
+            MasterMessage::Move { peer } => self.session.dial_to(&mut self.io, peer),
             MasterMessage::ReadFile(read) => self.read_file(connection, read),
             MasterMessage::Words(words) => self.framework_says(words),
             MasterMessage::OpenTunnel(tunnel) => self.io.emit(Output::OpenTunnel(tunnel)),
-            MasterMessage::RemoveVolume { fence, terms } => {
-                if self.obeys(connection, fence) && self.may_destroy(&terms) {
+            MasterMessage::RemoveVolume { terms, .. } => {
+                if self.may_destroy(&terms) {
                     self.io.emit(Output::RemoveVolume { terms });
                 }
             }
-            MasterMessage::SitePlan { fence, plan } => {
-                if self.obeys(connection, fence) {
-                    self.take_site_plan(fence, plan);
-                }
-            }
+            MasterMessage::SitePlan { fence, plan } => self.take_site_plan(fence, plan),
             MasterMessage::SitePlanUpdate { fence, update } => {
-                if self.obeys(connection, fence) {
-                    self.update_site_plan(connection, fence, update);
-                }
+                self.update_site_plan(connection, fence, update)
             }
-            MasterMessage::Dependencies { fence, graph } => {
-                if self.obeys(connection, fence) {
-                    self.store_dependencies(graph);
-                }
-            }
-            MasterMessage::TrashVolume { fence, volume } => {
-                self.trash(connection, fence, volume, Disposal::Removed);
-            }
-            MasterMessage::TrashDiverged { fence, volume } => {
-                self.trash(connection, fence, volume, Disposal::Diverged);
-            }
+            MasterMessage::Dependencies { graph, .. } => self.store_dependencies(graph),
+            MasterMessage::TrashVolume { volume, .. } => self.trash(volume, Disposal::Removed),
+            MasterMessage::TrashDiverged { volume, .. } => self.trash(volume, Disposal::Diverged),
         }
     }
 
@@ -449,12 +239,6 @@ impl Agent {
         self.tell_lent();
         self.report_overrides();
         self.volumes.report_again();
-    }
-
-    /// Restarts the silence timeout. A master pings well within it.
-    fn heard(&mut self) {
-        let deadline = self.io.now + self.by_link(limits::SILENCE, REMOTE_SILENCE);
-        self.io.timers.set(Timer::Silence, deadline);
     }
 
     /// Whether a command's fence is current. Answers `Stale` if it is not.
@@ -476,11 +260,7 @@ impl Agent {
 
     /// A message on the connection that is being opened.
     fn answered(&mut self, connection: ConnectionId, message: MasterMessage) {
-        let greeted = self
-            .session
-            .attempt
-            .as_ref()
-            .is_some_and(|a| a.reported.is_some());
+        let greeted = self.session.sent_hello().is_some();
         match message {
             MasterMessage::Welcome {
                 cluster,
@@ -506,8 +286,7 @@ impl Agent {
             | MasterMessage::Dependencies { .. }
             | MasterMessage::RemoveVolume { .. } => {
                 self.io.counters.ignored += 1;
-                self.io.emit(Output::Close { connection });
-                self.attempt_failed();
+                self.session.abort_attempt(&mut self.io);
             }
         }
     }
@@ -521,30 +300,15 @@ impl Agent {
     ) {
         let foreign = self.store.bound.is_some_and(|(ours, _)| ours != cluster);
         if foreign || !self.obeys(connection, fence) {
-            self.io.emit(Output::Close { connection });
-            self.attempt_failed();
-            return;
+            return self.session.abort_attempt(&mut self.io);
         }
-        let attempt = self.session.attempt.take().expect("a hello was answered");
-        self.io.timers.stop(&Timer::Attempt);
+
         if self.store.bound != Some((cluster, agent)) {
             self.record(Record::Bound { cluster, agent });
         }
         self.record(Record::Fenced(fence));
-        self.session.open = Some(connection);
-        self.session.was_taken_down = false;
-        self.session.holder = Some(attempt.to.clone());
-        self.heard();
-        self.session.failures = 0;
-        self.session.next = 0;
-        self.io.counters.sessions += 1;
-        self.io.emit(Output::Session(SessionChange::Opened {
-            connection,
-            master: attempt.to,
-            cluster,
-            agent,
-        }));
-        let reported = attempt.reported.unwrap_or_default();
+        self.was_taken_down = false;
+        let reported = self.session.opened(&mut self.io, cluster, agent).updates;
         self.tell_room();
         self.tell_lent();
         self.report_overrides();
@@ -554,8 +318,10 @@ impl Agent {
 
     fn refused(&mut self, connection: ConnectionId, refusal: SessionRefusal) {
         self.io.emit(Output::Close { connection });
-        let attempt = self.session.attempt.as_ref();
-        let reported_dead = attempt.is_some_and(|attempt| attempt.reported_dead);
+        let reported_dead = self
+            .session
+            .sent_hello()
+            .is_some_and(|it| it.has_dead_tasks);
         match &refusal {
             // The next hello reports that those tasks have ended.
             SessionRefusal::ResourcesShrunk(_) if reported_dead => self.shed_dormant(),
@@ -569,22 +335,22 @@ impl Agent {
             | SessionRefusal::ResourcesShrunk(_)
             | SessionRefusal::Invalid(_) => self.io.emit(Output::Fatal(refusal)),
             SessionRefusal::Gone(_) => {
-                self.gone = Some(refusal.clone());
+                self.session.mark_gone(refusal.clone());
                 self.end_all(refusal);
             }
             SessionRefusal::MachineDown => {
-                self.session.was_taken_down = true;
+                self.was_taken_down = true;
                 self.end_all(refusal);
             }
         }
-        self.attempt_failed();
+        self.session.attempt_failed(&mut self.io);
     }
 
     /// Treats an eviction like being marked gone, once the keeper has reported which tasks run.
     pub(crate) fn leave_if_evicted(&mut self) {
-        if self.evicted && self.gone.is_none() && self.keeper != Keeper::Unheard {
+        if self.evicted && self.session.gone().is_none() && self.keeper != Keeper::Unheard {
             let refusal = SessionRefusal::Invalid(Arc::from("its node was evicted"));
-            self.gone = Some(refusal.clone());
+            self.session.mark_gone(refusal.clone());
             self.end_all(refusal);
         }
     }
@@ -620,53 +386,23 @@ impl Agent {
         true
     }
 
-    fn trash(
-        &mut self,
-        connection: ConnectionId,
-        fence: Fence,
-        volume: Box<OwnedVolume>,
-        disposal: Disposal,
-    ) {
-        if self.obeys(connection, fence) && self.may_destroy(&volume.terms) {
-            self.io.emit(Output::TrashVolume(volume, disposal));
-        }
-    }
-
-    /// Confirms a move to the trash. Without a session, the next one repeats the request.
-    pub(crate) fn volume_trashed(&mut self, volume: VolumeKey) {
-        if let Some(connection) = self.session.open() {
-            self.io
-                .send(connection, AgentMessage::VolumeTrashed(volume));
-        }
-    }
-
     fn read_file(&mut self, connection: ConnectionId, mut read: FileRead) {
         let known = matches!(&*read.file, "stdout" | "stderr");
-        let problem = if !known {
-            Some(FileError::NoSuchFile(Arc::clone(&read.file)))
-        } else if self.reads >= limits::READS {
-            Some(FileError::Unreadable(Arc::from(
-                "too many files are being read on this agent",
-            )))
-        } else {
-            None
-        };
-        if let Some(problem) = problem {
-            self.io.send(
-                connection,
-                AgentMessage::FilePiece {
-                    request: read.request,
-                    piece: Err(problem),
-                },
-            );
-            return;
+        if !known || self.reads >= limits::READS {
+            let problem = match known {
+                true => {
+                    FileError::Unreadable(Arc::from("too many files are being read on this agent"))
+                }
+                false => FileError::NoSuchFile(Arc::clone(&read.file)),
+            };
+            let (request, piece) = (read.request, Err(problem));
+            return self
+                .io
+                .send(connection, AgentMessage::FilePiece { request, piece });
         }
         let bound = u32::try_from(words::FILE_PIECE_BYTES).expect("a piece is small");
         read.length = read.length.min(bound);
-        let complete = self
-            .store
-            .get(&read.task)
-            .is_none_or(|standing| standing.is_ended());
+        let complete = self.store.live(&read.task).is_none();
         self.reads += 1;
         self.io.emit(Output::ReadFile {
             connection,
@@ -681,14 +417,17 @@ impl Agent {
         request: u64,
         piece: Result<FilePiece, FileError>,
     ) {
-        assert!(
-            self.reads > 0,
-            "agent: a file was read that nobody asked for"
-        );
+        assert!(self.reads > 0, "agent: unrequested file read");
         self.reads -= 1;
         if self.session.open() == Some(connection) {
             self.io
                 .send(connection, AgentMessage::FilePiece { request, piece });
+        }
+    }
+
+    fn trash(&mut self, volume: Box<OwnedVolume>, disposal: Disposal) {
+        if self.may_destroy(&volume.terms) {
+            self.io.emit(Output::TrashVolume(volume, disposal));
         }
     }
 }

@@ -330,7 +330,7 @@ impl Agent {
     fn interrupted(&self) -> impl Iterator<Item = &Vec<Arc<Assignment>>> {
         let is_cut = !self.is_connected()
             && self.interim.not_before <= self.io.now
-            && self.gone.is_none()
+            && self.session.gone().is_none()
             && !self.evicted;
         let all = self
             .definitions()
