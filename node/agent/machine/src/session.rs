@@ -162,7 +162,7 @@ impl Session {
 
     /// Schedules the next attempt after a failure: at once within a round of all masters, and with backoff between
     /// rounds.
-    pub fn back_off(&mut self, io: &mut Io) {
+    fn back_off(&mut self, io: &mut Io) {
         if self.open.is_some() || self.gone.is_some() {
             return;
         }

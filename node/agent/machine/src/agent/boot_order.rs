@@ -10,11 +10,11 @@ use shoal_api::{Instant, Reason, Source, TaskKey, TaskState};
 use shoal_site::State;
 
 use crate::agent::lifecycle::Stage;
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, BootId};
 use crate::io::{Start, Timer};
 use crate::limits;
+use crate::status::Minted;
 
 /// The dependents that were on this agent before the reboot, and have not started since.
 #[derive(Debug)]

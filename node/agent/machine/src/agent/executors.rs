@@ -18,13 +18,13 @@ use shoal_api::{
 
 use crate::agent::groups::Missing;
 use crate::agent::lifecycle::{Runtime, Saying, Stage};
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Ticket};
 use crate::io::{
     ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Output, RequestNumber, Timer,
 };
 use crate::limits;
+use crate::status::Minted;
 
 /// An executor that has not ended.
 #[derive(Clone, Debug, Default)]
@@ -118,7 +118,6 @@ impl Agent {
     ) {
         let key = assignment.key.clone();
         if let Some(minted) = refusal {
-            self.io.counters.refused += 1;
             self.turn_away(fence, &key, minted);
             self.end_group(&assignment);
             return;

@@ -10,9 +10,9 @@ use shoal_api::{LaunchIndex, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Saying, Stage};
-use crate::agent::updates::Minted;
 use crate::io::Timer;
 use crate::limits;
+use crate::status::Minted;
 
 /// The tasks of a group that have not arrived.
 #[derive(Clone, Copy, Debug)]

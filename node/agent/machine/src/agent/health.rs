@@ -10,11 +10,11 @@ use shoal_api::{Instant, Reason, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Runtime, Saying, Stage};
-use crate::agent::updates::Minted;
 use crate::checkpoint::Record;
 use crate::image::HealthTiming;
 use crate::io::{Output, Timer};
 use crate::limits;
+use crate::status::Minted;
 
 /// What the checks of a running task are at.
 #[derive(Clone, Debug)]

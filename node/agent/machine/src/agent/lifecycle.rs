@@ -1,6 +1,6 @@
 //! Tasks as processes: launching, observing and killing them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,12 +15,11 @@ use crate::agent::health::Watch;
 use crate::agent::offline::restart::{Held, Tries};
 use crate::agent::post_start::PostStart;
 use crate::agent::pre_stop::PreStop;
-use crate::agent::updates::{Flight, Minted};
 use crate::agent::{Agent, TaskView};
 use crate::checkpoint::{Record, Standing, Ticket};
 use crate::io::{End, Failure, KeeperTask, Output, Process, Signal, Spawn, Start, Timer};
 use crate::limits;
-use crate::status::exit_message;
+use crate::status::{Minted, exit_message};
 
 /// The state of a task that is not checkpointed.
 #[derive(Clone, Debug)]
@@ -32,9 +31,7 @@ pub(crate) struct Runtime {
     pub post_start: Option<PostStart>,
     /// It runs and is looked at.
     pub watch: Option<Watch>,
-    /// Updates minted in this life that may not be on disk: sequence and ticket, in order.
-    pub unwritten: VecDeque<(u64, Ticket)>,
-    pub flight: Option<Flight>,
+
     /// See [`StoredTask::is_hosted`].
     pub hosted: bool,
     /// The container networks that it has joined.
@@ -137,8 +134,7 @@ impl Runtime {
             kill: None,
             post_start: None,
             watch: None,
-            unwritten: VecDeque::new(),
-            flight: None,
+
             hosted: false,
             networks: Vec::new(),
             advice: None,
@@ -154,12 +150,11 @@ impl Agent {
     /// Launches or rejects a task. The fence has been checked.
     pub(crate) fn launch(&mut self, fence: Fence, assignment: Arc<Assignment>) {
         let key = assignment.key.clone();
-        if self.store.tasks.contains_key(&key) || self.tombstones.contains_key(&key) {
+        if self.store.tasks.contains_key(&key) || self.status.has_tombstone(&key) {
             self.io.counters.ignored += 1;
             return;
         }
         if let Some(refusal) = self.no_room() {
-            self.io.counters.refused += 1;
             self.turn_away(fence, &key, refusal);
             self.lacks(&assignment);
             return;
@@ -747,7 +742,7 @@ impl Agent {
 
     /// Removes a task that has ended. The fence has been checked.
     pub(crate) fn forget(&mut self, fence: Fence, task: &TaskKey) {
-        self.drop_tombstone(task);
+        self.status.drop_tombstone(&mut self.io, task);
         let Some(standing) = self.store.get(task) else {
             return;
         };
@@ -762,8 +757,13 @@ impl Agent {
             fence,
             task: task.clone(),
         });
+        self.discard(task);
+    }
+
+    /// Removes a task that is leaving the store from the other parts, and from the keeper.
+    pub(crate) fn discard(&mut self, task: &TaskKey) {
         self.runtime.remove(task);
-        self.io.timers.stop(&Timer::Resend(task.clone()));
+        self.status.remove(&mut self.io, task);
         self.io.emit(Output::Forget { task: task.clone() });
     }
 }

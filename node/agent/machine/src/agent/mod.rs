@@ -44,13 +44,13 @@ use crate::agent::offline::site_plan::PlanFeed;
 use crate::agent::offline::volumes::VolumeGate;
 use crate::agent::shutdown::Shutdown;
 use crate::agent::stop_order::StopOrder;
-use crate::agent::updates::Tombstone;
 use crate::checkpoint::{Excess, Record, Ticket};
 use crate::config::{Config, Recovered};
 use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, KeeperEvent, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
 use crate::session::Session;
+use crate::status::StatusUpdates;
 use crate::store::Store;
 
 pub use health::explains_checks;
@@ -66,7 +66,7 @@ pub struct Agent {
     config: Config,
     io: Io,
     clock: Clock,
-    update_dice: Dice,
+    status: StatusUpdates,
 
     run_dice: Dice,
     store: Store,
@@ -74,7 +74,7 @@ pub struct Agent {
     running: usize,
     runtime: BTreeMap<TaskKey, Runtime>,
     executors: Executors,
-    tombstones: BTreeMap<TaskKey, Tombstone>,
+
     forgotten: VecDeque<TaskView>,
     session: Session,
     keeper: Keeper,
@@ -140,7 +140,7 @@ impl Agent {
         Agent {
             io: Io::new(now),
             clock: Clock::new(now, store.last_time()),
-            update_dice: dice.child("update"),
+            status: StatusUpdates::new(dice.child("update"), config.plants),
 
             lanes: Lanes::recovered(now, &store, dice.child("lanes"), config.plants),
             run_dice: dice.child("run"),
@@ -159,7 +159,7 @@ impl Agent {
             running,
             runtime,
             executors,
-            tombstones: BTreeMap::new(),
+
             forgotten: VecDeque::new(),
             session: Session::new(&config, dice.child("dial")),
             keeper: Keeper::Unheard,
@@ -284,6 +284,7 @@ impl Agent {
             self.step_site(shoal_site::Input::Restarting { back_within });
         }
         self.stopping = true;
+        self.status.pause(&mut self.io);
         self.session.leave(&mut self.io, restarting);
     }
 
@@ -456,8 +457,8 @@ impl Agent {
             return;
         }
         self.advance_process(task);
-        self.send_head(task);
-        self.send_tombstone(task);
+        self.status.flush(&self.store, &mut self.io, task);
+        self.status.send_tombstone(&self.store, &mut self.io, task);
         self.settle_run(task);
         self.settle_lane_task(task);
     }
@@ -474,7 +475,7 @@ impl Agent {
                 Timer::Dial => self.session.dial(&mut self.io),
                 Timer::Attempt => self.session.abort_attempt(&mut self.io),
                 Timer::Silence => self.abandon_session("the master did not respond in time"),
-                Timer::Resend(task) => self.resend(&task),
+                Timer::Resend(task) => self.status.resend(&self.store, &mut self.io, &task),
                 Timer::Kill(task) => self.kill_due(&task),
                 Timer::PreStop(task) => self.advance_process(&task),
                 Timer::Check(task, kind) => self.check_due(&task, kind),

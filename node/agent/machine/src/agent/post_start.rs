@@ -9,8 +9,8 @@ use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Kill, Stage};
-use crate::agent::updates::Minted;
 use crate::io::Output;
+use crate::status::Minted;
 
 /// The hooks of a process, until they have succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -8,9 +8,9 @@ use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Saying, Stage};
-use crate::agent::updates::Minted;
 use crate::checkpoint::Excess;
 use crate::io::End;
+use crate::status::Minted;
 
 impl Agent {
     /// Kills a task that exceeds its allocation. It gets no grace period, during which the violation would continue.

@@ -12,12 +12,11 @@ use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
     limits as words,
 };
-use shoal_lanes::worker::is_lane_task;
 
 use crate::agent::lifecycle::Saying;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
-use crate::io::{ConnectionId, Output, SessionChange, Timer};
+use crate::io::{ConnectionId, Output, SessionChange};
 use crate::limits;
 use crate::session::SentHello;
 
@@ -57,17 +56,12 @@ impl Agent {
     }
 
     /// The task reports of a hello, and the highest pending update of each task that they include.
-    fn report(&mut self) -> (Vec<TaskReport>, Vec<(TaskKey, u64)>) {
-        let keys: Vec<TaskKey> = self.store.tasks.keys().cloned().collect();
-        let mut tasks = Vec::with_capacity(keys.len());
+    fn report(&self) -> (Vec<TaskReport>, Vec<(TaskKey, u64)>) {
+        let mut tasks = Vec::with_capacity(self.store.tasks.len());
         let mut reported = Vec::new();
         let mut raw_bytes = 0;
-        for key in keys {
-            let written = self.written_sequence(&key);
-            let standing = &self.store[&key];
-            if standing.spec().local_run().is_some() || is_lane_task(&key) || key.is_interim() {
-                continue;
-            }
+        for (key, standing) in self.store.tasks.iter().filter(|(_, it)| !it.is_local()) {
+            let written = self.status.written_sequence(&self.store, key);
             let mut updates = Vec::new();
             for update in standing.pending.iter().filter(|u| u.sequence <= written) {
                 // Updates from executors can be large. The rest are sent individually after the welcome.
@@ -92,10 +86,10 @@ impl Agent {
             let latest = latest.or(standing.durable.as_ref());
             let state = latest.map_or(TaskState::Staging, |latest| latest.state);
             if let Some(last) = updates.last() {
-                reported.push((key, last.sequence));
+                reported.push((key.clone(), last.sequence));
             } else {
                 // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
-                let is_overridden = self.override_for(&key).is_some();
+                let is_overridden = self.override_for(key).is_some();
                 let last = standing.durable.iter();
                 updates.extend(
                     last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)))
@@ -150,9 +144,7 @@ impl Agent {
     fn session_closed(&mut self, why: &str) {
         self.session.closed(&mut self.io, why);
         self.interim.session_closed(self.io.now);
-        while let Some((task, _)) = self.tombstones.pop_first() {
-            self.io.timers.stop(&Timer::Resend(task));
-        }
+        self.status.pause(&mut self.io);
     }
 
     /// Closes the open session, and dials another master.
@@ -313,7 +305,8 @@ impl Agent {
         self.tell_lent();
         self.report_overrides();
         self.subscribe_to_plan(connection);
-        self.send_all(&reported);
+        self.status
+            .resume(&self.store, &mut self.io, connection, &reported);
     }
 
     fn refused(&mut self, connection: ConnectionId, refusal: SessionRefusal) {

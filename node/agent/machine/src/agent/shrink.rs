@@ -10,7 +10,7 @@ use shoal_api::{Reason, Resources, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Saying, Stage};
-use crate::agent::updates::Minted;
+use crate::status::Minted;
 
 impl Agent {
     /// Whether the tasks that have not ended hold more than the agent has.

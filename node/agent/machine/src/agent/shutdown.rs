@@ -13,11 +13,11 @@ use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::lifecycle::{Kill, Stage};
 use crate::agent::stop_order::StopOrder;
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::Timer;
 use crate::limits;
+use crate::status::Minted;
 
 /// The phase of a shutdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -136,9 +136,10 @@ impl Agent {
             self.shutdown = Some(Shutdown::Reporting);
             self.io.schedule(Timer::Shutdown, limits::SHUTDOWN_REPORT);
         }
-        let is_unconfirmed =
-            || self.is_connected() && self.runtime.values().any(|own| own.flight.is_some());
-        if self.shutdown == Some(Shutdown::Reporting) && self.store.is_synced() && !is_unconfirmed()
+
+        if self.shutdown == Some(Shutdown::Reporting)
+            && self.store.is_synced()
+            && !self.status.has_unconfirmed()
         {
             self.shutdown = Some(Shutdown::Done);
             self.io.timers.stop(&Timer::Shutdown);

@@ -17,6 +17,7 @@ use shoal_api::{
     AgentId, Amount, ClusterId, ContainerId, Fence, Reason, Resources, Source, StatusUpdate,
     TaskKey, TaskSpec, TaskState, Timestamp, UpdateId,
 };
+use shoal_lanes::worker::is_lane_task;
 
 use crate::checkpoint::{BootId, Record};
 use crate::limits;
@@ -233,6 +234,12 @@ impl Standing {
         };
         let grace = requested.or(self.spec().kill_grace);
         grace.unwrap_or(default).min(limits::KILL_GRACE_MAX)
+    }
+
+    /// Whether the agent launched it itself. Its updates are never sent; a job's run is reported through its pin.
+    pub fn is_local(&self) -> bool {
+        let key = &self.assignment.key;
+        self.spec().local_run().is_some() || is_lane_task(key) || key.is_interim()
     }
 }
 

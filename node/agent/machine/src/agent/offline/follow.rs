@@ -15,11 +15,11 @@ use shoal_site::overrides::Followed;
 use shoal_site::volumes::Access;
 
 use crate::agent::lifecycle::{Kill, Stage};
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Ticket};
 use crate::io::{Output, OverrideOutput, Spawn, Start, Timer};
 use crate::limits;
+use crate::status::Minted;
 
 /// The state of a task with a [`Fallback`]. None of it is checkpointed.
 #[derive(Clone, Debug, Default)]

@@ -203,7 +203,7 @@ impl Agent {
                 self.stop_interim(&task);
             }
             let standing = &self.store[&task];
-            if standing.is_ended() && standing.next_sequence() == self.written_sequence(&task) + 1 {
+            if standing.is_ended() && self.status.is_written(&self.store, &task) {
                 self.interim.tasks.remove(&task);
                 self.interim.not_before = self.io.now + limits::INTERIM_AFTER;
                 self.forget(self.store.fence, &task);

@@ -23,12 +23,12 @@ use shoal_api::{
 use crate::agent::lifecycle::{Runtime, Saying, Stage};
 use crate::agent::offline::job_downloads::Download;
 use crate::agent::offline::site_jobs::Holding;
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, TaskView};
 use crate::checkpoint::{Book, Record, Standing};
-use crate::io::{Output, Timer};
+use crate::io::Timer;
 use crate::limits;
 use crate::offline::turn::Grant;
+use crate::status::Minted;
 
 /// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
 const OWN_LAUNCH: u64 = 1 << 63;
@@ -457,7 +457,7 @@ impl Agent {
             .max(run.due)
             .min(self.clock.best(self.io.now));
         let started = began(standing).map(|time| corrected(time).max(run.due).min(ended));
-        if !end.state.is_terminal() || self.written_sequence(task) < end.sequence {
+        if !end.state.is_terminal() || !self.status.is_written(&self.store, task) {
             return;
         }
         let pin = &run.pin;
@@ -497,8 +497,7 @@ impl Agent {
         self.remember(view);
         self.pins.runs.remove(pin);
         self.tell(pin, report, ended);
-        self.runtime.remove(task);
-        self.io.emit(Output::Forget { task: task.clone() });
+        self.discard(task);
         match is_given_up {
             true => self.end_pin(pin),
             false => self.look_at_job(pin),

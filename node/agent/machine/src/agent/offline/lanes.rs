@@ -12,10 +12,10 @@ use shoal_lanes::message::{Fate, Outcome};
 use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
 
 use crate::agent::lifecycle::Saying;
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing, Ticket};
 use crate::io::{Output, Timer};
+use crate::status::Minted;
 
 /// The lanes of an agent.
 #[derive(Debug)]
@@ -111,7 +111,7 @@ impl Agent {
         if !is_lane_task(task) {
             return;
         }
-        let written = self.written_sequence(task);
+
         let Some(standing) = self.store.get(task) else {
             return;
         };
@@ -121,7 +121,7 @@ impl Agent {
             }
             return;
         };
-        let is_written = written + 1 == standing.next_sequence();
+        let is_written = self.status.is_written(&self.store, task);
         // After a crash, the agent would start a task whose launch is on disk and whose end is not.
         if is_written || outcome.fate() != Fate::NotStarted {
             self.lanes.worker.ended(self.io.now, task, outcome);
@@ -129,8 +129,7 @@ impl Agent {
         if is_written && self.lanes.acknowledged.remove(task) {
             // Not `Agent::forget`: lane tasks would displace all others from the list of completed tasks.
             let (fence, task) = (self.store.fence, task.clone());
-            self.runtime.remove(&task);
-            self.io.emit(Output::Forget { task: task.clone() });
+            self.discard(&task);
             self.record(Record::Forgotten { fence, task });
         }
     }

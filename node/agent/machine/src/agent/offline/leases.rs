@@ -16,11 +16,11 @@ use shoal_site::limits::{LEASE_ANSWER, LEASE_GRACE, LEASE_MEMBERS, LEASE_RENEWAL
 use shoal_site::{MemberState, Plan, ProcessView, State};
 
 use crate::agent::lifecycle::{Kill, Stage};
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Ticket};
 use crate::config::Config;
 use crate::io::{Failure, Output, Process, Start, Timer};
+use crate::status::Minted;
 
 /// The lease machine, and the tasks that depend on it.
 #[derive(Debug)]

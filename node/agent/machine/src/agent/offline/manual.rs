@@ -7,8 +7,8 @@ use shoal_api::{Plant, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::agent::lifecycle::{Kill, Stage};
-use crate::agent::updates::Minted;
 use crate::io::{Manual, Timer};
+use crate::status::Minted;
 
 const PAUSED: &str = "the task is stopped while its volumes are restored";
 

@@ -14,10 +14,10 @@ use shoal_api::standing::{Finished, PROCESS_EXITED, RestartPolicy};
 use shoal_api::{Instant, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::lifecycle::{Kill, Saying, Stage};
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::io::{Output, Start, Timer};
 use crate::limits;
+use crate::status::Minted;
 
 const SIDECAR_DOWN: &str = "the sidecar is restarting";
 

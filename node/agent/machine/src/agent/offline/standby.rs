@@ -9,9 +9,9 @@ use std::sync::Arc;
 use shoal_api::{Reason, Source, TaskKey, TaskState};
 
 use crate::agent::lifecycle::{Kill, Stage};
-use crate::agent::updates::Minted;
 use crate::agent::{Agent, Keeper};
 use crate::io::{Output, Process, Start, Timer};
+use crate::status::Minted;
 
 const STOOD_DOWN: &str = "the service has enough healthy processes";
 
