@@ -13,6 +13,7 @@
 
 mod agent;
 mod checkpoint;
+mod checks;
 mod config;
 pub mod image;
 mod io;
@@ -21,9 +22,11 @@ mod offline;
 mod session;
 mod status;
 mod store;
+mod tasks;
 
-pub use agent::{Agent, AgentView, TaskView, explains_checks};
+pub use agent::{Agent, AgentView, TaskView};
 pub use checkpoint::{BootId, Record, RecordError, Ticket, frames};
+pub use checks::explains_checks;
 pub use config::{Config, Recovered, Share};
 pub use io::{
     ConnectionId, Counters, End, ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest,

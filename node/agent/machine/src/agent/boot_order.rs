@@ -9,12 +9,12 @@ use shoal_api::dependencies::{DEPENDENCY_WAIT, Edge};
 use shoal_api::{Instant, Reason, Source, TaskKey, TaskState};
 use shoal_site::State;
 
-use crate::agent::lifecycle::Stage;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, BootId};
 use crate::io::{Start, Timer};
 use crate::limits;
 use crate::status::Minted;
+use crate::tasks::Stage;
 
 /// The dependents that were on this agent before the reboot, and have not started since.
 #[derive(Debug)]
@@ -65,7 +65,11 @@ impl Agent {
             .entry(task.clone())
             .or_insert((service, start));
         let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp());
-        self.hold_down(task, end.saying("the task was waiting for a dependency"));
+        self.tasks.hold_down(
+            &mut self.io,
+            task,
+            end.saying("the task was waiting for a dependency"),
+        );
         true
     }
 
@@ -106,12 +110,8 @@ impl Agent {
                 self.report_boot_wait(&task, "starting after the wait for its dependencies");
             }
             self.boot_order.services.remove(&service);
-            self.release(&task);
-            let runtime = self
-                .runtime
-                .get_mut(&task)
-                .expect("each task has a runtime");
-            runtime.stage = Stage::Asked;
+            self.tasks.release(&mut self.io, &task);
+            self.tasks[&task].stage = Stage::Asked;
             self.spawn(&task, start);
         }
         self.io
@@ -121,11 +121,7 @@ impl Agent {
 
     /// Returns whether a kill, an override or a shutdown has taken over a held task.
     fn cancel_boot_wait(&mut self, task: &TaskKey) -> bool {
-        let is_held = self
-            .runtime
-            .get(task)
-            .is_some_and(|it| it.stage == Stage::Down)
-            && !self.store[task].is_killed();
+        let is_held = self.tasks.is_in(task, Stage::Down) && !self.store[task].is_killed();
         if is_held && !self.is_shutting_down() {
             return self.is_parked(task);
         }
@@ -190,7 +186,7 @@ impl Agent {
     }
 
     fn task_progress(&self, task: &TaskKey) -> Option<Progress> {
-        let runtime = &self.runtime[task];
+        let runtime = &self.tasks[task];
         let is_healthy = self.store[task].is_healthy();
         match runtime.stage {
             Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),

@@ -17,14 +17,14 @@ use shoal_api::{
 };
 
 use crate::agent::groups::Missing;
-use crate::agent::lifecycle::{Runtime, Saying, Stage};
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, Record, Ticket};
+use crate::checkpoint::{Book, Ticket};
 use crate::io::{
     ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Output, RequestNumber, Timer,
 };
 use crate::limits;
 use crate::status::Minted;
+use crate::tasks::{Saying, Stage};
 
 /// An executor that has not ended.
 #[derive(Clone, Debug, Default)]
@@ -123,20 +123,10 @@ impl Agent {
             return;
         }
         self.executors.add(&key, &assignment);
-        let wanted = assignment.spec.resources.taken();
-        let container = assignment.container();
-        let launched = self.record(Record::Launched {
-            fence,
-            assignment: Arc::clone(&assignment),
-            container,
-        });
-        self.runtime.insert(key.clone(), Runtime::hosted(launched));
-        self.io.counters.launched += 1;
-        self.running += 1;
-        self.allocated
-            .add(&wanted)
-            .expect("what fits does not overlap");
-        self.store.wait_for(launched, &key);
+        self.tasks
+            .insert(&mut self.store, &mut self.io, fence, &assignment);
+        self.tasks.allocate(&mut self.io, &assignment.spec);
+        self.store.wait_for(self.tasks[&key].launched, &key);
         self.hold(&key);
     }
 
@@ -163,8 +153,7 @@ impl Agent {
     /// Updates the limits of a task's executor, if that is running.
     fn hold(&mut self, task: &TaskKey) {
         let executor = self.store[task].assignment.process();
-        let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
-        if self.runtime.get(&executor).is_some_and(runs) {
+        if self.tasks.is_in(&executor, Stage::Running) {
             let (resources, limits) = (self.holds(&executor), self.limits(&executor));
             self.io.emit(Output::Hold {
                 executor,
@@ -193,7 +182,7 @@ impl Agent {
 
     /// Delivers a hosted task's launch or kill once it is on disk.
     pub(crate) fn advance_hosted(&mut self, task: &TaskKey) {
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        let runtime = &mut self.tasks[task];
         let killed = runtime
             .kill
             .filter(|kill| self.store.is_written(kill.recorded));
@@ -242,7 +231,7 @@ impl Agent {
         let Some(stream) = stream else {
             return;
         };
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        let runtime = &mut self.tasks[task];
         if let Some(kill) = &mut runtime.kill {
             kill.asked = true;
         }
@@ -262,14 +251,16 @@ impl Agent {
             return;
         };
         let Some(group) = assignment.spec.host().and_then(|host| host.group) else {
-            self.delivered(task);
+            self.tasks[task].stage = Stage::Running;
             self.tell_executor(stream, ExecutorEvent::Launch(assignment));
             return;
         };
         let tasks = self.members(&host, Some(group));
-        let waits = |task: &TaskKey| self.runtime[task].stage == Stage::Asked;
+        let waits = |task: &TaskKey| self.tasks[task].stage == Stage::Asked;
         if tasks.len() == group.tasks as usize && tasks.iter().all(waits) {
-            tasks.iter().for_each(|task| self.delivered(task));
+            tasks
+                .iter()
+                .for_each(|task| self.tasks[task].stage = Stage::Running);
             let assignment = |task: &TaskKey| Arc::clone(&self.store[task].assignment);
             let event = ExecutorEvent::LaunchGroup {
                 own: assignment(&host),
@@ -279,11 +270,6 @@ impl Agent {
         }
     }
 
-    fn delivered(&mut self, task: &TaskKey) {
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        runtime.stage = Stage::Running;
-    }
-
     /// Marks the recovered tasks of an executor that is about to start as undelivered.
     pub(crate) fn begin_executor(&mut self, executor: &TaskKey) {
         let Some(own) = self.executors.all.get_mut(executor) else {
@@ -291,7 +277,7 @@ impl Agent {
         };
         own.inherited = false;
         for task in own.tasks.values() {
-            let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+            let runtime = &mut self.tasks[task];
             if runtime.hosted && runtime.stage == Stage::Recovered {
                 runtime.stage = Stage::Asked;
             }
@@ -459,7 +445,7 @@ impl Agent {
             return;
         };
         // Partition first, because delivering one task marks its whole group as delivered.
-        let is_new = |task: &TaskKey| self.runtime[task].stage == Stage::Asked;
+        let is_new = |task: &TaskKey| self.tasks[task].stage == Stage::Asked;
         let (new, told): (Vec<TaskKey>, Vec<TaskKey>) =
             own.tasks.values().cloned().partition(is_new);
         for task in told {
@@ -472,7 +458,7 @@ impl Agent {
 
     /// Reconciles a delivered task with an executor that has resubscribed.
     fn resume(&mut self, task: &TaskKey, known: &BTreeSet<TaskId>) {
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        let runtime = &mut self.tasks[task];
         match runtime.stage {
             Stage::Recovered | Stage::Running => {
                 runtime.stage = Stage::Running;
@@ -497,7 +483,7 @@ impl Agent {
     /// Repeats a kill that is on disk, including a recovered one.
     fn kill_again(&mut self, task: &TaskKey) {
         let standing = self.store[task].kill;
-        let kill = self.runtime[task].kill;
+        let kill = self.tasks[task].kill;
         if kill.is_none_or(|kill| self.store.is_written(kill.recorded)) && standing.is_some() {
             self.pass_kill_on(task, kill.and_then(|kill| kill.given));
         }
@@ -539,8 +525,7 @@ impl Agent {
         let minted = Minted::of(update.state, source, at)
             .saying(&update.message)
             .known_as(update.id);
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        runtime.stage = Stage::Running;
+        self.tasks[task].stage = Stage::Running;
         match update.state.is_terminal() {
             true => self.end(task, minted),
             false => {
@@ -592,7 +577,7 @@ impl Agent {
         }
         let minted = end.of_executor(own.fault, self.timestamp());
         for task in own.tasks.values() {
-            let undelivered = self.runtime[task].stage == Stage::Asked;
+            let undelivered = self.tasks[task].stage == Stage::Asked;
             if undelivered && self.store[task].is_killed() {
                 self.end_unlaunched(task);
             } else {

@@ -9,10 +9,10 @@ use shoal_api::task::{Assignment, Exit};
 use shoal_api::{LaunchIndex, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
-use crate::agent::lifecycle::{Saying, Stage};
 use crate::io::Timer;
 use crate::limits;
 use crate::status::Minted;
+use crate::tasks::{Saying, Stage};
 
 /// The tasks of a group that have not arrived.
 #[derive(Clone, Copy, Debug)]
@@ -88,8 +88,7 @@ impl Agent {
 
     /// Starts or recovers a default executor.
     pub(crate) fn stand_in(&mut self, executor: &TaskKey) {
-        let runtime = self.runtime.get_mut(executor);
-        runtime.expect("each task has a runtime").stage = Stage::Running;
+        self.tasks[executor].stage = Stage::Running;
         self.say_running(executor, self.timestamp());
         self.expect_group(executor);
         if self.store[executor].is_killed() {

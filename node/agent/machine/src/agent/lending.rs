@@ -12,10 +12,10 @@ use shoal_api::session::AgentMessage;
 use shoal_api::{Amount, Instant, LaunchIndex, Resource, Resources, TaskKey, Value};
 
 use crate::agent::Agent;
-use crate::agent::lifecycle::{Saying, Stage};
 use crate::checkpoint::Record;
 use crate::io::Use;
 use crate::limits;
+use crate::tasks::{Saying, Stage};
 
 /// CPUs and MB of memory, in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -227,7 +227,7 @@ impl Agent {
                 continue;
             }
             missing = missing.less(*held);
-            let runtime = &self.runtime[task];
+            let runtime = &self.tasks[task];
             // A task that has not started is preempted after a later sample.
             if runtime.stage != Stage::Running || runtime.kill.is_some() {
                 continue;

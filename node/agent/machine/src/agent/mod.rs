@@ -1,39 +1,33 @@
 //! [`Agent`] dispatches each input to the parts that own the state. Its submodules hold the steps that span several
 //! parts.
 
-mod advice;
 mod boot_order;
 mod executors;
 mod groups;
 mod health;
 mod lending;
 mod lifecycle;
-mod networks;
 mod offline;
 mod post_start;
-mod pre_stop;
-mod quota;
+mod recovery;
 mod session;
-mod shrink;
 mod shutdown;
 mod sidecars;
 mod stop_order;
 mod updates;
-mod usage;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::session::{AgentMessage, SessionRefusal};
+use shoal_api::session::AgentMessage;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
 use crate::agent::boot_order::BootOrder;
 use crate::agent::executors::Executors;
 use crate::agent::lending::Lending;
-use crate::agent::lifecycle::Runtime;
 use crate::agent::offline::follow::Follower;
 use crate::agent::offline::interim::Interim;
 use crate::agent::offline::jobs::Pins;
@@ -45,15 +39,16 @@ use crate::agent::offline::volumes::VolumeGate;
 use crate::agent::shutdown::Shutdown;
 use crate::agent::stop_order::StopOrder;
 use crate::checkpoint::{Excess, Record, Ticket};
+use crate::checks::Checks;
 use crate::config::{Config, Recovered};
-use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, KeeperEvent, Output, Timer};
+use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
 use crate::session::Session;
 use crate::status::StatusUpdates;
 use crate::store::Store;
+use crate::tasks::{Stage, Tasks};
 
-pub use health::explains_checks;
 pub use view::{AgentView, TaskView};
 
 /// The state machine of one agent.
@@ -70,9 +65,8 @@ pub struct Agent {
 
     run_dice: Dice,
     store: Store,
-    allocated: Resources,
-    running: usize,
-    runtime: BTreeMap<TaskKey, Runtime>,
+    tasks: Tasks,
+    checks: Checks,
     executors: Executors,
 
     forgotten: VecDeque<TaskView>,
@@ -128,13 +122,6 @@ impl Agent {
     /// Recovers an agent from its checkpoint log. It dials no master before [`KeeperEvent::Listed`].
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
         let store = Store::recovered(&config, &recovered.records);
-        let allocated = store.allocated();
-        let runtime = store
-            .tasks
-            .iter()
-            .map(|(key, standing)| (key.clone(), Runtime::recovered(standing)))
-            .collect();
-        let running = store.tasks.values().filter(|s| !s.is_ended()).count();
         let dice = Dice::new(config.seed);
         let (executors, pins) = (Executors::recovered(&store), Pins::recovered(&store));
         Agent {
@@ -154,10 +141,9 @@ impl Agent {
             exclusive: Exclusive::recovered(now, &config, &store),
             boot_order: BootOrder::recovered(&store, config.boot),
             stop_order: Default::default(),
+            tasks: Tasks::recovered(&store),
+            checks: Checks::default(),
             store,
-            allocated,
-            running,
-            runtime,
             executors,
 
             forgotten: VecDeque::new(),
@@ -223,17 +209,23 @@ impl Agent {
                 self.exceeded(&task, Excess::Disk(quota), why);
             }
             Input::PortTaken { task, port, why } => self.exceeded(&task, Excess::Port(port), why),
-            Input::Advice { task, text } => self.advise(&task, text),
-            Input::Joined { task, networks } => self.joined(&task, networks),
-            Input::Used { task, used } => self.used(&task, used),
+            Input::Advice { task, text } => self.tasks.update(&task, |it| it.advice = Some(text)),
+            Input::Joined { task, networks } => {
+                self.tasks.update(&task, |it| it.networks = networks)
+            }
+            Input::Used { task, used } => self.tasks.update(&task, |it| it.used = Some(used)),
+            Input::Probed { task, .. }
+            | Input::NotProbed { task, .. }
+            | Input::ImageHealth { task, .. }
+                if !self.tasks.is_in(&task, Stage::Running) => {}
             Input::Probed {
                 task,
                 kind,
                 found,
                 why,
             } => self.probed(&task, kind, found, &why),
-            Input::NotProbed { task, kind } => self.not_probed(&task, kind),
-            Input::ImageHealth { task, kind, timing } => self.adopt_timing(&task, kind, timing),
+            Input::NotProbed { task, kind } => self.checks.retry(&mut self.io, &task, kind),
+            Input::ImageHealth { task, kind, timing } => self.checks.adopt(&task, kind, timing),
             Input::PostStarted(task, since, result) => self.post_started(&task, since, result),
             Input::PreStopped { task } => self.pre_stopped(&task),
             Input::PortFaults(faults) => self.site_tasks.port_faults = faults,
@@ -299,7 +291,7 @@ impl Agent {
             && !self.stopping
             && !self.given_up
             && all_written
-            && self.running == 0
+            && self.tasks.live() == 0
         {
             let gone = gone.clone();
             self.given_up = true;
@@ -396,12 +388,12 @@ impl Agent {
 
     /// How many tasks have not ended.
     pub fn running(&self) -> usize {
-        self.running
+        self.tasks.live()
     }
 
     /// The resources of the tasks that have not ended.
     pub fn allocated(&self) -> &Resources {
-        &self.allocated
+        self.tasks.allocated()
     }
 
     pub(crate) fn is_stopping(&self) -> bool {
@@ -486,45 +478,6 @@ impl Agent {
                 Timer::Held(task) => self.held_too_long(&task),
                 Timer::Leases => self.step_leases(shoal_site::lease::Input::Wake),
                 Timer::Site => self.step_site(shoal_site::Input::Wake),
-            }
-        }
-    }
-
-    /// Dials a master after recovery, unless the running tasks need more resources than the agent has.
-    fn begin(&mut self) {
-        let (total, held) = (&self.config.info.resources, self.held_by_live_tasks());
-        if total.contains(&held) {
-            self.session.dial(&mut self.io);
-            return;
-        }
-        let why = format!("it has {total}, but its tasks use {held}");
-        let refusal = SessionRefusal::ResourcesShrunk(Arc::from(why));
-        self.io.emit(Output::Fatal(refusal));
-    }
-
-    fn keeper_event(&mut self, event: KeeperEvent) {
-        if self.stopping {
-            return;
-        }
-        match event {
-            KeeperEvent::Lost => {
-                if self.keeper == Keeper::Known {
-                    self.keeper = Keeper::Lost;
-                }
-            }
-            KeeperEvent::Listed(tasks) => {
-                let first = self.keeper == Keeper::Unheard;
-                self.keeper = Keeper::Known;
-                self.session.activate();
-                self.listed(tasks);
-                if first {
-                    self.begin();
-                }
-            }
-            KeeperEvent::Task(task) => {
-                if self.keeper == Keeper::Known {
-                    self.observe(&task.task, task.process);
-                }
             }
         }
     }

@@ -4,32 +4,22 @@
 //! meanwhile repeats them. Its checks begin afterwards. If a hook fails, the task is stopped and fails.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::io::Output;
 use crate::status::Minted;
-
-/// The hooks of a process, until they have succeeded.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum PostStart {
-    /// They run in the process that started at this time.
-    Running(Timestamp),
-    /// The process is being stopped for this reason.
-    Failed(Arc<str>),
-}
+use crate::tasks::{Kill, PostStart, Stage};
 
 impl Agent {
     /// Runs the hooks of a new process, or else reports that it runs. `before` is the task's previous stage.
     pub(crate) fn begin_post_start(&mut self, task: &TaskKey, since: Timestamp, before: Stage) {
         let standing = &self.store[task];
-        let (assignment, is_reported) = (
-            Arc::clone(&standing.assignment),
-            standing.state() == TaskState::Running,
-        );
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        let assignment = Arc::clone(&standing.assignment);
+        let is_reported = standing.state() == TaskState::Running;
+        let runtime = &mut self.tasks[task];
         if runtime.post_start.is_some() {
             return;
         }
@@ -51,7 +41,11 @@ impl Agent {
     fn finish_start(&mut self, task: &TaskKey, since: Timestamp) {
         self.say_running(task, since);
         self.pass_absent_checks(task);
-        self.begin_watch(task, since);
+        if self.tasks[task].kill.is_none() {
+            let ran = self.timestamp().as_nanos().saturating_sub(since.as_nanos());
+            let ran = Duration::from_nanos(u64::try_from(ran).unwrap_or(0));
+            self.checks.start(&mut self.io, &self.store[task], ran);
+        }
     }
 
     /// The hooks have succeeded, or one has failed.
@@ -61,35 +55,17 @@ impl Agent {
         since: Timestamp,
         result: Result<(), Arc<str>>,
     ) {
-        let is_awaited = self.runtime.get(task).is_some_and(|it| {
-            it.post_start == Some(PostStart::Running(since))
-                && it.stage == Stage::Running
-                && it.kill.is_none()
-        });
-        if !is_awaited {
+        if !self.tasks.is_up(task) || self.tasks[task].post_start != Some(PostStart::Running(since))
+        {
             return;
         }
         let deadline = self.io.now + self.store[task].grace(None);
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
+        let runtime = &mut self.tasks[task];
         runtime.post_start = result.err().map(PostStart::Failed);
         if runtime.post_start.is_none() {
             return self.finish_start(task, since);
         }
         runtime.kill = Some(Kill::quiet(deadline));
         self.advance_process(task);
-    }
-
-    /// The process has exited. Returns the task's end if a hook has caused that.
-    pub(crate) fn end_post_start(&mut self, task: &TaskKey, at: Timestamp) -> Option<Minted> {
-        match self.runtime.get_mut(task)?.post_start.take()? {
-            PostStart::Running(_) => {
-                self.io.cancel(task);
-                None
-            }
-            PostStart::Failed(_) if self.store[task].is_killed() => None,
-            PostStart::Failed(why) => {
-                Some(Minted::of(TaskState::Failed, Source::Executor, at).saying(&why))
-            }
-        }
     }
 }

@@ -13,12 +13,12 @@ use shoal_api::{
     limits as words,
 };
 
-use crate::agent::lifecycle::Saying;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
 use crate::io::{ConnectionId, Output, SessionChange};
 use crate::limits;
 use crate::session::SentHello;
+use crate::tasks::Saying;
 
 impl Agent {
     pub(crate) fn masters_known(&mut self, masters: Vec<HostPort>) {
@@ -38,7 +38,7 @@ impl Agent {
             self.session_closed("the agent is switching to another master");
         }
         let (tasks, updates) = self.report();
-        let has_dead_tasks = self.reports_dead_tasks(&tasks);
+        let has_dead_tasks = self.tasks.reports_dead_tasks(&self.store, &tasks);
         let hello = Hello {
             info: self.config.info.clone(),
             generation: self.config.generation,

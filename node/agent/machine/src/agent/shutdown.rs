@@ -11,13 +11,13 @@ use std::time::Duration;
 use shoal_api::standing::Offline;
 use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::agent::stop_order::StopOrder;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::Timer;
 use crate::limits;
 use crate::status::Minted;
+use crate::tasks::{Kill, Stage, lost_state};
 
 /// The phase of a shutdown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl Agent {
         let cancelled = BTreeSet::new();
         self.shutdown = Some(Shutdown::Stopping { cancelled });
         let mut stop_times = BTreeMap::<String, Duration>::new();
-        for task in self.with_process() {
+        for task in self.tasks.with_process(&self.store) {
             if let Some(service) = self.store[task].service_name() {
                 let longest = stop_times.entry(service).or_default();
                 *longest = self.stop_time(task).max(*longest);
@@ -59,7 +59,11 @@ impl Agent {
         }
         self.stop_order = StopOrder::new(self.io.now, &self.store.dependencies, &stop_times);
         let last_turn = self.stop_order.deadlines().max().unwrap_or(self.io.now);
-        let longest = self.with_process().map(|task| self.stop_time(task)).max();
+        let longest = self
+            .tasks
+            .with_process(&self.store)
+            .map(|task| self.stop_time(task))
+            .max();
         let wait = longest
             .unwrap_or_default()
             .saturating_add(last_turn.since(self.io.now))
@@ -86,8 +90,9 @@ impl Agent {
     fn advance_stop_order(&mut self) {
         // A task whose launch is being written ends in this step.
         let tasks = self
-            .with_process()
-            .filter(|it| self.runtime[*it].stage != Stage::Writing);
+            .tasks
+            .with_process(&self.store)
+            .filter(|it| self.tasks[*it].stage != Stage::Writing);
         let live = BTreeSet::from_iter(tasks.filter_map(|it| self.store[it].service_name()));
         self.stop_order
             .advance(self.io.now, &self.store.dependencies, &live);
@@ -110,28 +115,22 @@ impl Agent {
             )
     }
 
-    /// The tasks that have a process of their own, or are about to get one.
-    fn with_process(&self) -> impl Iterator<Item = &TaskKey> {
-        let live = self.runtime.iter().filter(|(task, own)| match own.stage {
-            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Running => {
-                !own.hosted && !self.store.is_pin(task) && !self.store.is_stand_in(task)
-            }
-            Stage::Down | Stage::Dormant | Stage::Ended => false,
-        });
-        live.map(|(task, _)| task)
-    }
-
     /// Advances a shutdown at the end of each step.
     pub(crate) fn advance_shutdown(&mut self) {
         if !self.is_shutting_down() || self.is_stopping() || self.keeper != Keeper::Known {
             return;
         }
         self.advance_stop_order();
-        for task in self.with_process().cloned().collect::<Vec<_>>() {
+        for task in self
+            .tasks
+            .with_process(&self.store)
+            .cloned()
+            .collect::<Vec<_>>()
+        {
             self.interrupt(&task);
         }
         if matches!(self.shutdown, Some(Shutdown::Stopping { .. }))
-            && self.with_process().next().is_none()
+            && self.tasks.with_process(&self.store).next().is_none()
         {
             self.shutdown = Some(Shutdown::Reporting);
             self.io.schedule(Timer::Shutdown, limits::SHUTDOWN_REPORT);
@@ -147,7 +146,7 @@ impl Agent {
     }
 
     fn interrupt(&mut self, task: &TaskKey) {
-        let runtime = &self.runtime[task];
+        let runtime = &self.tasks[task];
         if self.store[task].is_killed() || runtime.is_standing_down {
             return;
         }
@@ -167,9 +166,9 @@ impl Agent {
             }
             Stage::Running if self.awaits_dependents(task) => {}
             Stage::Running if self.is_standby(task) => self.stand_down(task),
-            Stage::Running if !self.is_interrupted(task) => {
-                self.release(task);
-                self.end_watch(task);
+            Stage::Running if !self.tasks.is_interrupted(&self.store, task) => {
+                self.tasks.release(&mut self.io, task);
+                self.checks.stop(&mut self.io, task);
                 let mark = Minted::of(TaskState::Running, Source::Executor, self.timestamp())
                     .because(Reason::AgentRestarted)
                     .saying("the machine is shutting down");
@@ -179,28 +178,16 @@ impl Agent {
                 if self.room == Room::Free {
                     kill.recorded = ticket;
                 }
-                let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-                runtime.kill.get_or_insert(kill);
+                self.tasks[task].kill.get_or_insert(kill);
                 self.advance_process(task);
             }
             Stage::Recovered | Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => {}
         }
     }
 
-    /// Whether a shutdown or a reboot has stopped the task's process, or is stopping it.
-    pub(crate) fn is_interrupted(&self, task: &TaskKey) -> bool {
-        let latest = self.store[task].latest();
-        // While the keeper starts a new process, the update still describes the previous one.
-        self.runtime[task].stage != Stage::Asked
-            && latest.is_some_and(|update| update.reason == Some(Reason::AgentRestarted))
-    }
-
     /// The process of an interrupted task has exited, or will not start.
     pub(crate) fn end_interrupted(&mut self, task: &TaskKey, at: Timestamp) {
-        let state = match self.store[task].kill {
-            Some(_) => TaskState::Killed,
-            None => TaskState::Failed,
-        };
+        let state = lost_state(self.store[task].is_killed());
         let end = Minted::of(state, Source::Agent, at)
             .because(Reason::AgentRestarted)
             .saying("the machine shut down, which stopped the task");
@@ -210,7 +197,7 @@ impl Agent {
             .map(|own| own.restarts.offline);
         match offline {
             _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
-            Some(Offline::Restart) => self.hold_down(task, end),
+            Some(Offline::Restart) => self.tasks.hold_down(&mut self.io, task, end),
             Some(Offline::Wait | Offline::Keep) | None => self.end(task, end),
         }
     }

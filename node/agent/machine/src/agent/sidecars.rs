@@ -6,8 +6,8 @@ use shoal_api::standing::{RestartPolicy, Restarts};
 use shoal_api::{TaskKey, TaskState};
 
 use crate::agent::Agent;
-use crate::agent::lifecycle::Stage;
 use crate::io::Timer;
+use crate::tasks::Stage;
 
 impl Agent {
     /// The main task of a sidecar's pod, unless it has ended.
@@ -34,7 +34,7 @@ impl Agent {
     pub(crate) fn stops_after(&self, task: &TaskKey) -> Option<&TaskKey> {
         let main = self.main_of(task)?;
         let rules = self.store[task].spec().supervision();
-        match self.runtime[main].stage {
+        match self.tasks[main].stage {
             Stage::Recovered | Stage::Asked | Stage::Running => {
                 rules.stop_sidecars_last.then_some(main)
             }
@@ -44,10 +44,10 @@ impl Agent {
 
     /// Whether TERM for a task must wait for the main process of its pod.
     pub(crate) fn awaits_main(&mut self, task: &TaskKey) -> bool {
-        let kill = *self.kill_mut(task);
+        let kill = *self.tasks.kill_mut(task);
         let Some(main) = self.stops_after(task).filter(|_| !kill.asked).cloned() else {
             if self.waiting_sidecars.remove(task) && kill.given.is_none() {
-                self.kill_mut(task).deadline =
+                self.tasks.kill_mut(task).deadline =
                     self.io.now + self.store[task].grace(self.store[task].kill);
             }
             return false;
@@ -57,7 +57,9 @@ impl Agent {
         if is_killed && !self.store[&main].is_killed() {
             self.kill(self.store.fence, &main, kill.given, kill.saying);
         }
-        let waits = is_killed || self.is_interrupted(task) || self.runtime[&main].kill.is_some();
+        let waits = is_killed
+            || self.tasks.is_interrupted(&self.store, task)
+            || self.tasks[&main].kill.is_some();
         if waits {
             self.waiting_sidecars.insert(task.clone());
             // An explicit grace period includes the wait.

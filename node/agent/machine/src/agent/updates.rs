@@ -9,9 +9,9 @@ use crate::status::Minted;
 impl Agent {
     /// Records a status update, which is sent once it is on disk.
     pub(crate) fn mint(&mut self, task: &TaskKey, mut minted: Minted) -> Ticket {
-        minted.source = self.complete(task, minted.source);
+        minted.source = self.tasks.with_findings(&self.store, task, minted.source);
         if minted.state().is_terminal() {
-            minted.source = self.with_usage(task, minted.source);
+            minted.source = self.tasks.with_usage(task, minted.source);
         }
         let ticket = self
             .status

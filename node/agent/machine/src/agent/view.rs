@@ -1,7 +1,9 @@
 //! Read-only views of the agent's tasks, for its HTTP API.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use shoal_api::network::Joined;
 use shoal_api::task::Assignment;
 use shoal_api::{AgentId, ContainerId, Resources, StatusUpdate, TaskKey, TaskState};
 
@@ -73,5 +75,17 @@ impl Agent {
             self.forgotten.pop_front();
         }
         self.forgotten.push_back(view);
+    }
+
+    /// A task's container networks, with its addresses in them.
+    pub fn networks_of(&self, task: &TaskKey) -> &[Joined] {
+        let runtime = self.tasks.get(task);
+        runtime.map_or(&[], |runtime| &runtime.networks)
+    }
+
+    /// The rest of the grace period of a task that is being killed.
+    pub fn grace_left(&self, task: &TaskKey) -> Duration {
+        let kill = self.tasks.get(task).and_then(|runtime| runtime.kill);
+        kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.io.now))
     }
 }

@@ -14,12 +14,12 @@ use shoal_api::{Instant, Plant, Source, TaskKey, TaskSpec, TaskState};
 use shoal_site::overrides::Followed;
 use shoal_site::volumes::Access;
 
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Ticket};
 use crate::io::{Output, OverrideOutput, Spawn, Start, Timer};
 use crate::limits;
 use crate::status::Minted;
+use crate::tasks::Stage;
 
 /// The state of a task with a [`Fallback`]. None of it is checkpointed.
 #[derive(Clone, Debug, Default)]
@@ -93,7 +93,7 @@ impl Agent {
     /// Whether a task has no process because of an override, or of a backoff that masters have delegated.
     pub fn is_parked(&self, task: &TaskKey) -> bool {
         matches!(self.phase(task), Phase::Parked | Phase::Due)
-            && self.runtime[task].stage == Stage::Down
+            && self.tasks[task].stage == Stage::Down
     }
 
     /// Whether a task's process is the first since it was parked.
@@ -167,8 +167,8 @@ impl Agent {
             self.next_record(task),
         );
         let must_stop = is_suspended || next.is_some();
-        let is_stopping = self.runtime[task].kill.is_some();
-        match self.runtime[task].stage {
+        let is_stopping = self.tasks[task].kill.is_some();
+        match self.tasks[task].stage {
             Stage::Running | Stage::Down
                 if is_suspended && self.is_standby(task) && !is_stopping =>
             {
@@ -178,13 +178,7 @@ impl Agent {
                 if !is_stopping && (is_suspended || (must_stop && self.has_turn(task))) =>
             {
                 self.follower(task).phase = Phase::Stopping;
-                self.release(task);
-                self.end_watch(task);
-                let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
-                self.runtime
-                    .get_mut(task)
-                    .expect("each task has a runtime")
-                    .kill = Some(kill);
+                self.begin_stop(task);
                 self.advance_process(task);
             }
             Stage::Asked if must_stop && self.awaits_lease(task) => self.park(task),
@@ -218,10 +212,7 @@ impl Agent {
     /// Changes the definition of a task without a process.
     fn switch(&mut self, task: &TaskKey, record: Option<Record>) {
         let Some(record) = record else { return };
-        self.runtime
-            .get_mut(task)
-            .expect("each task has a runtime")
-            .tries = None;
+        self.tasks[task].tries = None;
         self.follower(task).recorded = self.record(record);
     }
 
@@ -302,8 +293,10 @@ impl Agent {
         }
         let has_run = standing.state() == TaskState::Running;
         self.report_down(task, end.message());
-        self.hold_down(task, end.clone());
-        self.hold_until(task, Some(end), Some(self.io.now + limits::PREFETCH_RETRY));
+        self.tasks.hold_down(&mut self.io, task, end.clone());
+        let until = Some(self.io.now + limits::PREFETCH_RETRY);
+        self.tasks
+            .hold_until(&self.store, &mut self.io, task, Some(end), until);
         if has_run {
             self.io.timers.stop(&Timer::Held(task.clone()));
         }
@@ -350,17 +343,15 @@ impl Agent {
                 Access::Open => "stopped for a local restart or rollback".to_owned(),
             },
         };
-        self.release(task);
+        self.tasks.release(&mut self.io, task);
         self.report_down(task, &why);
-        self.hold_down(
-            task,
-            Minted::of(TaskState::Failed, Source::Agent, self.timestamp()).saying(&why),
-        );
+        let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp()).saying(&why);
+        self.tasks.hold_down(&mut self.io, task, end);
         self.follower(task).phase = Phase::Parked;
     }
 
     fn report_down(&mut self, task: &TaskKey, why: &str) {
-        self.end_watch(task);
+        self.checks.stop(&mut self.io, task);
         let state = self.store[task].state();
         let source = match state == TaskState::Running {
             true => Source::Checked(Findings {
@@ -369,10 +360,8 @@ impl Agent {
             }),
             false => Source::Executor,
         };
-        self.mint(
-            task,
-            Minted::of(state, source, self.timestamp()).saying(why),
-        );
+        let minted = Minted::of(state, source, self.timestamp()).saying(why);
+        self.mint(task, minted);
     }
 
     fn prefetch_previous(&mut self, task: &TaskKey) {

@@ -15,11 +15,11 @@ use shoal_api::task::{Assignment, Demand};
 use shoal_api::{Fence, InstanceId, Instant, Room, TaskKey, TaskState, Terms};
 use shoal_site::volumes::{Access, Mount, MountState};
 
-use crate::agent::lifecycle::{Saying, Stage};
 use crate::agent::offline::volumes::{copies, mounts};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing};
 use crate::limits;
+use crate::tasks::{Saying, Stage};
 
 /// The executor of a pod, if there is one, and then the main container and the sidecars.
 type Definition = [Arc<Assignment>];
@@ -251,13 +251,10 @@ impl Agent {
 
     /// Stores a definition only once it has run, because it may have converted the data for its version.
     fn store_definitions(&mut self) {
-        let running = self.site_tasks.keys().filter(|it| {
-            !it.is_interim()
-                && self
-                    .runtime
-                    .get(*it)
-                    .is_some_and(|own| own.stage == Stage::Running)
-        });
+        let running = self
+            .site_tasks
+            .keys()
+            .filter(|it| !it.is_interim() && self.tasks.is_in(it, Stage::Running));
         let new = running.filter_map(|key| {
             let (task, pod) = (
                 &self.store[key].launched,

@@ -20,7 +20,6 @@ use shoal_api::{
     LaunchIndex, Reason, Resources, Room, Source, TaskKey, TaskSpec, TaskState, Timestamp,
 };
 
-use crate::agent::lifecycle::{Runtime, Saying, Stage};
 use crate::agent::offline::job_downloads::Download;
 use crate::agent::offline::site_jobs::Holding;
 use crate::agent::{Agent, TaskView};
@@ -29,6 +28,7 @@ use crate::io::Timer;
 use crate::limits;
 use crate::offline::turn::Grant;
 use crate::status::Minted;
+use crate::tasks::{Saying, Stage};
 
 /// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
 const OWN_LAUNCH: u64 = 1 << 63;
@@ -131,8 +131,7 @@ impl Agent {
 
     /// Activates a new or recovered pin.
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
-        let runtime = self.runtime.get_mut(pin);
-        runtime.expect("each task has a runtime").stage = Stage::Running;
+        self.tasks[pin].stage = Stage::Running;
         if self.store[pin].state() != TaskState::Running {
             self.inherit_mark(pin);
         }
@@ -167,7 +166,7 @@ impl Agent {
         if self.pins.runs.contains_key(pin) {
             // After a restart the grace begins again.
             let grace = standing.kill.unwrap_or_default();
-            let kill = self.runtime[pin].kill;
+            let kill = self.tasks[pin].kill;
             let at = kill.map_or(self.io.now + grace, |kill| kill.deadline);
             self.io.timers.set(Timer::Kill(pin.clone()), at);
             return;
@@ -202,14 +201,13 @@ impl Agent {
 
     /// Whether a job may start runs. Each run needs a writable disk for its record.
     pub(crate) fn may_begin(&self, pin: &TaskKey) -> bool {
-        let runs = |runtime: &Runtime| runtime.stage == Stage::Running;
         let standing = self.store.get(pin);
         let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
         self.admission() == Room::Free
             && !self.is_stopping()
             && !self.paused.contains(pin)
             && self.may_use_volumes(pin)
-            && self.runtime.get(pin).is_some_and(runs)
+            && self.tasks.is_in(pin, Stage::Running)
             && standing.is_some_and(is_wanted)
     }
 
@@ -376,23 +374,14 @@ impl Agent {
 
     /// Records a run's launch. Like any task, it starts once that is on disk.
     pub(crate) fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
-        let assignment = self.assign_run(pin, which, progress);
-        let key = assignment.key.clone();
-        let container = assignment.container();
-        self.record(Record::Launched {
-            fence: self.store.fence,
-            assignment: Arc::new(assignment),
-            container,
-        });
-        self.runtime
-            .insert(key.clone(), Runtime::new(Stage::Writing));
+        let run = Arc::new(self.assign_run(pin, which, progress));
+        let (key, fence) = (run.key.clone(), self.store.fence);
+        self.tasks
+            .insert(&mut self.store, &mut self.io, fence, &run);
+        self.tasks.allocate(&mut self.io, &run.spec);
         self.pins.runs.insert(pin.clone(), key.clone());
-        self.io.counters.launched += 1;
-        self.running += 1;
         let minted = Minted::of(TaskState::Starting, Source::Executor, self.timestamp());
-        let ticket = self.mint(&key, minted);
-        let runtime = self.runtime.get_mut(&key).expect("each task has a runtime");
-        runtime.launched = ticket;
+        self.tasks[&key].launched = self.mint(&key, minted);
     }
 
     /// A run's assignment: the pin's, with its own id and without resources, which the pin holds.

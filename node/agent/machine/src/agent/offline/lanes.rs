@@ -11,11 +11,11 @@ use shoal_api::{Dice, Instant, Plant, Plants, Reason, Room, Source, TaskKey, Tas
 use shoal_lanes::message::{Fate, Outcome};
 use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
 
-use crate::agent::lifecycle::Saying;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing, Ticket};
 use crate::io::{Output, Timer};
 use crate::status::Minted;
+use crate::tasks::Saying;
 
 /// The lanes of an agent.
 #[derive(Debug)]
@@ -178,10 +178,8 @@ impl Agent {
     fn launch_lane_task(&mut self, assignment: Arc<Assignment>) {
         let task = assignment.key.clone();
         self.launch(self.store.fence, assignment);
-        if self.config.plants.has(Plant::LaneSpawnBeforeSync)
-            && let Some(runtime) = self.runtime.get_mut(&task)
-        {
-            runtime.launched = Ticket(0);
+        if self.config.plants.has(Plant::LaneSpawnBeforeSync) && self.tasks.get(&task).is_some() {
+            self.tasks[&task].launched = Ticket(0);
             self.advance_process(&task);
         }
     }

@@ -15,12 +15,12 @@ use shoal_site::lease::{self, Leases, Wait, Want};
 use shoal_site::limits::{LEASE_ANSWER, LEASE_GRACE, LEASE_MEMBERS, LEASE_RENEWAL};
 use shoal_site::{MemberState, Plan, ProcessView, State};
 
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Ticket};
 use crate::config::Config;
 use crate::io::{Failure, Output, Process, Start, Timer};
 use crate::status::Minted;
+use crate::tasks::{Kill, Stage};
 
 /// The lease machine, and the tasks that depend on it.
 #[derive(Debug)]
@@ -82,7 +82,7 @@ impl Agent {
 
     /// Whether a task is in [`Stage::Asked`] although the keeper has not been asked.
     pub(crate) fn awaits_lease(&self, task: &TaskKey) -> bool {
-        self.exclusive.waiting.contains_key(task) && self.runtime[task].stage == Stage::Asked
+        self.exclusive.waiting.contains_key(task) && self.tasks[task].stage == Stage::Asked
     }
 
     /// Why a task waits for its lease. Empty if it does not.
@@ -234,11 +234,7 @@ impl Agent {
     /// Ends the waits of tasks that must not start, or that need no lease.
     fn cancel_waits(&mut self) {
         for task in Vec::from_iter(self.exclusive.waiting.keys().cloned()) {
-            let Some(runtime) = self
-                .runtime
-                .get(&task)
-                .filter(|it| it.stage == Stage::Asked)
-            else {
+            let Some(runtime) = self.tasks.get(&task).filter(|it| it.stage == Stage::Asked) else {
                 continue;
             };
             if self.store[&task].is_killed() {
@@ -260,7 +256,7 @@ impl Agent {
                 self.io.emit(Output::Spawn(self.order(&task, start)));
             }
         }
-        let stage = |task: &TaskKey| self.runtime.get(task).map(|it| it.stage);
+        let stage = |task: &TaskKey| self.tasks.get(task).map(|it| it.stage);
         self.exclusive
             .waiting
             .retain(|task, _| stage(task) == Some(Stage::Asked));
@@ -308,7 +304,7 @@ impl Agent {
     fn is_broken(&self, main: &TaskKey) -> bool {
         let sound = self.sound_processes(main);
         let is_failing = sound.iter().all(|it| it.task != main.task.as_str());
-        self.runtime[main].stage == Stage::Down
+        self.tasks[main].stage == Stage::Down
             || (is_failing && sound.iter().any(|it| !it.lease_wait.is_empty()))
     }
 
@@ -337,7 +333,7 @@ impl Agent {
     }
 
     fn want(&self, task: &TaskKey, plan: &Plan) -> Option<Want> {
-        match self.runtime.get(task)?.stage {
+        match self.tasks.get(task)?.stage {
             Stage::Recovered | Stage::Asked | Stage::Running => {
                 self.is_exclusive(task).then_some(())?
             }
@@ -427,32 +423,23 @@ impl Agent {
         } else {
             TaskState::Starting
         };
-        self.mint(
-            task,
-            Minted::of(state, Source::Executor, self.timestamp()).saying(&reason),
-        );
+        let minted = Minted::of(state, Source::Executor, self.timestamp()).saying(&reason);
+        self.mint(task, minted);
     }
 
     /// Stops a standby for an instance, and a broken pod for any task.
     fn give_way(&mut self, task: &TaskKey, asks_hand_back: bool) {
         let pod = self.pod_of(task);
-        if pod
-            .iter()
-            .any(|one| self.runtime[one].stage == Stage::Asked)
-        {
+        if pod.iter().any(|one| self.tasks[one].stage == Stage::Asked) {
             return;
         }
         let is_broken = pod.first().is_some_and(|main| self.is_broken(main));
         for one in &pod {
             if asks_hand_back && self.is_standby(one) {
                 self.stand_down(one);
-            } else if is_broken && self.runtime[one].stage == Stage::Running {
+            } else if is_broken && self.tasks[one].stage == Stage::Running {
                 let kill = Kill::quiet(self.io.now + self.store[one].grace(None));
-                self.runtime
-                    .get_mut(one)
-                    .expect("each task has a runtime")
-                    .kill
-                    .get_or_insert(kill);
+                self.tasks[one].kill.get_or_insert(kill);
                 self.advance_process(one);
             }
         }

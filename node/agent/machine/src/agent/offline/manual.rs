@@ -6,7 +6,6 @@ use shoal_api::local::manual_due;
 use shoal_api::{Plant, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::io::{Manual, Timer};
 use crate::status::Minted;
 
@@ -22,7 +21,7 @@ impl Agent {
                 for task in tasks {
                     // This also ends the backoff of a task that kept failing on the previous data.
                     let waits = self
-                        .runtime
+                        .tasks
                         .get(&task)
                         .is_some_and(|it| it.held.as_ref().is_some_and(|held| !held.is_done));
                     if self.paused.remove(&task) && waits && !self.is_parked(&task) {
@@ -59,21 +58,13 @@ impl Agent {
             self.hold_paused(&task);
         }
         let running = self.paused.iter().filter(|task| {
-            let runtime = &self.runtime[*task];
-            runtime.stage == Stage::Running
-                && runtime.kill.is_none()
-                && !self.lacks_process(task)
+            self.tasks.is_up(task)
+                && !self.tasks.lacks_process(&self.store, task)
                 && !self.is_stopping()
         });
         let running = Vec::from_iter(running.cloned());
         for task in &running {
-            self.release(task);
-            self.end_watch(task);
-            let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
-            self.runtime
-                .get_mut(task)
-                .expect("each task has a runtime")
-                .kill = Some(kill);
+            self.begin_stop(task);
         }
         running.iter().for_each(|task| self.advance_process(task));
     }
@@ -83,18 +74,14 @@ impl Agent {
         if !self.paused.contains(task) || self.store[task].is_killed() {
             return false;
         }
-        self.release(task);
-        self.end_watch(task);
+        self.tasks.release(&mut self.io, task);
+        self.checks.stop(&mut self.io, task);
         let findings = self.store[task].initial_findings();
         let now = self.timestamp();
-        self.mint(
-            task,
-            Minted::of(TaskState::Running, Source::Checked(findings), now).saying(PAUSED),
-        );
-        self.hold_down(
-            task,
-            Minted::of(TaskState::Killed, Source::Agent, now).saying(PAUSED),
-        );
+        let minted = Minted::of(TaskState::Running, Source::Checked(findings), now).saying(PAUSED);
+        self.mint(task, minted);
+        let end = Minted::of(TaskState::Killed, Source::Agent, now).saying(PAUSED);
+        self.tasks.hold_down(&mut self.io, task, end);
         true
     }
 
@@ -102,14 +89,8 @@ impl Agent {
     pub(crate) fn at_rest(&self) -> Vec<TaskKey> {
         self.paused
             .iter()
-            .filter(|task| self.lacks_process(task))
+            .filter(|task| self.tasks.lacks_process(&self.store, task))
             .cloned()
             .collect()
-    }
-
-    fn lacks_process(&self, task: &TaskKey) -> bool {
-        matches!(self.runtime[task].stage, Stage::Down | Stage::Dormant)
-            || self.store.is_pin(task)
-            || self.store.is_stand_in(task)
     }
 }

@@ -9,12 +9,12 @@ use shoal_api::{Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
 use shoal_site::note::{Mark, Port, Process};
 use shoal_site::{Local, Site, State, View};
 
-use crate::agent::lifecycle::Stage;
 use crate::agent::offline::site_plan::stored_plan;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record};
 use crate::config::Config;
 use crate::io::{Output, Timer};
+use crate::tasks::Stage;
 
 /// The agent's tasks that belong to a site.
 #[derive(Clone, Debug, Default)]
@@ -117,7 +117,7 @@ impl Agent {
     fn complete_takeovers(&mut self) {
         let keys = self.site_tasks.keys.iter();
         let idle = keys.filter(|key| {
-            self.runtime[*key].stage == Stage::Dormant
+            self.tasks[*key].stage == Stage::Dormant
                 && self.pod_state(&self.pod_of(key)).is_active()
         });
         for task in idle.cloned().collect::<Vec<_>>() {
@@ -172,7 +172,8 @@ impl Agent {
     /// The task id under which the site knows a task, if that fails its checks after their grace period.
     fn failing_pod(&self, task: &TaskKey) -> Option<String> {
         let own = self.store[task].spec().site_task()?;
-        let fails = self.site_state(task, own) == State::Unhealthy && self.is_past_grace(task);
+        let fails = self.site_state(task, own) == State::Unhealthy
+            && self.checks.is_past_grace(self.io.now, &self.store[task]);
         fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
     }
 
@@ -205,11 +206,7 @@ impl Agent {
     fn private_address(&self, task: &TaskKey) -> Option<shoal_site::note::Private> {
         let standing = &self.store[task];
         let own = standing.spec().private_networks()?;
-        let networks = match self.networks_of(task) {
-            // The agent has restarted since the task joined.
-            [] => standing.latest()?.source.networks(),
-            known => known,
-        };
+        let networks = self.tasks[task].addresses(standing);
         let address = shoal_api::private_network::address(networks)?.into();
         Some(shoal_site::note::Private {
             address,
@@ -243,7 +240,7 @@ impl Agent {
     }
 
     fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
-        let (standing, runtime) = (&self.store[task], &self.runtime[task]);
+        let (standing, runtime) = (&self.store[task], &self.tasks[task]);
         let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,

@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use shoal_api::{Reason, Source, TaskKey, TaskState};
 
-use crate::agent::lifecycle::{Kill, Stage};
 use crate::agent::{Agent, Keeper};
-use crate::io::{Output, Process, Start, Timer};
+use crate::io::{Output, Process, Start};
 use crate::status::Minted;
+use crate::tasks::Stage;
 
 const STOOD_DOWN: &str = "the service has enough healthy processes";
 
@@ -23,15 +23,14 @@ impl Agent {
 
     /// Asks the shell for everything that a standby needs to start without a master.
     pub(crate) fn prepare_standby(&mut self, task: &TaskKey) {
-        self.set_stage(task, Stage::Dormant);
+        self.tasks[task].stage = Stage::Dormant;
         self.io
             .emit(Output::Prepare(self.order(task, Start::First)));
     }
 
     /// The answer to [`Output::Prepare`].
     pub(crate) fn standby_prepared(&mut self, task: &TaskKey, result: Result<(), Arc<str>>) {
-        let runtime = self.runtime.get(task);
-        let is_awaited = runtime.is_some_and(|runtime| runtime.stage == Stage::Dormant)
+        let is_awaited = self.tasks.is_in(task, Stage::Dormant)
             && self.store[task].state() == TaskState::Staging
             && !self.store[task].is_killed();
         if !is_awaited || self.is_stopping() {
@@ -49,11 +48,11 @@ impl Agent {
 
     /// Starts the process of an idle standby.
     pub(crate) fn take_over(&mut self, task: &TaskKey) {
-        let is_idle = self.runtime[task].stage == Stage::Dormant
+        let is_idle = self.tasks[task].stage == Stage::Dormant
             && !self.is_shutting_down()
             && self.may_use_volumes(task);
         if is_idle && !self.store[task].is_killed() && self.keeper == Keeper::Known {
-            self.set_stage(task, Stage::Asked);
+            self.tasks[task].stage = Stage::Asked;
             self.spawn(task, Start::Again);
         }
     }
@@ -63,16 +62,12 @@ impl Agent {
         if self.store[task].is_killed() {
             return;
         }
-        match self.runtime[task].stage {
+        match self.tasks[task].stage {
             Stage::Down => self.return_to_idle(task, STOOD_DOWN),
             Stage::Asked if self.awaits_lease(task) => self.return_to_idle(task, STOOD_DOWN),
             Stage::Running => {
-                self.release(task);
-                self.end_watch(task);
-                let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
-                let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-                runtime.is_standing_down = true;
-                runtime.kill.get_or_insert(kill);
+                self.begin_stop(task);
+                self.tasks[task].is_standing_down = true;
                 self.advance_process(task);
             }
             Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Dormant | Stage::Ended => {}
@@ -84,7 +79,7 @@ impl Agent {
         if !self.is_standby(task) || self.store[task].is_killed() {
             return false;
         }
-        if self.runtime[task].is_standing_down {
+        if self.tasks[task].is_standing_down {
             self.return_to_idle(task, STOOD_DOWN);
             return true;
         }
@@ -95,7 +90,7 @@ impl Agent {
 
     /// Ends a standby without a process once its kill is on disk.
     pub(crate) fn end_dormant(&mut self, task: &TaskKey) {
-        let kill = self.runtime[task].kill;
+        let kill = self.tasks[task].kill;
         let is_written = kill.is_none_or(|kill| self.store.is_written(kill.recorded));
         if self.store[task].is_killed() && is_written {
             let killed = Minted::of(TaskState::Killed, Source::Agent, self.timestamp());
@@ -114,7 +109,7 @@ impl Agent {
         let standing = &self.store[task];
         let (state, is_killed) = (standing.state(), standing.kill.is_some());
         let has_served = matches!(state, TaskState::Running | TaskState::Killing);
-        match self.runtime[task].stage {
+        match self.tasks[task].stage {
             // The request for the takeover was lost with the connection to the keeper.
             Stage::Asked if process.is_none() && !has_served && !is_killed => {
                 self.spawn(task, Start::Again);
@@ -130,7 +125,7 @@ impl Agent {
                 self.prepare_standby(task);
             }
             Stage::Recovered | Stage::Dormant => {
-                self.set_stage(task, Stage::Dormant);
+                self.tasks[task].stage = Stage::Dormant;
                 if process.is_some() {
                     self.io.emit(Output::Forget { task: task.clone() });
                 }
@@ -141,13 +136,11 @@ impl Agent {
     }
 
     fn return_to_idle(&mut self, task: &TaskKey, why: &str) {
-        self.io.timers.stop(&Timer::Kill(task.clone()));
-        self.cancel_pre_stop(task);
-        self.release(task);
-        self.end_watch(task);
-        let runtime = self.runtime.get_mut(task).expect("each task has a runtime");
-        (runtime.stage, runtime.is_standing_down) = (Stage::Dormant, false);
-        (runtime.kill, runtime.tries, runtime.used) = (None, None, None);
+        self.tasks.finish_kill(&mut self.io, task, Stage::Dormant);
+        self.tasks.release(&mut self.io, task);
+        self.checks.stop(&mut self.io, task);
+        let runtime = &mut self.tasks[task];
+        (runtime.is_standing_down, runtime.tries, runtime.used) = (false, None, None);
         runtime.networks.clear();
         self.io.emit(Output::Forget { task: task.clone() });
         self.report_idle(task, &format!("the standby is idle again: {why}"));
@@ -157,10 +150,5 @@ impl Agent {
     fn report_idle(&mut self, task: &TaskKey, message: &str) {
         let idle = Minted::of(TaskState::Starting, Source::Agent, self.timestamp());
         self.mint(task, idle.saying(message));
-    }
-
-    fn set_stage(&mut self, task: &TaskKey, stage: Stage) {
-        let runtime = self.runtime.get_mut(task);
-        runtime.expect("each task has a runtime").stage = stage;
     }
 }

@@ -14,10 +14,10 @@ use shoal_api::{FormatLevel, TaskKey, Terms, named};
 use shoal_site::State;
 use shoal_site::volumes::{self, Access, Mount, MountState, Usage};
 
-use crate::agent::lifecycle::Stage;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Ticket};
 use crate::io::Output;
+use crate::tasks::Stage;
 
 /// What the agent tracks about generations. None of it is checkpointed.
 #[derive(Debug, Default)]
@@ -166,7 +166,7 @@ impl Agent {
     }
 
     fn may_have_process(&self, task: &TaskKey) -> bool {
-        match self.runtime[task].stage {
+        match self.tasks[task].stage {
             _ if self.store.is_pin(task) => self.pins.runs.contains_key(task),
             Stage::Recovered | Stage::Asked | Stage::Running => true,
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
