@@ -15,6 +15,7 @@ mod agent;
 mod checkpoint;
 mod checks;
 mod config;
+mod executors;
 pub mod image;
 mod io;
 pub mod limits;

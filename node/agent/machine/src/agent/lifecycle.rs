@@ -180,7 +180,7 @@ impl Agent {
         let Some(start) = self.admit_start(task, start) else {
             return;
         };
-        self.begin_executor(task);
+        self.executors.reset(&mut self.tasks, task);
         if self.store.is_stand_in(task) {
             self.stand_in(task);
             return;
@@ -219,8 +219,8 @@ impl Agent {
             task: task.clone(),
             container: standing.container,
             assignment: Arc::clone(&standing.assignment),
-            holds: self.granted(task),
-            limits: self.limits(task),
+            holds: self.executors.granted(&self.store, task),
+            limits: self.executors.limits(&self.store, task),
             host_volumes: self.store.host_volumes(task),
             start,
         }
@@ -251,7 +251,7 @@ impl Agent {
         }
         let kill = self.tasks.kill_mut(task);
         let (deadline, asked) = (kill.deadline, std::mem::replace(&mut kill.asked, true));
-        if !asked && !self.dismiss(task) {
+        if !asked && !self.executors.shut_down(&mut self.io, task) {
             self.io.signal(task, Signal::Term);
         }
         self.io.timers.set(Timer::Kill(task.clone()), deadline);
@@ -317,7 +317,8 @@ impl Agent {
             self.say_restarted(task, since);
         }
         self.begin_post_start(task, since, before);
-        self.expect_executor(task, before);
+        self.executors
+            .await_subscription(&self.store, &self.tasks, &mut self.io, task, before);
         self.terminate(task);
     }
 

@@ -26,7 +26,6 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
 use crate::agent::boot_order::BootOrder;
-use crate::agent::executors::Executors;
 use crate::agent::lending::Lending;
 use crate::agent::offline::follow::Follower;
 use crate::agent::offline::interim::Interim;
@@ -41,6 +40,7 @@ use crate::agent::stop_order::StopOrder;
 use crate::checkpoint::{Excess, Record, Ticket};
 use crate::checks::Checks;
 use crate::config::{Config, Recovered};
+use crate::executors::Executors;
 use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
@@ -201,7 +201,7 @@ impl Agent {
                 let answer = ExecutorAnswer::Recovering;
                 self.io.emit(Output::Answer { number, answer });
             }
-            Input::ExecutorGone(number) => self.executor_gone(number),
+            Input::ExecutorGone(number) => self.executors.disconnected(number),
             Input::Checkpointed { ticket } => self.checkpointed(ticket),
             Input::Room(room) => self.room_changed(room),
             Input::Measured(tasks) => self.measured(&tasks),
@@ -370,7 +370,7 @@ impl Agent {
         all.map(|(key, task)| {
             let holds = match self.store.is_stand_in(key) {
                 true => None,
-                false => self.granted(key),
+                false => self.executors.granted(&self.store, key),
             };
             (&task.assignment, task.container, holds)
         })
@@ -431,7 +431,7 @@ impl Agent {
         while let Some(task) = self.store.pop_ready() {
             self.advance(&task);
         }
-        self.acknowledge_executors();
+        self.executors.acknowledge(&self.store, &mut self.io);
     }
 
     /// Whether something may wait for all records so far, including those that are not urgent.

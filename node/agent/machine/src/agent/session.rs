@@ -207,7 +207,7 @@ impl Agent {
             MasterMessage::Ping => self.answer_ping(connection),
             MasterMessage::Move { peer } => self.session.dial_to(&mut self.io, peer),
             MasterMessage::ReadFile(read) => self.read_file(connection, read),
-            MasterMessage::Words(words) => self.framework_says(words),
+            MasterMessage::Words(words) => self.executors.forward_message(&mut self.io, words),
             MasterMessage::OpenTunnel(tunnel) => self.io.emit(Output::OpenTunnel(tunnel)),
             MasterMessage::RemoveVolume { terms, .. } => {
                 if self.may_destroy(&terms) {

@@ -54,7 +54,10 @@ impl Agent {
         for task in self.tasks.with_process(&self.store) {
             if let Some(service) = self.store[task].service_name() {
                 let longest = stop_times.entry(service).or_default();
-                *longest = self.stop_time(task).max(*longest);
+                *longest = self
+                    .executors
+                    .stop_time(&self.store, &self.tasks, task)
+                    .max(*longest);
             }
         }
         self.stop_order = StopOrder::new(self.io.now, &self.store.dependencies, &stop_times);
@@ -62,7 +65,7 @@ impl Agent {
         let longest = self
             .tasks
             .with_process(&self.store)
-            .map(|task| self.stop_time(task))
+            .map(|task| self.executors.stop_time(&self.store, &self.tasks, task))
             .max();
         let wait = longest
             .unwrap_or_default()
@@ -99,20 +102,6 @@ impl Agent {
         self.io
             .timers
             .set_or_stop(Timer::StopOrder, self.stop_order.deadlines().min());
-    }
-
-    /// The longest time that a graceful stop of a task takes.
-    fn stop_time(&self, task: &TaskKey) -> Duration {
-        let standing = &self.store[task];
-        let steps = standing.spec().lifecycle();
-        let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
-        self.store[task]
-            .grace(standing.kill)
-            .saturating_add(steps.unwrap_or_default())
-            .saturating_add(
-                self.stops_after(task)
-                    .map_or(Duration::ZERO, |main| self.stop_time(main)),
-            )
     }
 
     /// Advances a shutdown at the end of each step.

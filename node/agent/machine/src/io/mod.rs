@@ -66,6 +66,10 @@ impl Io {
     pub fn schedule(&mut self, timer: Timer, wait: Duration) {
         self.timers.set(timer, self.now + wait);
     }
+
+    pub fn notify(&mut self, stream: RequestNumber, event: ExecutorEvent) {
+        self.emit(Output::ToExecutor { stream, event });
+    }
 }
 
 /// Monotonic counters, which the shell exports as metrics.

@@ -118,7 +118,7 @@ impl Agent {
     /// How far a task has followed. The obstacle is that of its whole pod.
     pub(crate) fn followed(&self, task: &TaskKey) -> Option<Followed> {
         let (fallback, standing) = (&self.followers.get(task)?.fallback, &self.store[task]);
-        let pod = self.pod_of(task);
+        let pod = self.executors.pod_of(&self.store, task);
         let obstacles = pod
             .iter()
             .filter_map(|it| Some(&self.followers.get(it)?.obstacle));
@@ -219,7 +219,8 @@ impl Agent {
     /// Sets the timer of a parked task, once its whole pod has stopped and switched.
     fn schedule_start(&mut self, task: &TaskKey) {
         if self
-            .pod_of(task)
+            .executors
+            .pod_of(&self.store, task)
             .iter()
             .all(|it| !self.must_wait(it) && !self.is_parking(it) && self.may_use_volumes(it))
         {
@@ -446,13 +447,16 @@ impl Agent {
 
     /// A sidecar follows its main container.
     fn has_turn(&self, task: &TaskKey) -> bool {
-        self.pod_of(task).first().is_some_and(|main| {
-            !self.is_behind(main)
-                || self
-                    .site
-                    .overrides()
-                    .has_turn(&self.followers[task].service, main.task.as_str())
-        })
+        self.executors
+            .pod_of(&self.store, task)
+            .first()
+            .is_some_and(|main| {
+                !self.is_behind(main)
+                    || self
+                        .site
+                        .overrides()
+                        .has_turn(&self.followers[task].service, main.task.as_str())
+            })
     }
 
     /// A command after the launch ends the backoff.

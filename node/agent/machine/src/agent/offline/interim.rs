@@ -258,7 +258,7 @@ impl Agent {
         let new = running.filter_map(|key| {
             let (task, pod) = (
                 &self.store[key].launched,
-                Vec::from_iter(self.launched_pod(key).cloned()),
+                Vec::from_iter(self.executors.launched_pod(&self.store, key).cloned()),
             );
             let size = task
                 .spec

@@ -119,16 +119,6 @@ fn again(job: &JobSpec, run: &LocalRun, ended: Timestamp) -> Option<Again> {
 }
 
 impl Agent {
-    /// See [`Spawn::holds`].
-    pub(crate) fn granted(&self, task: &TaskKey) -> Option<Resources> {
-        if let Some(run) = self.store[task].spec().local_run() {
-            let pin = self.store.get(&run.pin)?;
-            return Some(pin.spec().resources.clone());
-        }
-        let holds = task.task.is_executor().then(|| self.holds(task));
-        holds.or_else(|| self.store.slot_of(task))
-    }
-
     /// Activates a new or recovered pin.
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
         self.tasks[pin].stage = Stage::Running;

@@ -245,7 +245,8 @@ impl Agent {
                     self.end_unlaunched(&task);
                 }
             } else if self.is_standby(&task) && (self.is_shutting_down() || self.is_served(&task)) {
-                self.pod_of(&task)
+                self.executors
+                    .pod_of(&self.store, &task)
                     .iter()
                     .for_each(|one| self.stand_down(one));
             } else if self.is_shutting_down() {
@@ -346,7 +347,13 @@ impl Agent {
                 .get(one)
                 .is_some_and(|it| it.is_preparing)
         };
-        if waiting.is_some() && self.pod_of(task).iter().any(is_preparing) {
+        if waiting.is_some()
+            && self
+                .executors
+                .pod_of(&self.store, task)
+                .iter()
+                .any(is_preparing)
+        {
             return None;
         }
         let assignment = &self.store[task].assignment;
@@ -429,7 +436,7 @@ impl Agent {
 
     /// Stops a standby for an instance, and a broken pod for any task.
     fn give_way(&mut self, task: &TaskKey, asks_hand_back: bool) {
-        let pod = self.pod_of(task);
+        let pod = self.executors.pod_of(&self.store, task);
         if pod.iter().any(|one| self.tasks[one].stage == Stage::Asked) {
             return;
         }

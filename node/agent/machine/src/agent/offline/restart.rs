@@ -26,7 +26,11 @@ impl Agent {
         if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
             return;
         }
-        if let Some(policy) = self.sidecar_policy(task).filter(|_| !end.is_interruption()) {
+        if let Some(policy) = self
+            .executors
+            .sidecar_policy(&self.store, task)
+            .filter(|_| !end.is_interruption())
+        {
             return self.hold_sidecar(task, end, &policy);
         }
         // A member of a task group that succeeds is done. A standby needs all its tasks for the next takeover.
@@ -102,7 +106,7 @@ impl Agent {
 
     /// Whether the last update is of a sidecar without a process. The agent may have stopped before it saw the next one.
     pub(crate) fn is_reported_down(&self, task: &TaskKey) -> bool {
-        self.sidecar_policy(task).is_some()
+        self.executors.sidecar_policy(&self.store, task).is_some()
             && self
                 .last_message(task)
                 .is_some_and(|it| it.starts_with(SIDECAR_DOWN))
@@ -110,7 +114,7 @@ impl Agent {
 
     /// Stops a task that has just reported its last allowed health check failure.
     pub(crate) fn kill_or_hold(&mut self, task: &TaskKey) {
-        if self.sidecar_policy(task).is_some() {
+        if self.executors.sidecar_policy(&self.store, task).is_some() {
             self.checks.stop(&mut self.io, task);
             let kill = Kill::quiet(self.io.now + self.store[task].grace(None));
             self.tasks[task].kill = Some(kill);
@@ -193,7 +197,9 @@ impl Agent {
                 "the agent started the process after a wait"
             }
             _ if self.is_resumed(task) => "the agent started the process after a local command",
-            _ if self.sidecar_policy(task).is_some() => "the agent restarted the sidecar",
+            _ if self.executors.sidecar_policy(&self.store, task).is_some() => {
+                "the agent restarted the sidecar"
+            }
             true => "the agent restarted the standby's process",
             false => "the agent restarted the task because no master was reachable",
         };

@@ -100,16 +100,10 @@ impl Agent {
         let mut keys = self.site_tasks.keys.iter();
         let key = keys.find(|key| key.task.as_str() == id && self.is_standby(key));
         if let Some(key) = key.cloned() {
-            self.pod_of(&key).iter().for_each(|task| act(self, task));
-        }
-    }
-
-    /// The tasks of an instance or a standby that have not ended. The first represents it in the site.
-    pub(crate) fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
-        let own = &self.store[task].assignment;
-        match own.host().zip(own.spec.host()) {
-            Some((executor, host)) => self.members(&executor, host.group),
-            None => vec![task.clone()],
+            self.executors
+                .pod_of(&self.store, &key)
+                .iter()
+                .for_each(|task| act(self, task));
         }
     }
 
@@ -118,7 +112,9 @@ impl Agent {
         let keys = self.site_tasks.keys.iter();
         let idle = keys.filter(|key| {
             self.tasks[*key].stage == Stage::Dormant
-                && self.pod_state(&self.pod_of(key)).is_active()
+                && self
+                    .pod_state(&self.executors.pod_of(&self.store, key))
+                    .is_active()
         });
         for task in idle.cloned().collect::<Vec<_>>() {
             self.take_over(&task);
@@ -174,7 +170,15 @@ impl Agent {
         let own = self.store[task].spec().site_task()?;
         let fails = self.site_state(task, own) == State::Unhealthy
             && self.checks.is_past_grace(self.io.now, &self.store[task]);
-        fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
+        fails.then(|| {
+            Some(
+                self.executors
+                    .pod_of(&self.store, task)
+                    .first()?
+                    .task
+                    .to_string(),
+            )
+        })?
     }
 
     fn mark(&self, pin: &TaskKey) -> Option<Mark> {
@@ -187,7 +191,8 @@ impl Agent {
 
     fn process(&self, task: &TaskKey) -> Option<Process> {
         let own = self.store[task].spec().site_task()?;
-        let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
+        let pod = Some(self.executors.pod_of(&self.store, task))
+            .filter(|pod| pod.first() == Some(task))?;
         Some(Process {
             service: own.service.to_string(),
             task: task.task.as_str().to_owned(),

@@ -3,7 +3,6 @@
 //! The site machine decides. A task that may not start is parked, as it is for a local override.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use prost::Message as _;
 use shoal_api::session::AgentMessage;
@@ -82,18 +81,12 @@ impl Agent {
         FormatLevel::of_agent(&self.config.info.version) >= LEVEL
     }
 
-    /// A task's pod as masters launched it, with the executor first.
-    pub(crate) fn launched_pod(&self, task: &TaskKey) -> impl Iterator<Item = &Arc<Assignment>> {
-        let keys = self.store[task]
-            .assignment
-            .host()
-            .into_iter()
-            .chain(self.pod_of(task));
-        keys.filter_map(|it| Some(&self.store.get(&it)?.launched))
-    }
-
     fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
-        copies(self.launched_pod(task).map(|it| &**it))
+        copies(
+            self.executors
+                .launched_pod(&self.store, task)
+                .map(|it| &**it),
+        )
     }
 
     /// What a task may do with the volumes of its pod.
@@ -184,8 +177,8 @@ impl Agent {
         tasks.sort_by_key(|(task, _)| task.launch);
         let live = tasks.into_iter().filter_map(|(task, copies)| {
             let standing = &self.store[task];
-            let is_unprepared =
-                self.is_standby(task) && self.pod_state(&self.pod_of(task)) == State::Preparing;
+            let is_unprepared = self.is_standby(task)
+                && self.pod_state(&self.executors.pod_of(&self.store, task)) == State::Preparing;
             let state = match self.may_have_process(task) {
                 true => MountState::Active,
                 false if is_unprepared || standing.kill.is_some() => return None,
@@ -245,9 +238,12 @@ impl Agent {
             if self.siblings(&task).any(|it| !self.is_standby(it)) {
                 self.stand_down(&task);
             } else if !self.is_suspended(&task)
-                && self.pod_state(&self.pod_of(&task)) == State::Idle
+                && self.pod_state(&self.executors.pod_of(&self.store, &task)) == State::Idle
             {
-                self.pod_of(&task).iter().for_each(|it| self.take_over(it));
+                self.executors
+                    .pod_of(&self.store, &task)
+                    .iter()
+                    .for_each(|it| self.take_over(it));
             }
         }
         let blocked = self
