@@ -20,6 +20,7 @@ pub mod image;
 mod io;
 pub mod limits;
 mod offline;
+mod oversubscription;
 mod session;
 mod status;
 mod store;

@@ -8,7 +8,8 @@ use shoal_api::{Reason, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::checkpoint::{Excess, Record};
-use crate::io::Output;
+use crate::io::{Output, Use};
+use crate::limits;
 use crate::status::Minted;
 use crate::tasks::{Saying, Stage};
 
@@ -66,5 +67,31 @@ impl Agent {
             Some(Duration::ZERO),
             Saying::Nothing,
         );
+    }
+
+    /// Preempts revocable tasks if a usage sample requires it.
+    pub(crate) fn measured(&mut self, tasks: &[(TaskKey, Use)]) {
+        if self.is_stopping() {
+            return;
+        }
+        let (victims, has_changed) =
+            self.lending
+                .sample(self.io.now, &self.config, &self.store, tasks);
+        for task in victims {
+            // A task that has not started is preempted after a later sample.
+            if !self.tasks.is_up(&task) {
+                continue;
+            }
+            let own = self.store[&task].spec().kill_grace;
+            let grace = own.unwrap_or(limits::KILL_GRACE).min(limits::PREEMPT_GRACE);
+            self.io.counters.preempted += 1;
+            let host = self.store[&task].assignment.host();
+            let task = host.filter(|_| self.tasks[&task].hosted).unwrap_or(task);
+            self.record(Record::Preempted { task: task.clone() });
+            self.kill(self.store.fence, &task, Some(grace), Saying::Nothing);
+        }
+        if has_changed {
+            self.lending.report(&self.session, &mut self.io);
+        }
     }
 }

@@ -228,7 +228,7 @@ impl Agent {
     fn answer_ping(&mut self, connection: ConnectionId) {
         self.io.send(connection, AgentMessage::Pong);
         self.tell_room();
-        self.tell_lent();
+        self.lending.report(&self.session, &mut self.io);
         self.report_overrides();
         self.volumes.report_again();
     }
@@ -302,7 +302,7 @@ impl Agent {
         self.was_taken_down = false;
         let reported = self.session.opened(&mut self.io, cluster, agent).updates;
         self.tell_room();
-        self.tell_lent();
+        self.lending.report(&self.session, &mut self.io);
         self.report_overrides();
         self.subscribe_to_plan(connection);
         self.status

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api::network::Joined;
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, ContainerId, Resources, StatusUpdate, TaskKey, TaskState};
+use shoal_api::{AgentId, ContainerId, Resource, Resources, StatusUpdate, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::checkpoint::Standing;
@@ -87,5 +87,13 @@ impl Agent {
     pub fn grace_left(&self, task: &TaskKey) -> Duration {
         let kill = self.tasks.get(task).and_then(|runtime| runtime.kill);
         kill.map_or(Duration::ZERO, |kill| kill.deadline.since(self.io.now))
+    }
+
+    /// Whether a task has revocable CPUs.
+    pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
+        self.store.get(task).is_some_and(|standing| {
+            let resources = &standing.spec().resources;
+            resources.named("cpus").any(Resource::is_revocable)
+        })
     }
 }

@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shoal_api::session::AgentMessage;
-use shoal_api::{Amount, Instant, LaunchIndex, Resource, Resources, TaskKey, Value};
+use shoal_api::{Amount, Instant, LaunchIndex, Resources, TaskKey, Value};
 
-use crate::agent::Agent;
-use crate::checkpoint::Record;
-use crate::io::Use;
+use crate::config::Config;
+use crate::io::{Io, Use};
 use crate::limits;
-use crate::tasks::{Saying, Stage};
+use crate::session::Session;
+use crate::store::Store;
 
 /// CPUs and MB of memory, in thousandths.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -140,38 +140,20 @@ impl Lending {
         };
         self.meters = tasks.iter().map(read).collect();
     }
-}
 
-/// Compares allocations with usage.
-#[derive(Debug)]
-struct Balance {
-    /// Allocated but unused by the tasks that were measured for a full window.
-    spare: Load,
-    /// The capacity that is left for revocable tasks.
-    room: Load,
-    /// Those tasks, the newest first.
-    borrowers: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
-}
-
-impl Agent {
-    /// Whether a task has revocable CPUs.
-    pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
-        self.store.get(task).is_some_and(|standing| {
-            let resources = &standing.spec().resources;
-            resources.named("cpus").any(Resource::is_revocable)
-        })
-    }
-
-    /// Takes a usage sample, preempts tasks if necessary, and updates the estimate.
-    pub(crate) fn measured(&mut self, tasks: &[(TaskKey, Use)]) {
-        let Some(share) = self.config.lends else {
-            return;
+    /// Takes a usage sample, and returns the revocable tasks to preempt, and whether the estimate has changed.
+    pub fn sample(
+        &mut self,
+        now: Instant,
+        config: &Config,
+        store: &Store,
+        tasks: &[(TaskKey, Use)],
+    ) -> (Vec<TaskKey>, bool) {
+        let Some(share) = config.lends else {
+            return (Vec::new(), false);
         };
-        if self.is_stopping() {
-            return;
-        }
-        self.lending.read(self.io.now, tasks);
-        let balance = self.balance();
+        self.read(now, tasks);
+        let balance = self.balance(config, store);
         let steps = [limits::LEND_CPUS, limits::LEND_MEM];
         let part = |amount: i64, step: i64| {
             let part = amount / 100 * i64::from(share.hundredths());
@@ -180,27 +162,28 @@ impl Agent {
         let [cpus, mem] = balance.spare.with(Load(steps), part).0;
         let mut lent = Resources::scalar_of("cpus", Amount(cpus));
         lent.add(&Resources::scalar_of("mem", Amount(mem)))
-            .expect("they have two names");
-        self.preempt(&balance);
-        let less = !lent.contains(&self.lending.lent);
-        if less || (lent != self.lending.lent && self.lending.more_at <= self.io.now) {
-            self.lending.lent = lent;
-            self.lending.more_at = self.io.now + limits::LEND_MORE;
-            self.lending.told = true;
-            self.tell_lent();
+            .expect("the resources have different names");
+
+        let less = !lent.contains(&self.lent);
+        let has_changed = less || (lent != self.lent && self.more_at <= now);
+        if has_changed {
+            self.lent = lent;
+            self.more_at = now + limits::LEND_MORE;
+            self.told = true;
         }
+        (balance.victims(), has_changed)
     }
 
-    fn balance(&self) -> Balance {
+    fn balance(&self, config: &Config, store: &Store) -> Balance {
         let mut balance = Balance {
             spare: Load::default(),
-            room: Load::of(&self.config.info.resources),
+            room: Load::of(&config.info.resources),
             borrowers: BTreeMap::new(),
         };
-        for (task, standing) in self.store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
+        for (task, standing) in store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
             let resources = &standing.spec().resources;
             let held = Load::of(&resources.lasting());
-            let meter = self.lending.meters.get(task);
+            let meter = self.meters.get(task);
             let known = meter.filter(|meter| meter.before.is_some());
             let most = known.or(meter.filter(|meter| meter.inherited));
             let used = most.map_or(held, |meter| meter.most().with(held, i64::min));
@@ -217,42 +200,38 @@ impl Agent {
         balance
     }
 
-    /// Ends those who borrowed until the others have what they use.
-    fn preempt(&mut self, balance: &Balance) {
-        let borrowed = balance.borrowers.values();
-        let borrowed = borrowed.fold(Load::default(), |sum, load| sum.plus(*load));
-        let mut missing = borrowed.less(balance.room);
-        for (std::cmp::Reverse((_, task)), held) in &balance.borrowers {
-            if !missing.meets(*held) {
-                continue;
-            }
-            missing = missing.less(*held);
-            let runtime = &self.tasks[task];
-            // A task that has not started is preempted after a later sample.
-            if runtime.stage != Stage::Running || runtime.kill.is_some() {
-                continue;
-            }
-            let own = self.store[task].spec().kill_grace;
-            let grace = own.unwrap_or(limits::KILL_GRACE).min(limits::PREEMPT_GRACE);
-            self.io.counters.preempted += 1;
-            let host = self.store[task].assignment.host();
-            let holder = host.filter(|_| runtime.hosted);
-            let holder = holder.as_ref().unwrap_or(task);
-            self.record(Record::Preempted {
-                task: holder.clone(),
-            });
-            self.kill(self.store.fence, holder, Some(grace), Saying::Nothing);
+    /// Sends the estimate, unless it has always been empty.
+    pub fn report(&mut self, session: &Session, io: &mut Io) {
+        if self.told {
+            let resources = self.lent.clone();
+            session.send(io, AgentMessage::Lends { resources });
         }
     }
+}
 
-    /// Sends the estimate, unless it has always been empty.
-    pub(crate) fn tell_lent(&mut self) {
-        let Some(connection) = self.session.open() else {
-            return;
-        };
-        if self.lending.told {
-            let resources = self.lending.lent.clone();
-            self.io.send(connection, AgentMessage::Lends { resources });
+/// Compares allocations with usage.
+#[derive(Debug)]
+struct Balance {
+    /// Allocated but unused by the tasks that were measured for a full window.
+    spare: Load,
+    /// The capacity that is left for revocable tasks.
+    room: Load,
+    /// Those tasks, the newest first.
+    borrowers: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
+}
+
+impl Balance {
+    /// The revocable tasks without which the others' usage fits.
+    fn victims(self) -> Vec<TaskKey> {
+        let borrowed = self.borrowers.values().copied();
+        let mut missing = borrowed.fold(Load::default(), Load::plus).less(self.room);
+        let mut victims = Vec::new();
+        for (std::cmp::Reverse((_, task)), held) in self.borrowers {
+            if missing.meets(held) {
+                missing = missing.less(held);
+                victims.push(task);
+            }
         }
+        victims
     }
 }
