@@ -2,9 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, Index};
+use std::sync::Arc;
 
+use shoal_api::local::LocalJob;
 use shoal_api::standing::{Finished, Offline, RestartPolicy};
-use shoal_api::{Fence, FrameworkId, LaunchIndex, Plant, Resources, TaskId, TaskKey, TaskState};
+use shoal_api::{
+    Fence, FrameworkId, LaunchIndex, Plant, Resources, TaskId, TaskKey, TaskState, Timestamp,
+};
 
 use crate::checkpoint::{Book, BootId, Record, Standing, Ticket};
 use crate::config::Config;
@@ -195,5 +199,22 @@ impl Store {
     pub fn outlives_machine(&self, task: &TaskKey) -> bool {
         let policy = self.restart_policy(task);
         policy.is_some_and(|policy| policy.restarts.finished == Finished::Again)
+    }
+
+    /// The job of a pin, if it is a site job.
+    pub fn site_job(&self, pin: &TaskKey) -> Option<Arc<LocalJob>> {
+        let spec = &self[pin].assignment.spec;
+        spec.site().and(spec.local_job().cloned())
+    }
+
+    pub fn doubted_mark(&self, job: &LocalJob) -> Option<Timestamp> {
+        *self.doubted_marks.get(job.name.as_str())?
+    }
+
+    pub fn doubt_mark(&mut self, io: &mut Io, job: &LocalJob, mark: Option<Timestamp>) {
+        if self.doubted_mark(job) != mark {
+            let job = job.name.to_string();
+            self.record(io, Record::DoubtedMark { job, mark });
+        }
     }
 }

@@ -75,7 +75,7 @@ impl Agent {
 
     /// Starts the held tasks whose wait is over. Runs at the end of each step.
     pub(crate) fn advance_boot(&mut self) {
-        if self.boot_order.tasks.is_empty() || self.keeper != Keeper::Known || self.is_stopping() {
+        if self.boot_order.tasks.is_empty() || self.keeper != Keeper::Known || self.stopping {
             return;
         }
         let mut held = Vec::from_iter(std::mem::take(&mut self.boot_order.tasks));

@@ -71,7 +71,7 @@ impl Agent {
 
     /// Preempts revocable tasks if a usage sample requires it.
     pub(crate) fn measured(&mut self, tasks: &[(TaskKey, Use)]) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         let (victims, has_changed) =

@@ -418,4 +418,12 @@ impl Agent {
             self.advance(task);
         }
     }
+
+    /// Kills a task with its own grace period, unless it has ended or is being killed.
+    pub(crate) fn kill_once(&mut self, task: &TaskKey) {
+        let standing = &self.store[task];
+        if standing.kill.is_none() && !standing.is_ended() {
+            self.kill(self.store.fence, task, None, Saying::Nothing);
+        }
+    }
 }

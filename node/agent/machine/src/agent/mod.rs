@@ -27,7 +27,6 @@ use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState,
 use crate::agent::boot_order::BootOrder;
 use crate::agent::offline::follow::Follower;
 use crate::agent::offline::interim::Interim;
-use crate::agent::offline::jobs::Pins;
 use crate::agent::offline::lanes::Lanes;
 use crate::agent::offline::leases::Exclusive;
 use crate::agent::offline::site::SiteTasks;
@@ -42,6 +41,9 @@ use crate::executors::Executors;
 use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
+use crate::offline::downloads::Downloads;
+use crate::offline::jobs::Pins;
+use crate::offline::site_jobs::SiteJobs;
 use crate::oversubscription::Lending;
 use crate::session::Session;
 use crate::status::StatusUpdates;
@@ -86,6 +88,8 @@ pub struct Agent {
     lanes: Lanes,
     lending: Lending,
     pins: Pins,
+    site_jobs: SiteJobs,
+    downloads: Downloads,
     paused: BTreeSet<TaskKey>,
 
     site: shoal_site::Site,
@@ -122,7 +126,7 @@ impl Agent {
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
         let store = Store::recovered(&config, &recovered.records);
         let dice = Dice::new(config.seed);
-        let (executors, pins) = (Executors::recovered(&store), Pins::recovered(&store));
+
         Agent {
             io: Io::new(now),
             clock: Clock::new(now, store.last_time()),
@@ -142,8 +146,9 @@ impl Agent {
             stop_order: Default::default(),
             tasks: Tasks::recovered(&store),
             checks: Checks::default(),
+            executors: Executors::recovered(&store),
+            pins: Pins::recovered(&store),
             store,
-            executors,
 
             forgotten: VecDeque::new(),
             session: Session::new(&config, dice.child("dial")),
@@ -155,7 +160,8 @@ impl Agent {
             shutdown: None,
             room: Room::Free,
             lending: Lending::default(),
-            pins,
+            site_jobs: SiteJobs::default(),
+            downloads: Downloads::default(),
             paused: Default::default(),
 
             waiting_sidecars: Default::default(),
@@ -228,8 +234,8 @@ impl Agent {
             Input::PostStarted(task, since, result) => self.post_started(&task, since, result),
             Input::PreStopped { task } => self.pre_stopped(&task),
             Input::PortFaults(faults) => self.site_tasks.port_faults = faults,
-            Input::Prepared { task, result } if self.pins.downloads.contains_key(&task) => {
-                self.job_prepared(&task, result)
+            Input::Prepared { task, result } if self.downloads.is_pending(&task) => {
+                self.downloads.finished(&mut self.io, &task, result)
             }
             Input::Prepared { task, result } => self.prepared(&task, result),
             Input::Note { from, bytes } => self.take_datagram(from, bytes),
@@ -395,10 +401,6 @@ impl Agent {
         self.tasks.allocated()
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.stopping
-    }
-
     /// The wall-clock time of this step.
     pub(crate) fn timestamp(&self) -> Timestamp {
         self.clock.own(self.io.now)
@@ -435,7 +437,7 @@ impl Agent {
 
     /// Whether something may wait for all records so far, including those that are not urgent.
     pub fn awaits_all_records(&self) -> bool {
-        self.is_stopping()
+        self.stopping
             || self.is_shutting_down()
             || self.session.gone().is_some()
             || !self.unanswered.is_empty()
@@ -444,7 +446,7 @@ impl Agent {
 
     /// Continues a task's work that waited for a write.
     pub(crate) fn advance(&mut self, task: &TaskKey) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         self.advance_process(task);

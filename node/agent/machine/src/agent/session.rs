@@ -29,7 +29,7 @@ impl Agent {
 
     pub(crate) fn connected(&mut self, connection: ConnectionId) {
         let ours = self.session.is_opening(connection) && self.session.sent_hello().is_none();
-        if !ours || self.is_stopping() {
+        if !ours || self.stopping {
             self.io.emit(Output::Close { connection });
             return;
         }
@@ -156,7 +156,7 @@ impl Agent {
     }
 
     pub(crate) fn message(&mut self, connection: ConnectionId, message: MasterMessage) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         if self.session.is_opening(connection) {

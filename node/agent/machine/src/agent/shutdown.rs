@@ -106,7 +106,7 @@ impl Agent {
 
     /// Advances a shutdown at the end of each step.
     pub(crate) fn advance_shutdown(&mut self) {
-        if !self.is_shutting_down() || self.is_stopping() || self.keeper != Keeper::Known {
+        if !self.is_shutting_down() || self.stopping || self.keeper != Keeper::Known {
             return;
         }
         self.advance_stop_order();

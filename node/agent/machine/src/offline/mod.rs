@@ -1,4 +1,7 @@
 //! The state of the work that the agent does without a master. `agent::offline` applies it to tasks.
 
 pub(crate) mod clock;
+pub(crate) mod downloads;
+pub(crate) mod jobs;
+pub(crate) mod site_jobs;
 pub(crate) mod turn;

@@ -139,7 +139,7 @@ impl Agent {
         self.answer_overrides();
         self.followers
             .retain(|task, _| self.store.live(task).is_some());
-        if self.keeper != Keeper::Known || self.is_stopping() || self.is_shutting_down() {
+        if self.keeper != Keeper::Known || self.stopping || self.is_shutting_down() {
             return;
         }
         let busy = self.followers.iter().filter(|(task, it)| {

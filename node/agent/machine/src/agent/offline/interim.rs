@@ -19,7 +19,7 @@ use crate::agent::offline::volumes::{copies, mounts};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing};
 use crate::limits;
-use crate::tasks::{Saying, Stage};
+use crate::tasks::Stage;
 
 /// The executor of a pod, if there is one, and then the main container and the sidecars.
 type Definition = [Arc<Assignment>];
@@ -145,18 +145,11 @@ impl Agent {
             lacks_room || (replaced.is_some() && service(&self.store[*it].assignment) == replaced)
         });
         let in_the_way = Vec::from_iter(in_the_way.cloned());
-        in_the_way.iter().for_each(|it| self.stop_interim(it));
+        in_the_way.iter().for_each(|it| self.kill_once(it));
         if in_the_way.is_empty() && self.interim.deferred.is_empty() {
             self.launch(fence, new);
         } else if self.interim.deferred.len() < limits::TASKS {
             self.interim.deferred.push((fence, new));
-        }
-    }
-
-    fn stop_interim(&mut self, task: &TaskKey) {
-        let standing = &self.store[task];
-        if standing.kill.is_none() && !standing.is_ended() {
-            self.kill(self.store.fence, task, None, Saying::Nothing);
         }
     }
 
@@ -182,11 +175,7 @@ impl Agent {
         let has_volumes = self.site.plan().is_some_and(|it| !it.volumes.is_empty());
         let has_work =
             has_volumes || !self.store.definitions.is_empty() || !self.interim.tasks.is_empty();
-        if !has_work
-            || self.keeper != Keeper::Known
-            || self.is_stopping()
-            || !self.knows_generations()
-        {
+        if !has_work || self.keeper != Keeper::Known || self.stopping || !self.knows_generations() {
             return;
         }
         self.drop_definitions(|agent, it| {
@@ -200,7 +189,7 @@ impl Agent {
                 .flat_map(|it| it.1)
                 .any(|it| task.repeats(&it.key))
             {
-                self.stop_interim(&task);
+                self.kill_once(&task);
             }
             let standing = &self.store[&task];
             if standing.is_ended() && self.status.is_written(&self.store, &task) {

@@ -7,7 +7,6 @@
 //!
 //! The shell supplies the [`shoal_api::local::Calendar`], which needs time zone data.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,52 +14,17 @@ use shoal_api::job::{CatchUp, JobSpec, OVERDUE, Overlap, UntrustedClock};
 use shoal_api::local::{
     Again, Coming, LocalJob, LocalReport, LocalResult, LocalRun, Progress, Times,
 };
-use shoal_api::task::{Assignment, Demand};
-use shoal_api::{
-    LaunchIndex, Reason, Resources, Room, Source, TaskKey, TaskSpec, TaskState, Timestamp,
-};
+use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
-use crate::agent::offline::job_downloads::Download;
-use crate::agent::offline::site_jobs::Holding;
 use crate::agent::{Agent, TaskView};
-use crate::checkpoint::{Book, Record, Standing};
-use crate::io::Timer;
+use crate::checkpoint::{Record, Standing};
+use crate::io::{Start, Timer};
 use crate::limits;
-use crate::offline::turn::Grant;
+use crate::offline::jobs::{assign_run, skip_pull};
+use crate::offline::site_jobs::inherit_mark;
+use crate::offline::turn::{Grant, Timetable};
 use crate::status::Minted;
-use crate::tasks::{Saying, Stage};
-
-/// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
-const OWN_LAUNCH: u64 = 1 << 63;
-
-/// The active runs of local jobs.
-///
-/// # Invariants
-/// - A job has at most one run, which stays in the store until it is reported.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pins {
-    /// The run of each pin that has one.
-    pub runs: BTreeMap<TaskKey, TaskKey>,
-    /// The pins that an untrusted clock has paused, until the times that they missed are claimed.
-    held: BTreeSet<TaskKey>,
-    /// The pins of site jobs.
-    pub holdings: BTreeMap<TaskKey, Holding>,
-    /// Those of them that lack their image or files.
-    pub downloads: BTreeMap<TaskKey, Download>,
-}
-
-impl Pins {
-    pub fn recovered(book: &Book) -> Pins {
-        let runs = book.tasks.iter().filter_map(|(key, standing)| {
-            let run = standing.spec().local_run()?;
-            Some((run.pin.clone(), key.clone()))
-        });
-        Pins {
-            runs: runs.collect(),
-            ..Pins::default()
-        }
-    }
-}
+use crate::tasks::Stage;
 
 /// The result of one scheduling step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,18 +87,17 @@ impl Agent {
     pub(crate) fn begin_pin(&mut self, pin: &TaskKey) {
         self.tasks[pin].stage = Stage::Running;
         if self.store[pin].state() != TaskState::Running {
-            self.inherit_mark(pin);
+            inherit_mark(&mut self.store, &self.site, &mut self.io, pin);
         }
         self.say_running(pin, self.timestamp());
         if self.store.is_lane_pin(pin) {
             return self.sync_lane_pin(pin);
         }
-        if let Some(run) = self.pins.runs.get(pin).cloned() {
+        if let Some(run) = self.pins.run_of(pin).cloned() {
             self.settle_run(&run);
         }
         self.download_for_job(pin);
-        let is_given_up = self.store[pin].is_killed();
-        match is_given_up {
+        match self.store[pin].is_killed() {
             true => self.end_pin(pin),
             false => self.look_at_job(pin),
         }
@@ -146,14 +109,14 @@ impl Agent {
             return self.sync_lane_pin(pin);
         }
         self.save_mark(pin);
-        self.cancel_job_download(pin);
-        self.pins.held.remove(pin);
+        self.downloads.cancel(&mut self.io, pin);
+        self.pins.resume(pin);
         self.io.timers.stop(&Timer::Job(pin.clone()));
         let standing = &self.store[pin];
         if standing.is_ended() {
             return;
         }
-        if self.pins.runs.contains_key(pin) {
+        if self.pins.run_of(pin).is_some() {
             // After a restart the grace begins again.
             let grace = standing.kill.unwrap_or_default();
             let kill = self.tasks[pin].kill;
@@ -167,12 +130,8 @@ impl Agent {
 
     /// Kills a job's active run, if it has one.
     pub(crate) fn end_run_of(&mut self, pin: &TaskKey) {
-        let Some(run) = self.pins.runs.get(pin).cloned() else {
-            return;
-        };
-        let standing = &self.store[&run];
-        if standing.kill.is_none() && !standing.is_ended() {
-            self.kill(self.store.fence, &run, None, Saying::Nothing);
+        if let Some(run) = self.pins.run_of(pin).cloned() {
+            self.kill_once(&run);
         }
     }
 
@@ -183,22 +142,19 @@ impl Agent {
             .tasks
             .keys()
             .filter(|task| self.store.is_pin(task));
-        let pins: Vec<TaskKey> = pins.cloned().collect();
-        for pin in pins {
+        for pin in Vec::from_iter(pins.cloned()) {
             self.look_at_job(&pin);
         }
     }
 
     /// Whether a job may start runs. Each run needs a writable disk for its record.
     pub(crate) fn may_begin(&self, pin: &TaskKey) -> bool {
-        let standing = self.store.get(pin);
-        let is_wanted = |standing: &Standing| standing.kill.is_none() && !standing.is_ended();
         self.admission() == Room::Free
-            && !self.is_stopping()
+            && !self.stopping
             && !self.paused.contains(pin)
             && self.may_use_volumes(pin)
             && self.tasks.is_in(pin, Stage::Running)
-            && standing.is_some_and(is_wanted)
+            && self.store.live(pin).is_some_and(|it| !it.is_killed())
     }
 
     /// Handles a job's due times, and sets its timer.
@@ -219,7 +175,7 @@ impl Agent {
         // No event announces a clock change, and an agent without masters may be idle for long, so it polls.
         let look = self.io.now + limits::CLOCK_LOOK;
         if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
-            self.pins.held.insert(pin.clone());
+            self.pins.pause(pin);
             self.io.timers.set(Timer::Job(pin.clone()), look);
             return;
         }
@@ -228,7 +184,7 @@ impl Agent {
         for _ in 0..limits::TIMES_AT_ONCE {
             let grant = self.take_turn(pin, &job);
             let next = match self.go_on(pin, &job, grant) {
-                Next::Over if self.is_announcing(pin) => Next::Wait(None),
+                Next::Over if self.site_jobs.is_announcing(self.io.now, pin) => Next::Wait(None),
                 next @ (Next::More | Next::Wait(_) | Next::Over) => next,
             };
             match next {
@@ -263,22 +219,13 @@ impl Agent {
         }
     }
 
-    /// A job's progress in its newest record.
-    pub(crate) fn stored_progress(&self, pin: &TaskKey) -> Progress {
-        let told = self.store[pin].progress().unwrap_or_default();
-        let run = self.pins.runs.get(pin);
-        let run = run.and_then(|run| self.store[run].spec().local_run());
-        match run {
-            // Times that were skipped during a run are later than that run's.
-            Some(run) if run.progress.taken >= told.taken => run.progress,
-            Some(_) | None => told,
-        }
-    }
-
     /// Takes one scheduling step. A site job has a `grant`, which limits the times that it may claim.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
-        let (mut progress, now) = (self.progress(pin), self.clock.best(self.io.now));
-        let run = self.pins.runs.get(pin);
+        let (mut progress, now) = (
+            self.site_jobs.progress(&self.store, &self.pins, pin),
+            self.clock.best(self.io.now),
+        );
+        let run = self.pins.run_of(pin);
         let runs = run.is_some();
         if run.is_some_and(|run| self.store[run].is_ended()) {
             // `settle_run` evaluates the job again once the run's end is on disk.
@@ -293,7 +240,7 @@ impl Agent {
         let horizon = grant.map_or(now, |grant| grant.horizon);
         let Coming { over, at, next } = (self.config.calendar)(job, &progress, horizon);
         let next = next.map(|next| grant.map_or(next, |grant| grant.wake));
-        let was_held = self.pins.held.remove(pin);
+        let was_held = self.pins.resume(pin);
         if over.is_empty() && at.is_none() {
             let first = next.into_iter().chain(again.map(|again| again.at)).min();
             return match first {
@@ -364,59 +311,18 @@ impl Agent {
 
     /// Records a run's launch. Like any task, it starts once that is on disk.
     pub(crate) fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
-        let run = Arc::new(self.assign_run(pin, which, progress));
+        let mut run = assign_run(&self.store[pin], which, progress, &mut self.run_dice);
+        if !self.is_connected() {
+            skip_pull(Arc::make_mut(&mut run.spec));
+        }
+        let run = Arc::new(run);
         let (key, fence) = (run.key.clone(), self.store.fence);
         self.tasks
             .insert(&mut self.store, &mut self.io, fence, &run);
         self.tasks.allocate(&mut self.io, &run.spec);
-        self.pins.runs.insert(pin.clone(), key.clone());
+        self.pins.start_run(pin, &key);
         let minted = Minted::of(TaskState::Starting, Source::Executor, self.timestamp());
         self.tasks[&key].launched = self.mint(&key, minted);
-    }
-
-    /// A run's assignment: the pin's, with its own id and without resources, which the pin holds.
-    fn assign_run(
-        &mut self,
-        pin: &TaskKey,
-        (due, attempt): (Timestamp, u32),
-        progress: Progress,
-    ) -> Assignment {
-        let launch = LaunchIndex(OWN_LAUNCH | (self.run_dice.next_u64() >> 1));
-        let of = &self.store[pin].assignment;
-        let job = of.spec.local_job().expect("the caller found a pin");
-        let id = job.pin.task_id(&job.name, due, attempt);
-        let id = id.expect("the bound on names of jobs leaves room for it");
-        let variable = |name: &str, value: String| -> (Arc<str>, Arc<str>) {
-            (Arc::from(name), Arc::from(value))
-        };
-        let millis = due.as_nanos().div_euclid(1_000_000);
-        let mut spec = TaskSpec::clone(&of.spec);
-        spec.environment.extend([
-            variable("CHRONOS_JOB_RUN_TIME", millis.to_string()),
-            variable("CHRONOS_JOB_RUN_ATTEMPT", attempt.to_string()),
-            variable("mesos_task_id", id.to_string()),
-            variable("MESOS_TASK_ID", id.to_string()),
-        ]);
-        spec.id = id.clone();
-        spec.resources = Resources::new();
-        self.skip_pull_while_cut_off(&mut spec);
-        spec.demands
-            .retain(|demand| !matches!(demand, Demand::Pin(_)));
-        spec.demands.push(Demand::Run(Arc::new(LocalRun {
-            pin: pin.clone(),
-            due,
-            attempt,
-            progress,
-        })));
-        Assignment {
-            key: TaskKey {
-                framework: pin.framework.clone(),
-                task: id,
-                launch,
-            },
-            spec: Arc::new(spec),
-            ..Assignment::clone(of)
-        }
     }
 
     /// Reports a finished run once its end is on disk, and continues its job.
@@ -444,7 +350,7 @@ impl Agent {
         let holder = holder.and_then(|pin| Some((pin.spec().local_job()?, pin.kill)));
         let Some((job, kill)) = holder else {
             // Only a live pin can report it.
-            self.pins.runs.remove(pin);
+            self.pins.finish_run(pin);
             self.forget(self.store.fence, task);
             return;
         };
@@ -454,7 +360,7 @@ impl Agent {
             TaskState::Killed => LocalResult::Killed,
             _ => LocalResult::Failed,
         };
-        let mut progress = self.progress(pin);
+        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
         if result == LocalResult::Failed && !is_given_up {
             progress.again = again(&job.spec, &run, ended);
         }
@@ -474,12 +380,56 @@ impl Agent {
         };
         let view = TaskView::of(&self.store[task], true);
         self.remember(view);
-        self.pins.runs.remove(pin);
+        self.pins.finish_run(pin);
         self.tell(pin, report, ended);
         self.discard(task);
         match is_given_up {
             true => self.end_pin(pin),
             false => self.look_at_job(pin),
         }
+    }
+
+    pub(crate) fn download_for_job(&mut self, pin: &TaskKey) {
+        if self.store.live(pin).is_some_and(|it| !it.is_killed()) {
+            let order = self.order(pin, Start::Again);
+            self.downloads.start(&mut self.io, order);
+        } else {
+            self.downloads.cancel(&mut self.io, pin);
+        }
+    }
+
+    /// The times that this agent may claim of a site job. `None` for other local jobs.
+    fn take_turn(&mut self, pin: &TaskKey, job: &LocalJob) -> Option<Grant> {
+        self.store[pin].spec().site()?;
+        let (stored, now) = (self.pins.stored_progress(&self.store, pin), self.io.now);
+        if self.store.doubted_mark(job) > Some(self.clock.best(now) + limits::JOB_MARK_AHEAD) {
+            self.site_jobs.reset(pin);
+            self.store_mark(job, stored.taken.unwrap_or_default());
+            self.store.doubt_mark(&mut self.io, job, None);
+        }
+        self.site_jobs.prune(&self.store);
+        let calendar = self.config.calendar;
+        let times = Timetable { calendar, job };
+        Some(
+            self.site_jobs
+                .grant(self.io.now, &self.clock, &self.site, pin, times, stored),
+        )
+    }
+
+    /// Saves the progress of a pin that is stopping. Masters discard the reports of a machine that is down for
+    /// maintenance, so the next pin may start at an earlier time.
+    pub(crate) fn save_mark(&mut self, pin: &TaskKey) {
+        if let Some(job) = self.store.site_job(pin)
+            && let Some(taken) = self.pins.stored_progress(&self.store, pin).taken
+            && self.site.job_taken(job.name.as_str()) < Some(taken)
+        {
+            self.store_mark(&job, taken);
+        }
+    }
+
+    fn store_mark(&mut self, job: &LocalJob, taken: Timestamp) {
+        let job = job.name.to_string();
+        self.site.set_job_taken(&job, taken);
+        self.record(Record::SiteMark { job, taken });
     }
 }

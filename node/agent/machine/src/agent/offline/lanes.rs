@@ -101,7 +101,7 @@ impl Agent {
     }
 
     pub(crate) fn lane_input(&mut self, input: worker::Input) {
-        if !self.is_stopping() {
+        if !self.stopping {
             self.lanes.worker.step(self.io.now, input);
         }
     }
@@ -136,7 +136,7 @@ impl Agent {
 
     /// Carries out what the worker has decided during this step.
     pub(crate) fn settle_lanes(&mut self) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         let readiness = match self.admission() == Room::Free && self.keeper == Keeper::Known {

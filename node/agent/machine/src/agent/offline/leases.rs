@@ -129,7 +129,7 @@ impl Agent {
             return self.standby_prepared(task, result);
         };
         (waiting.is_preparing, waiting.since) = (false, self.io.now);
-        if let Some(why) = result.err().filter(|_| !self.is_stopping()) {
+        if let Some(why) = result.err().filter(|_| !self.stopping) {
             self.fail_start(task, why);
         }
     }
@@ -144,7 +144,7 @@ impl Agent {
 
     /// Gives the lease machine an input, and executes its requests.
     pub(crate) fn step_leases(&mut self, input: lease::Input) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         let holders = self
@@ -178,7 +178,7 @@ impl Agent {
 
     /// Claims, renews and releases leases, and starts the tasks that have one. Runs at the end of each step.
     pub(crate) fn settle_leases(&mut self) {
-        if self.keeper == Keeper::Unheard || self.is_stopping() {
+        if self.keeper == Keeper::Unheard || self.stopping {
             return;
         }
         self.cancel_waits();

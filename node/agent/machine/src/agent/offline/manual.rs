@@ -35,11 +35,14 @@ impl Agent {
 
     fn run_manually(&mut self, pin: &TaskKey) {
         let job = self.store.get(pin).and_then(|it| it.spec().local_job());
-        let Some(job) = job.filter(|_| self.may_begin(pin) && !self.pins.runs.contains_key(pin))
+        let Some(job) = job.filter(|_| self.may_begin(pin) && self.pins.run_of(pin).is_none())
         else {
             return;
         };
-        let (mut progress, now) = (self.progress(pin), self.clock.best(self.io.now));
+        let (mut progress, now) = (
+            self.site_jobs.progress(&self.store, &self.pins, pin),
+            self.clock.best(self.io.now),
+        );
         progress.again = None;
         if self.config.plants.has(Plant::ManualRunTakesTime) {
             progress.taken = (self.config.calendar)(job, &progress, now).next;
@@ -58,9 +61,7 @@ impl Agent {
             self.hold_paused(&task);
         }
         let running = self.paused.iter().filter(|task| {
-            self.tasks.is_up(task)
-                && !self.tasks.lacks_process(&self.store, task)
-                && !self.is_stopping()
+            self.tasks.is_up(task) && !self.tasks.lacks_process(&self.store, task) && !self.stopping
         });
         let running = Vec::from_iter(running.cloned());
         for task in &running {

@@ -2,7 +2,6 @@
 
 pub(super) mod follow;
 pub(super) mod interim;
-pub(super) mod job_downloads;
 pub(super) mod jobs;
 pub(super) mod lanes;
 pub(super) mod leases;
@@ -10,7 +9,6 @@ pub(super) mod manual;
 pub(super) mod overrides;
 pub(super) mod restart;
 pub(super) mod site;
-pub(super) mod site_jobs;
 pub(super) mod site_plan;
 pub(super) mod standby;
 pub(super) mod volumes;

@@ -28,7 +28,7 @@ impl Agent {
     }
 
     fn decide_override(&self, command: &Command) -> Result<Override, Refusal> {
-        let why = if self.keeper == Keeper::Unheard || self.is_stopping() {
+        let why = if self.keeper == Keeper::Unheard || self.stopping {
             "is starting or stopping"
         } else if self.may_be_downgraded() {
             "has not confirmed its upgrade"

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::check::Found;
 use shoal_api::site::SiteTask;
 use shoal_api::{Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
-use shoal_site::note::{Mark, Port, Process};
+use shoal_site::note::{Port, Process};
 use shoal_site::{Local, Site, State, View};
 
 use crate::agent::offline::site_plan::stored_plan;
@@ -74,7 +74,7 @@ impl Agent {
 
     /// Gives the site machine an input, and executes its requests.
     pub(crate) fn step_site(&mut self, input: shoal_site::Input) {
-        if self.is_stopping() {
+        if self.stopping {
             return;
         }
         self.site
@@ -140,7 +140,7 @@ impl Agent {
         if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
             return;
         }
-        if !self.is_stopping() {
+        if !self.stopping {
             self.complete_takeovers();
         }
         let keys = self.site_tasks.keys.iter();
@@ -150,11 +150,14 @@ impl Agent {
                 .filter_map(|key| self.failing_pod(key))
                 .collect(),
             faults: self
-                .job_faults()
+                .downloads
+                .faults(&self.store)
                 .chain(self.site_tasks.port_faults.clone())
                 .collect(),
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
-            marks: keys.filter_map(|key| self.mark(key)).collect(),
+            marks: keys
+                .filter_map(|key| self.site_jobs.mark(&self.store, &self.pins, key))
+                .collect(),
             host: self.config.info.http.host.to_string(),
             volumes: self.volume_usage(),
             boot: self.config.boot.0 as u64,
@@ -179,14 +182,6 @@ impl Agent {
                     .to_string(),
             )
         })?
-    }
-
-    fn mark(&self, pin: &TaskKey) -> Option<Mark> {
-        let job = self.store[pin].spec().local_job()?;
-        Some(Mark {
-            job: job.name.to_string(),
-            taken: self.job_mark(pin)?.as_nanos(),
-        })
     }
 
     fn process(&self, task: &TaskKey) -> Option<Process> {

@@ -33,7 +33,7 @@ impl Agent {
         let is_awaited = self.tasks.is_in(task, Stage::Dormant)
             && self.store[task].state() == TaskState::Staging
             && !self.store[task].is_killed();
-        if !is_awaited || self.is_stopping() {
+        if !is_awaited || self.stopping {
             return;
         }
         match result {

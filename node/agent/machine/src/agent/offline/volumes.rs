@@ -160,7 +160,7 @@ impl Agent {
 
     fn may_have_process(&self, task: &TaskKey) -> bool {
         match self.tasks[task].stage {
-            _ if self.store.is_pin(task) => self.pins.runs.contains_key(task),
+            _ if self.store.is_pin(task) => self.pins.run_of(task).is_some(),
             Stage::Recovered | Stage::Asked | Stage::Running => true,
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
         }
@@ -226,8 +226,7 @@ impl Agent {
             .plan()
             .filter(|it| !it.volumes.is_empty())
             .cloned();
-        let Some(plan) = plan.filter(|_| self.keeper == Keeper::Known && !self.is_stopping())
-        else {
+        let Some(plan) = plan.filter(|_| self.keeper == Keeper::Known && !self.stopping) else {
             return;
         };
         let standbys = self
