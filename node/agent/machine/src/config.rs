@@ -1,7 +1,7 @@
 //! The arguments of [`crate::Agent::new`].
 
 use shoal_api::local::Calendar;
-use shoal_api::{AgentInfo, Generation, Plants};
+use shoal_api::{AgentInfo, FormatLevel, Generation, Plants};
 
 use crate::checkpoint::{BootId, Record};
 
@@ -45,4 +45,25 @@ impl Share {
 pub struct Recovered {
     /// All records, in order.
     pub records: Vec<Record>,
+}
+
+impl Config {
+    /// Whether overrides and lease votes must stay out of the log. Until its upgrade is confirmed, an agent reports its
+    /// previous version, which may be unable to read them.
+    pub(crate) fn may_be_downgraded(&self) -> bool {
+        FormatLevel::of_agent(&self.info.version) < FormatLevel(3)
+    }
+
+    /// Whether the reported version can read the records of volume generations.
+    pub(crate) fn knows_generations(&self) -> bool {
+        FormatLevel::of_agent(&self.info.version) >= shoal_api::site_volumes::LEVEL
+    }
+
+    pub(crate) fn for_site(&self) -> shoal_site::Config {
+        shoal_site::Config {
+            node: self.info.node,
+            generation: self.generation,
+            plants: self.plants,
+        }
+    }
 }

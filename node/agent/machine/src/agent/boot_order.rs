@@ -123,7 +123,7 @@ impl Agent {
     fn cancel_boot_wait(&mut self, task: &TaskKey) -> bool {
         let is_held = self.tasks.is_in(task, Stage::Down) && !self.store[task].is_killed();
         if is_held && !self.is_shutting_down() {
-            return self.is_parked(task);
+            return self.followers.is_parked(&self.tasks, task);
         }
         // The shell may have begun to prepare the task at its launch.
         self.io.cancel(task);

@@ -42,7 +42,9 @@ impl Agent {
         self.tasks.allocate(&mut self.io, &assignment.spec);
         self.executors.add(&key, &assignment);
         self.site_tasks.add(&key, &assignment.spec);
-        self.add_follower(&assignment);
+        if let Some(known) = self.followers.add(self.io.now, &assignment) {
+            self.step_site(shoal_site::Input::Override(known));
+        }
         // A task stays STAGING until its image is pulled. The ledger only notes that the agent has the task.
         let state = match assignment.spec.image() {
             None if !assignment.spec.is_standby() => TaskState::Starting,
@@ -177,7 +179,8 @@ impl Agent {
     }
 
     pub(crate) fn spawn(&mut self, task: &TaskKey, start: Start) {
-        let Some(start) = self.admit_start(task, start) else {
+        let start = self.start_or_park(task, start);
+        let Some(start) = start.filter(|it| !self.hold_for_dependencies(task, *it)) else {
             return;
         };
         self.executors.reset(&mut self.tasks, task);
@@ -206,7 +209,7 @@ impl Agent {
         let is_own = !self.tasks[task].hosted && !task.task.is_executor();
         has_image
             && is_own
-            && !self.followers.contains_key(task)
+            && !self.followers.contains(task)
             && !self.is_standby(task)
             && !self.is_exclusive(task)
             && !self.store.is_stand_in(task)

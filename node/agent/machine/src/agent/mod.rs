@@ -16,7 +16,7 @@ mod stop_order;
 mod updates;
 mod view;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +25,6 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
 use crate::agent::boot_order::BootOrder;
-use crate::agent::offline::follow::Follower;
 use crate::agent::offline::interim::Interim;
 use crate::agent::offline::lanes::Lanes;
 use crate::agent::offline::leases::Exclusive;
@@ -42,6 +41,7 @@ use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, Output, Ti
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
 use crate::offline::downloads::Downloads;
+use crate::offline::followers::Followers;
 use crate::offline::jobs::Pins;
 use crate::offline::site_jobs::SiteJobs;
 use crate::oversubscription::Lending;
@@ -95,8 +95,7 @@ pub struct Agent {
     site: shoal_site::Site,
     site_tasks: SiteTasks,
     plan_feed: PlanFeed,
-    /// The tasks that can follow local overrides.
-    followers: BTreeMap<TaskKey, Follower>,
+    followers: Followers,
     /// The numbers of the local commands that wait for a record.
     unanswered: VecDeque<(Ticket, u64)>,
     exclusive: Exclusive,
@@ -137,7 +136,7 @@ impl Agent {
             site: offline::site::recover(now, &config, &store),
             site_tasks: SiteTasks::recovered(&store),
             plan_feed: PlanFeed::recovered(&store),
-            followers: Follower::recovered(&store),
+            followers: Followers::recovered(&store),
             unanswered: VecDeque::new(),
             interim: Interim::recovered(now, &store),
             volumes: Default::default(),

@@ -89,7 +89,7 @@ impl Agent {
                 reported.push((key.clone(), last.sequence));
             } else {
                 // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
-                let is_overridden = self.override_for(key).is_some();
+                let is_overridden = self.followers.override_for(&self.site, key).is_some();
                 let last = standing.durable.iter();
                 updates.extend(
                     last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)))

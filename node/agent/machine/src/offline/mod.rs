@@ -2,6 +2,7 @@
 
 pub(crate) mod clock;
 pub(crate) mod downloads;
+pub(crate) mod followers;
 pub(crate) mod jobs;
 pub(crate) mod site_jobs;
 pub(crate) mod turn;

@@ -175,7 +175,11 @@ impl Agent {
         let has_volumes = self.site.plan().is_some_and(|it| !it.volumes.is_empty());
         let has_work =
             has_volumes || !self.store.definitions.is_empty() || !self.interim.tasks.is_empty();
-        if !has_work || self.keeper != Keeper::Known || self.stopping || !self.knows_generations() {
+        if !has_work
+            || self.keeper != Keeper::Known
+            || self.stopping
+            || !self.config.knows_generations()
+        {
             return;
         }
         self.drop_definitions(|agent, it| {

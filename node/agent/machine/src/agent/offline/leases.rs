@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shoal_api::site::LEASE_WAIT;
-use shoal_api::{FormatLevel, Instant, NodeId, Source, TaskKey, TaskState};
+use shoal_api::{Instant, NodeId, Source, TaskKey, TaskState};
 use shoal_site::fault::{Fault, Kind};
 use shoal_site::lease::message::Message;
 use shoal_site::lease::{self, Leases, Wait, Want};
@@ -50,11 +50,7 @@ struct Waiting {
 
 impl Exclusive {
     pub fn recovered(now: Instant, config: &Config, book: &Book) -> Exclusive {
-        let own = shoal_site::Config {
-            node: config.info.node,
-            generation: config.generation,
-            plants: config.plants,
-        };
+        let own = config.for_site();
         Exclusive {
             leases: Leases::new(now, own, book.site_plan.as_ref().map(|_| &book.leases)),
             reported: None,
@@ -185,10 +181,8 @@ impl Agent {
         let Some(plan) = self.site.plan().cloned() else {
             return;
         };
-        // An agent whose upgrade is not confirmed reports its previous version, which may be unable to read a vote.
-        if self.exclusive.reported.is_none()
-            && FormatLevel::of_agent(&self.config.info.version) < FormatLevel(3)
-        {
+
+        if self.exclusive.reported.is_none() && self.config.may_be_downgraded() {
             return;
         }
         let pods = self.report_wants(&plan);

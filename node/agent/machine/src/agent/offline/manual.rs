@@ -24,7 +24,10 @@ impl Agent {
                         .tasks
                         .get(&task)
                         .is_some_and(|it| it.held.as_ref().is_some_and(|held| !held.is_done));
-                    if self.paused.remove(&task) && waits && !self.is_parked(&task) {
+                    if self.paused.remove(&task)
+                        && waits
+                        && !self.followers.is_parked(&self.tasks, &task)
+                    {
                         self.io.timers.set(Timer::Held(task), self.io.now);
                     }
                 }

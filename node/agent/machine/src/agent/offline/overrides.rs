@@ -1,8 +1,8 @@
 //! Takes local commands, stores the site's overrides and reports them to masters. `follow` applies them to tasks.
 
+use shoal_api::Room;
 use shoal_api::overrides::{Command, Override, Refusal};
 use shoal_api::session::AgentMessage;
-use shoal_api::{FormatLevel, Room};
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
@@ -12,7 +12,9 @@ use crate::limits;
 impl Agent {
     pub(crate) fn override_input(&mut self, input: OverrideInput) {
         match input {
-            OverrideInput::Prefetched(task, result) => self.prefetched(&task, result),
+            OverrideInput::Prefetched(task, result) => {
+                self.followers.prefetched(self.io.now, &task, result)
+            }
             OverrideInput::Command(number, command) => match self.decide_override(&command) {
                 Ok(decided) => {
                     self.step_site(shoal_site::Input::Override(decided));
@@ -30,7 +32,7 @@ impl Agent {
     fn decide_override(&self, command: &Command) -> Result<Override, Refusal> {
         let why = if self.keeper == Keeper::Unheard || self.stopping {
             "is starting or stopping"
-        } else if self.may_be_downgraded() {
+        } else if self.config.may_be_downgraded() {
             "has not confirmed its upgrade"
         } else if self.room != Room::Free || self.unanswered.len() >= limits::OVERRIDE_COMMANDS {
             "cannot write to its disk"
@@ -42,11 +44,6 @@ impl Agent {
         Err(Refusal::Unavailable(format!(
             "this agent {why}; use another agent of the site"
         )))
-    }
-
-    /// Until its upgrade is confirmed, an agent reports its previous version, which may be unable to read these records.
-    fn may_be_downgraded(&self) -> bool {
-        FormatLevel::of_agent(&self.config.info.version) < FormatLevel(3)
     }
 
     /// Answers the commands that are on disk.
@@ -65,7 +62,7 @@ impl Agent {
         let all = self.site.overrides().iter();
         let changed = all.filter(|it| self.store.overrides.get(&it.service) != Some(it));
         let changed = Vec::from_iter(changed.map(Override::to_bytes));
-        if changed.is_empty() || self.may_be_downgraded() {
+        if changed.is_empty() || self.config.may_be_downgraded() {
             return;
         }
         for bytes in changed {

@@ -193,7 +193,9 @@ impl Agent {
         let source = Source::Checked(self.store[task].initial_findings());
         let minted = Minted::of(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
-            _ if self.is_resumed(task) && self.override_for(task).is_none() => {
+            _ if self.is_resumed(task)
+                && self.followers.override_for(&self.site, task).is_none() =>
+            {
                 "the agent started the process after a wait"
             }
             _ if self.is_resumed(task) => "the agent started the process after a local command",

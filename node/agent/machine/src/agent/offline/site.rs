@@ -50,11 +50,7 @@ impl SiteTasks {
 
 /// The site machine of an agent, with the stored plan and job marks.
 pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
-    let own = shoal_site::Config {
-        node: config.info.node,
-        generation: config.generation,
-        plants: config.plants,
-    };
+    let own = config.for_site();
     let mut site = Site::new(own, book.site_marks.clone());
     site.recover_volumes(book.generations.as_deref().unwrap_or_default());
     if let Some(plan) = stored_plan(config, book) {

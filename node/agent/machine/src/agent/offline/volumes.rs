@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 
 use prost::Message as _;
 use shoal_api::session::AgentMessage;
-use shoal_api::site_volumes::{GenerationReport, LEVEL, VolumeGeneration};
+use shoal_api::site_volumes::{GenerationReport, VolumeGeneration};
 use shoal_api::task::Assignment;
 use shoal_api::trash::Disposal;
-use shoal_api::{FormatLevel, TaskKey, Terms, named};
+use shoal_api::{TaskKey, Terms, named};
 use shoal_site::State;
 use shoal_site::volumes::{self, Access, Mount, MountState, Usage};
 
@@ -76,11 +76,6 @@ pub(crate) fn mounts(
 }
 
 impl Agent {
-    /// Until its upgrade is confirmed, an agent reports its previous version, which may be unable to read these records.
-    pub(crate) fn knows_generations(&self) -> bool {
-        FormatLevel::of_agent(&self.config.info.version) >= LEVEL
-    }
-
     fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
         copies(
             self.executors
@@ -96,7 +91,8 @@ impl Agent {
             .tasks
             .contains_key(task)
             .then(|| self.copies_of(task));
-        let Some(copies) = copies.filter(|it| !it.is_empty() && self.knows_generations()) else {
+        let Some(copies) = copies.filter(|it| !it.is_empty() && self.config.knows_generations())
+        else {
             return Access::Open;
         };
         let (node, is_standby) = (self.config.info.node, self.is_standby(task));
@@ -190,7 +186,7 @@ impl Agent {
                 .map_or("", |it| it.service.as_str());
             Some(mounts(service, copies, state))
         });
-        self.knows_generations().then(|| Usage {
+        self.config.knows_generations().then(|| Usage {
             mounts: live.flatten().chain(self.interrupted_mounts()).collect(),
             has_fresh_plan: self.plan_feed.is_fresh(),
             is_shutting_down: self.is_shutting_down(),
