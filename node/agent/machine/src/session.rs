@@ -1,14 +1,16 @@
 //! The connection to a master: dialling with backoff, the handshake, and the silence timeout.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::session::{AgentMessage, Hello, SessionRefusal};
+use shoal_api::session::{AgentMessage, FileError, FilePiece, FileRead, Hello, SessionRefusal};
 use shoal_api::site::{REMOTE_DIAL, REMOTE_SILENCE};
-use shoal_api::{AgentId, ClusterId, Dice, HostPort, Room, TaskKey};
+use shoal_api::{AgentId, ClusterId, Dice, HostPort, Room, TaskKey, limits as words};
 
 use crate::config::Config;
 use crate::io::{ConnectionId, Io, Output, SessionChange, Timer};
 use crate::limits;
+use crate::store::Store;
 
 /// The connection to a master.
 ///
@@ -37,6 +39,8 @@ pub(crate) struct Session {
     /// Set once the agent is marked gone or evicted. It then kills its tasks and exits.
     gone: Option<SessionRefusal>,
     is_remote: bool,
+    /// The file reads in progress, which may outlast their session. At most [`limits::READS`].
+    reads: usize,
     /// For the jitter of the backoff.
     dice: Dice,
 }
@@ -70,6 +74,7 @@ impl Session {
             attempt: None,
             is_active: false,
             gone: None,
+            reads: 0,
             is_remote: config.info.is_confined(),
             dice,
         }
@@ -276,5 +281,48 @@ impl Session {
     /// Chooses between the time for an agent near the masters and that for one in a remote site.
     fn by_link(&self, near: Duration, remote: Duration) -> Duration {
         if self.is_remote { remote } else { near }
+    }
+
+    pub fn read_file(
+        &mut self,
+        store: &Store,
+        io: &mut Io,
+        connection: ConnectionId,
+        mut read: FileRead,
+    ) {
+        let known = matches!(&*read.file, "stdout" | "stderr");
+        if !known || self.reads >= limits::READS {
+            let problem = match known {
+                true => {
+                    FileError::Unreadable(Arc::from("too many files are being read on this agent"))
+                }
+                false => FileError::NoSuchFile(Arc::clone(&read.file)),
+            };
+            let (request, piece) = (read.request, Err(problem));
+            return io.send(connection, AgentMessage::FilePiece { request, piece });
+        }
+        let bound = u32::try_from(words::FILE_PIECE_BYTES).expect("a piece is small");
+        read.length = read.length.min(bound);
+        let complete = store.live(&read.task).is_none();
+        self.reads += 1;
+        io.emit(Output::ReadFile {
+            connection,
+            read,
+            complete,
+        });
+    }
+
+    pub fn file_read(
+        &mut self,
+        io: &mut Io,
+        connection: ConnectionId,
+        request: u64,
+        piece: Result<FilePiece, FileError>,
+    ) {
+        assert!(self.reads > 0, "agent: unrequested file read");
+        self.reads -= 1;
+        if self.open() == Some(connection) {
+            io.send(connection, AgentMessage::FilePiece { request, piece });
+        }
     }
 }

@@ -10,11 +10,12 @@ use shoal_api::{Instant, Reason, Source, TaskKey, TaskState};
 use shoal_site::State;
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, BootId};
+use crate::checkpoint::{Book, BootId, Standing};
 use crate::io::{Start, Timer};
 use crate::limits;
 use crate::status::Minted;
-use crate::tasks::Stage;
+use crate::store::Store;
+use crate::tasks::{Runtime, Stage};
 
 /// The dependents that were on this agent before the reboot, and have not started since.
 #[derive(Debug)]
@@ -36,6 +37,26 @@ impl BootOrder {
             services: edges.map(|it| (it.dependent.clone(), None)).collect(),
             tasks: BTreeMap::new(),
         }
+    }
+
+    /// The unmet dependency that a service would wait for longest, and the end of that wait.
+    fn unmet_dependency(
+        &self,
+        store: &Store,
+        service: &str,
+        progress: &BTreeMap<String, Progress>,
+    ) -> Option<(Instant, Edge)> {
+        let since = (*self.services.get(service)?)?;
+        let unmet = store.dependencies.of(service).filter_map(|edge| {
+            let wait = match progress.get(&edge.dependency) {
+                Some(Progress::Healthy) => return None,
+                Some(Progress::Started) if edge.is_start_enough => return None,
+                Some(Progress::Started | Progress::Expected) => limits::BOOT_DEPENDENCY,
+                None => limits::BOOT_ABSENT_DEPENDENCY,
+            };
+            Some((since + wait, edge.clone()))
+        });
+        unmet.max_by_key(|(until, _)| *until)
     }
 }
 
@@ -86,7 +107,10 @@ impl Agent {
             if self.cancel_boot_wait(&task) {
                 continue;
             }
-            if let Some((until, edge)) = self.unmet_dependency(&service, &progress) {
+            if let Some((until, edge)) =
+                self.boot_order
+                    .unmet_dependency(&self.store, &service, &progress)
+            {
                 let name = edge.dependency;
                 if self.io.now < until {
                     let event = if edge.is_start_enough {
@@ -133,25 +157,6 @@ impl Agent {
         true
     }
 
-    /// The unmet dependency that a service would wait for longest, and the end of that wait.
-    fn unmet_dependency(
-        &self,
-        service: &str,
-        progress: &BTreeMap<String, Progress>,
-    ) -> Option<(Instant, Edge)> {
-        let since = (*self.boot_order.services.get(service)?)?;
-        let unmet = self.store.dependencies.of(service).filter_map(|edge| {
-            let wait = match progress.get(&edge.dependency) {
-                Some(Progress::Healthy) => return None,
-                Some(Progress::Started) if edge.is_start_enough => return None,
-                Some(Progress::Started | Progress::Expected) => limits::BOOT_DEPENDENCY,
-                None => limits::BOOT_ABSENT_DEPENDENCY,
-            };
-            Some((since + wait, edge.clone()))
-        });
-        unmet.max_by_key(|(until, _)| *until)
-    }
-
     /// The most advanced instance of each service on this agent or in its site.
     fn service_progress(&self) -> BTreeMap<String, Progress> {
         let own = self.store.tasks.iter().filter(|(task, it)| {
@@ -165,7 +170,10 @@ impl Agent {
                 self.store[task].service_name()?,
                 self.executors.pod_of(&self.store, task),
             );
-            let least = pod.iter().filter_map(|it| self.task_progress(it)).min()?;
+            let least = pod
+                .iter()
+                .filter_map(|it| task_progress(&self.store[it], &self.tasks[it]))
+                .min()?;
             Some((service, least))
         }));
         for service in self.site.view().into_iter().flat_map(|it| &it.services) {
@@ -188,20 +196,6 @@ impl Agent {
         all.into_iter().collect()
     }
 
-    fn task_progress(&self, task: &TaskKey) -> Option<Progress> {
-        let runtime = &self.tasks[task];
-        let is_healthy = self.store[task].is_healthy();
-        match runtime.stage {
-            Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),
-            Stage::Running => Some(Progress::Started),
-            Stage::Down if runtime.held.as_ref().is_some_and(|it| it.is_done) => None,
-            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Down => {
-                Some(Progress::Expected)
-            }
-            Stage::Dormant | Stage::Ended => None,
-        }
-    }
-
     fn report_boot_wait(&mut self, task: &TaskKey, message: &str) {
         if self.last_message(task) == Some(message) {
             return;
@@ -213,5 +207,16 @@ impl Agent {
             update = update.because(Reason::AgentRestarted);
         }
         self.mint(task, update.saying(message));
+    }
+}
+
+fn task_progress(standing: &Standing, runtime: &Runtime) -> Option<Progress> {
+    let is_healthy = standing.is_healthy();
+    match runtime.stage {
+        Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),
+        Stage::Running => Some(Progress::Started),
+        Stage::Down if runtime.held.as_ref().is_some_and(|it| it.is_done) => None,
+        Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Down => Some(Progress::Expected),
+        Stage::Dormant | Stage::Ended => None,
     }
 }

@@ -197,7 +197,9 @@ impl Agent {
         }
         match start {
             Start::First if self.is_standby(task) => self.prepare_standby(task),
-            _ if self.is_exclusive(task) => self.defer_for_lease(task, start),
+            _ if self.exclusive.covers(&self.store, &self.site, task) => {
+                self.defer_for_lease(task, start)
+            }
             Start::First | Start::Again => self.io.emit(Output::Spawn(self.order(task, start))),
         }
     }
@@ -211,7 +213,7 @@ impl Agent {
             && is_own
             && !self.followers.contains(task)
             && !self.is_standby(task)
-            && !self.is_exclusive(task)
+            && !self.exclusive.covers(&self.store, &self.site, task)
             && !self.store.is_stand_in(task)
             && !self.store.is_pin(task)
     }

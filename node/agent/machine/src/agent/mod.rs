@@ -29,7 +29,6 @@ use crate::agent::offline::interim::Interim;
 use crate::agent::offline::lanes::Lanes;
 use crate::agent::offline::leases::Exclusive;
 use crate::agent::offline::site::SiteTasks;
-use crate::agent::offline::site_plan::PlanFeed;
 use crate::agent::offline::volumes::VolumeGate;
 use crate::agent::shutdown::Shutdown;
 use crate::agent::stop_order::StopOrder;
@@ -43,6 +42,7 @@ use crate::offline::clock::{Clock, Company};
 use crate::offline::downloads::Downloads;
 use crate::offline::followers::Followers;
 use crate::offline::jobs::Pins;
+use crate::offline::plan_feed::PlanFeed;
 use crate::offline::site_jobs::SiteJobs;
 use crate::oversubscription::Lending;
 use crate::session::Session;
@@ -74,7 +74,6 @@ pub struct Agent {
     session: Session,
     keeper: Keeper,
 
-    reads: usize,
     /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
     was_taken_down: bool,
     /// The cluster revoked this node.
@@ -153,7 +152,6 @@ impl Agent {
             session: Session::new(&config, dice.child("dial")),
             keeper: Keeper::Unheard,
 
-            reads: 0,
             was_taken_down: false,
             evicted: false,
             shutdown: None,
@@ -192,7 +190,11 @@ impl Agent {
             Input::Witness { node, time } => {
                 self.set_clock(|clock, company| clock.hear(now, node, time, company));
             }
-            Input::Masters(masters) => self.masters_known(masters),
+            Input::Masters(masters) => {
+                if self.session.set_masters(&mut self.io, masters) {
+                    self.abandon_session("other members report the master as failed");
+                }
+            }
             Input::Connected { connection } => self.connected(connection),
             Input::Disconnected { connection, why } => self.disconnected(connection, &why),
             Input::Message {
@@ -243,13 +245,16 @@ impl Agent {
                 connection,
                 request,
                 piece,
-            } => self.file_read(connection, request, piece),
+            } => self
+                .session
+                .file_read(&mut self.io, connection, request, piece),
             Input::VolumeTrashed(volume) => {
                 // Without a session, the next one repeats the request.
                 self.session
                     .send(&mut self.io, AgentMessage::VolumeTrashed(volume));
             }
-            Input::Lane(input) => self.lane_input(input),
+            Input::Lane(_) if self.stopping => {}
+            Input::Lane(input) => self.lanes.step(now, input),
             Input::Manual(request) => self.manual(request),
             Input::Override(input) => self.override_input(input),
             Input::Evicted => self.evicted = true,

@@ -158,13 +158,6 @@ impl Agent {
         self.end_or_hold(task, minted);
     }
 
-    /// Gives up all tasks without a process. Only a master knows the reservations that they compete with.
-    pub(crate) fn shed_dormant(&mut self) {
-        for owner in self.tasks.holdings(&self.store).1.into_keys() {
-            self.shed(&owner);
-        }
-    }
-
     /// Ends a task without a process, together with the tasks that it owns.
     pub(crate) fn shed(&mut self, task: &TaskKey) {
         if self.store.live(task).is_none() {

@@ -3,16 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shoal_api::session::{
-    AgentMessage, FileError, FilePiece, FileRead, Hello, MasterMessage, SessionRefusal, TaskReport,
-};
+use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
 use shoal_api::trash::{Disposal, OwnedVolume};
 use shoal_api::{
-    AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
-    limits as words,
+    AgentId, ClusterId, Fence, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
 };
 
+use crate::agent::offline::volumes::is_claimed;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
 use crate::io::{ConnectionId, Output, SessionChange};
@@ -21,12 +19,6 @@ use crate::session::SentHello;
 use crate::tasks::Saying;
 
 impl Agent {
-    pub(crate) fn masters_known(&mut self, masters: Vec<HostPort>) {
-        if self.session.set_masters(&mut self.io, masters) {
-            self.abandon_session("other members report the master as failed");
-        }
-    }
-
     pub(crate) fn connected(&mut self, connection: ConnectionId) {
         let ours = self.session.is_opening(connection) && self.session.sent_hello().is_none();
         if !ours || self.stopping {
@@ -206,7 +198,10 @@ impl Agent {
             }
             MasterMessage::Ping => self.answer_ping(connection),
             MasterMessage::Move { peer } => self.session.dial_to(&mut self.io, peer),
-            MasterMessage::ReadFile(read) => self.read_file(connection, read),
+            MasterMessage::ReadFile(read) => {
+                self.session
+                    .read_file(&self.store, &mut self.io, connection, read)
+            }
             MasterMessage::Words(words) => self.executors.forward_message(&mut self.io, words),
             MasterMessage::OpenTunnel(tunnel) => self.io.emit(Output::OpenTunnel(tunnel)),
             MasterMessage::RemoveVolume { terms, .. } => {
@@ -216,7 +211,12 @@ impl Agent {
             }
             MasterMessage::SitePlan { fence, plan } => self.take_site_plan(fence, plan),
             MasterMessage::SitePlanUpdate { fence, update } => {
-                self.update_site_plan(connection, fence, update)
+                if let Some(plan) = self
+                    .plan_feed
+                    .apply(&mut self.io, connection, fence, update)
+                {
+                    self.take_site_plan(fence, plan);
+                }
             }
             MasterMessage::Dependencies { graph, .. } => self.store_dependencies(graph),
             MasterMessage::TrashVolume { volume, .. } => self.trash(volume, Disposal::Removed),
@@ -304,7 +304,8 @@ impl Agent {
         self.tell_room();
         self.lending.report(&self.session, &mut self.io);
         self.report_overrides();
-        self.subscribe_to_plan(connection);
+        self.plan_feed
+            .subscribe(&self.config, &mut self.io, connection);
         self.status
             .resume(&self.store, &mut self.io, connection, &reported);
     }
@@ -317,7 +318,11 @@ impl Agent {
             .is_some_and(|it| it.has_dead_tasks);
         match &refusal {
             // The next hello reports that those tasks have ended.
-            SessionRefusal::ResourcesShrunk(_) if reported_dead => self.shed_dormant(),
+            SessionRefusal::ResourcesShrunk(_) if reported_dead => {
+                // Only a master knows the reservations that they compete with, so all are given up.
+                let (_, dormant) = self.tasks.holdings(&self.store);
+                dormant.keys().for_each(|owner| self.shed(owner));
+            }
             SessionRefusal::Unavailable
             | SessionRefusal::Superseded(_)
             | SessionRefusal::NotFinalized => {
@@ -371,51 +376,14 @@ impl Agent {
             })
         };
         let mut tasks = self.store.tasks.values();
-        if tasks.any(|task| !task.is_ended() && uses(task)) || self.is_claimed(terms) {
+        if tasks.any(|task| !task.is_ended() && uses(task))
+            || is_claimed(&self.config, &self.site, terms)
+        {
             self.io.counters.ignored += 1;
             return false;
         }
         self.drop_definitions_with(terms);
         true
-    }
-
-    fn read_file(&mut self, connection: ConnectionId, mut read: FileRead) {
-        let known = matches!(&*read.file, "stdout" | "stderr");
-        if !known || self.reads >= limits::READS {
-            let problem = match known {
-                true => {
-                    FileError::Unreadable(Arc::from("too many files are being read on this agent"))
-                }
-                false => FileError::NoSuchFile(Arc::clone(&read.file)),
-            };
-            let (request, piece) = (read.request, Err(problem));
-            return self
-                .io
-                .send(connection, AgentMessage::FilePiece { request, piece });
-        }
-        let bound = u32::try_from(words::FILE_PIECE_BYTES).expect("a piece is small");
-        read.length = read.length.min(bound);
-        let complete = self.store.live(&read.task).is_none();
-        self.reads += 1;
-        self.io.emit(Output::ReadFile {
-            connection,
-            read,
-            complete,
-        });
-    }
-
-    pub(crate) fn file_read(
-        &mut self,
-        connection: ConnectionId,
-        request: u64,
-        piece: Result<FilePiece, FileError>,
-    ) {
-        assert!(self.reads > 0, "agent: unrequested file read");
-        self.reads -= 1;
-        if self.session.open() == Some(connection) {
-            self.io
-                .send(connection, AgentMessage::FilePiece { request, piece });
-        }
     }
 
     fn trash(&mut self, volume: Box<OwnedVolume>, disposal: Disposal) {

@@ -83,13 +83,6 @@ impl Agent {
         }
     }
 
-    /// Whether a task keeps running in a shutdown because its dependents have not stopped.
-    pub(crate) fn awaits_dependents(&self, task: &TaskKey) -> bool {
-        self.store[task]
-            .service_name()
-            .is_some_and(|it| self.stop_order.is_waiting(&it))
-    }
-
     fn advance_stop_order(&mut self) {
         // A task whose launch is being written ends in this step.
         let tasks = self
@@ -153,7 +146,7 @@ impl Agent {
                     self.io.cancel(task);
                 }
             }
-            Stage::Running if self.awaits_dependents(task) => {}
+            Stage::Running if self.stop_order.is_waiting(&self.store[task]) => {}
             Stage::Running if self.is_standby(task) => self.stand_down(task),
             Stage::Running if !self.tasks.is_interrupted(&self.store, task) => {
                 self.tasks.release(&mut self.io, task);

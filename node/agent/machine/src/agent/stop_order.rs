@@ -6,6 +6,7 @@ use std::time::Duration;
 use shoal_api::Instant;
 use shoal_api::dependencies::Dependencies;
 
+use crate::checkpoint::Standing;
 use crate::limits::{MACHINE_SHUTDOWN, SHUTDOWN_HEAD_START, SHUTDOWN_SLACK};
 
 /// The services that wait for their dependents. Each wait has a deadline, so even a cycle ends.
@@ -57,8 +58,9 @@ impl StopOrder {
             .retain(|id, until| now < *until && needed.contains(id.as_str()));
     }
 
-    pub fn is_waiting(&self, service: &str) -> bool {
-        self.waiting.contains_key(service)
+    /// Whether a task keeps running because the dependents of its service have not stopped.
+    pub fn is_waiting(&self, task: &Standing) -> bool {
+        (task.service_name()).is_some_and(|it| self.waiting.contains_key(&it))
     }
 
     pub fn deadlines(&self) -> impl Iterator<Item = Instant> {

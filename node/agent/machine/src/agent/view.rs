@@ -56,9 +56,10 @@ impl Agent {
     pub fn view(&self) -> AgentView {
         let held = self.store.tasks.values();
         let held = held.map(|standing| TaskView::of(standing, false));
+        let is_at_rest = |it: &&TaskKey| self.tasks.lacks_process(&self.store, it);
         AgentView {
             agent: self.id(),
-            at_rest: self.at_rest(),
+            at_rest: self.paused.iter().filter(is_at_rest).cloned().collect(),
             tasks: held.chain(self.forgotten.iter().cloned()).collect(),
             lent: self.lending.lent().clone(),
         }

@@ -4,5 +4,6 @@ pub(crate) mod clock;
 pub(crate) mod downloads;
 pub(crate) mod followers;
 pub(crate) mod jobs;
+pub(crate) mod plan_feed;
 pub(crate) mod site_jobs;
 pub(crate) mod turn;

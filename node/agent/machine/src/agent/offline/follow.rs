@@ -92,7 +92,9 @@ impl Agent {
                 self.begin_stop(task);
                 self.advance_process(task);
             }
-            Stage::Asked if must_stop && self.awaits_lease(task) => self.park(task),
+            Stage::Asked if must_stop && self.exclusive.is_waiting(&self.tasks, task) => {
+                self.park(task)
+            }
             Stage::Asked if must_stop && !self.followers.is_parking(task) => {
                 self.followers.set_phase(task, Phase::Stopping);
                 self.io.cancel(task);

@@ -12,13 +12,16 @@ use shoal_api::site::SiteTask;
 use shoal_api::site_volumes::VolumeGroup;
 use shoal_api::standing::Finished;
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{Fence, InstanceId, Instant, Room, TaskKey, TaskState, Terms};
+use shoal_api::{Fence, InstanceId, Instant, NodeId, Room, TaskKey, TaskState, Terms};
+use shoal_site::Site;
 use shoal_site::volumes::{Access, Mount, MountState};
 
 use crate::agent::offline::volumes::{copies, mounts};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing};
+use crate::config::Config;
 use crate::limits;
+use crate::store::Store;
 use crate::tasks::Stage;
 
 /// The executor of a pod, if there is one, and then the main container and the sidecars.
@@ -60,6 +63,30 @@ impl Interim {
     /// Drops the deferred launch of a task that masters have killed.
     pub fn cancel(&mut self, task: &TaskKey) {
         self.deferred.retain(|(_, it)| it.key != *task);
+    }
+
+    pub fn is_concluded(&self, store: &Store, definition: &Definition) -> bool {
+        main_of(definition).is_none_or(|(main, _)| {
+            let keys = self
+                .tasks
+                .iter()
+                .filter(|it| it.repeats(&main.key))
+                .chain([&main.key]);
+            keys.filter_map(|it| store.get(it)).any(has_concluded)
+        })
+    }
+
+    pub fn track_moves(&mut self, now: Instant, config: &Config, store: &Store, site: &Site) {
+        let node = config.info.node;
+        let has_left = |group: &VolumeGroup| {
+            group.owner() != Some(node) && site.volumes().may_have_left(group, node)
+        };
+        let moved = store
+            .definitions
+            .iter()
+            .filter(|(_, it)| wanted_group(node, site, it).is_some_and(has_left));
+        let since = |name| self.moved.get(name).copied().unwrap_or(now);
+        self.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
     }
 }
 
@@ -183,10 +210,12 @@ impl Agent {
             return;
         }
         self.drop_definitions(|agent, it| {
-            agent.wanted_group(it).is_none() || agent.is_concluded(it)
+            wanted_group(agent.config.info.node, &agent.site, it).is_none()
+                || agent.interim.is_concluded(&agent.store, it)
         });
         self.store_definitions();
-        self.track_moves();
+        self.interim
+            .track_moves(self.io.now, &self.config, &self.store, &self.site);
         for task in self.interim.tasks.clone() {
             if !self
                 .definitions()
@@ -230,20 +259,9 @@ impl Agent {
         }
     }
 
-    fn track_moves(&mut self) {
-        let node = self.config.info.node;
-        let has_left = |group: &VolumeGroup| {
-            group.owner() != Some(node) && self.site.volumes().may_have_left(group, node)
-        };
-        let moved = self
-            .definitions()
-            .filter(|(_, it)| self.wanted_group(it).is_some_and(has_left));
-        let since = |name| self.interim.moved.get(name).copied().unwrap_or(self.io.now);
-        self.interim.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
-    }
-
     /// Stores a definition only once it has run, because it may have converted the data for its version.
     fn store_definitions(&mut self) {
+        let node = self.config.info.node;
         let running = self
             .site_tasks
             .keys()
@@ -258,7 +276,7 @@ impl Agent {
                 .host()
                 .and_then(|it| it.group)
                 .map_or(1, |it| it.tasks as usize + 1);
-            let name = self.wanted_group(&pod).and_then(|_| name_of(task))?;
+            let name = wanted_group(node, &self.site, &pod).and_then(|_| name_of(task))?;
             let stored = self.store.definitions.get(&name).and_then(|it| main_of(it));
             let is_new = stored.is_none_or(|(it, _)| {
                 it.key.launch < key.launch || !self.store.tasks.contains_key(&it.key)
@@ -272,48 +290,6 @@ impl Agent {
         for record in Vec::from_iter(new) {
             self.record(record);
         }
-    }
-
-    /// The volumes of a definition, if the plan wants its service on them and this agent has them or may get them back.
-    fn wanted_group(&self, definition: &Definition) -> Option<&VolumeGroup> {
-        let (plan, node, site) = (
-            self.site.plan()?,
-            self.config.info.node,
-            self.site.volumes(),
-        );
-        let (subject, copy) = copies_in(definition).pop_first()?;
-        let (group, service) = (plan.volume_group(subject)?, &main_of(definition)?.1.service);
-        let is_own = site
-            .generation(plan, subject)
-            .is_some_and(|it| (it.owner, it.copy) == (node.into(), copy));
-        let view = self
-            .site
-            .view()?
-            .services
-            .iter()
-            .find(|it| it.id == service.as_str())?;
-        let runs_elsewhere = || {
-            view.processes
-                .iter()
-                .filter(|it| it.node != node && it.state.is_active())
-                .count()
-                >= view.wanted as usize
-        };
-        let is_wanted = group.services.iter().any(|it| it == service.as_str());
-        (is_wanted && (is_own || (site.may_have_left(group, node) && !runs_elsewhere())))
-            .then_some(group)
-    }
-
-    fn is_concluded(&self, definition: &Definition) -> bool {
-        main_of(definition).is_none_or(|(main, _)| {
-            let keys = self
-                .interim
-                .tasks
-                .iter()
-                .filter(|it| it.repeats(&main.key))
-                .chain([&main.key]);
-            keys.filter_map(|it| self.store.get(it)).any(has_concluded)
-        })
     }
 
     /// The definitions without a task, while no master can be asked for one.
@@ -370,12 +346,36 @@ impl Agent {
                 .tasks
                 .iter()
                 .all(|it| !self.store[it].is_ended())
-            && self
-                .wanted_group(definition)
+            && wanted_group(node, &self.site, definition)
                 .is_some_and(|it| !site.may_have_left(it, node))
             && copies_in(definition)
                 .into_iter()
                 .filter_map(access)
                 .all(|it| it == Access::Open)
     }
+}
+
+/// The volumes of a definition, if the plan wants its service on them and this agent has them or may get them back.
+fn wanted_group<'a>(node: NodeId, site: &'a Site, tasks: &Definition) -> Option<&'a VolumeGroup> {
+    let (plan, volumes) = (site.plan()?, site.volumes());
+    let (subject, copy) = copies_in(tasks).pop_first()?;
+    let (group, service) = (plan.volume_group(subject)?, &main_of(tasks)?.1.service);
+    let is_own = volumes
+        .generation(plan, subject)
+        .is_some_and(|it| (it.owner, it.copy) == (node.into(), copy));
+    let view = site
+        .view()?
+        .services
+        .iter()
+        .find(|it| it.id == service.as_str())?;
+    let runs_elsewhere = || {
+        view.processes
+            .iter()
+            .filter(|it| it.node != node && it.state.is_active())
+            .count()
+            >= view.wanted as usize
+    };
+    let is_wanted = group.services.iter().any(|it| it == service.as_str());
+    (is_wanted && (is_own || (volumes.may_have_left(group, node) && !runs_elsewhere())))
+        .then_some(group)
 }

@@ -91,7 +91,7 @@ impl Agent {
         }
         self.say_running(pin, self.timestamp());
         if self.store.is_lane_pin(pin) {
-            return self.sync_lane_pin(pin);
+            return self.lanes.sync_pin(&self.store, pin);
         }
         if let Some(run) = self.pins.run_of(pin).cloned() {
             self.settle_run(&run);
@@ -106,7 +106,7 @@ impl Agent {
     /// Stops scheduling a killed pin's job. An active run may finish within the kill's grace period.
     pub(crate) fn end_pin(&mut self, pin: &TaskKey) {
         if self.store.is_lane_pin(pin) {
-            return self.sync_lane_pin(pin);
+            return self.lanes.sync_pin(&self.store, pin);
         }
         self.save_mark(pin);
         self.downloads.cancel(&mut self.io, pin);

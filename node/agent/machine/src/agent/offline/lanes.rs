@@ -15,6 +15,7 @@ use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing, Ticket};
 use crate::io::{Output, Timer};
 use crate::status::Minted;
+use crate::store::Store;
 use crate::tasks::Saying;
 
 /// The lanes of an agent.
@@ -43,6 +44,22 @@ impl Lanes {
             worker,
             acknowledged: BTreeSet::new(),
             deadline: None,
+        }
+    }
+
+    pub fn step(&mut self, now: Instant, input: worker::Input) {
+        self.worker.step(now, input);
+    }
+
+    /// Serves a pin that is on disk, or retires it if it has been killed.
+    pub fn sync_pin(&mut self, store: &Store, pin: &TaskKey) {
+        let standing = &store[pin];
+        if standing.is_ended() {
+            return;
+        }
+        self.worker.add_pin(Arc::clone(&standing.assignment));
+        if standing.kill.is_some() {
+            self.worker.retire_pin(pin);
         }
     }
 }
@@ -86,24 +103,6 @@ impl Agent {
     /// The state of each lane pin on this agent.
     pub fn lanes(&self) -> Vec<LaneView> {
         self.lanes.worker.view()
-    }
-
-    /// Serves a pin that is on disk, or retires it if it has been killed.
-    pub(crate) fn sync_lane_pin(&mut self, pin: &TaskKey) {
-        let standing = &self.store[pin];
-        if standing.is_ended() {
-            return;
-        }
-        self.lanes.worker.add_pin(Arc::clone(&standing.assignment));
-        if standing.kill.is_some() {
-            self.lanes.worker.retire_pin(pin);
-        }
-    }
-
-    pub(crate) fn lane_input(&mut self, input: worker::Input) {
-        if !self.stopping {
-            self.lanes.worker.step(self.io.now, input);
-        }
     }
 
     /// Reports the state of a lane task to the worker. Called when an update is created, and when it is on disk.

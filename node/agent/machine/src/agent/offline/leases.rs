@@ -13,14 +13,15 @@ use shoal_site::fault::{Fault, Kind};
 use shoal_site::lease::message::Message;
 use shoal_site::lease::{self, Leases, Wait, Want};
 use shoal_site::limits::{LEASE_ANSWER, LEASE_GRACE, LEASE_MEMBERS, LEASE_RENEWAL};
-use shoal_site::{MemberState, Plan, ProcessView, State};
+use shoal_site::{MemberState, Plan, ProcessView, Site, State};
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, Record, Ticket};
+use crate::checkpoint::{Book, Record, Standing, Ticket};
 use crate::config::Config;
-use crate::io::{Failure, Output, Process, Start, Timer};
+use crate::io::{Failure, Io, Output, Process, Start, Timer};
 use crate::status::Minted;
-use crate::tasks::{Kill, Stage};
+use crate::store::Store;
+use crate::tasks::{Kill, Stage, Tasks};
 
 /// The lease machine, and the tasks that depend on it.
 #[derive(Debug)]
@@ -60,36 +61,54 @@ impl Exclusive {
             contended: BTreeSet::new(),
         }
     }
-}
 
-impl Agent {
     /// The plan also binds the tasks of versions without `exclusive`.
-    pub(crate) fn is_exclusive(&self, task: &TaskKey) -> bool {
-        let spec = self.store[task].spec();
+    pub fn covers(&self, store: &Store, site: &Site, task: &TaskKey) -> bool {
+        let spec = store[task].spec();
         spec.site_task().is_some_and(|own| {
             spec.supervision().is_exclusive
-                || self.exclusive.deadlines.contains_key(task)
-                || self
-                    .site
+                || self.deadlines.contains_key(task)
+                || site
                     .plan()
                     .is_some_and(|plan| plan.is_exclusive(own.service.as_str()))
         })
     }
 
     /// Whether a task is in [`Stage::Asked`] although the keeper has not been asked.
-    pub(crate) fn awaits_lease(&self, task: &TaskKey) -> bool {
-        self.exclusive.waiting.contains_key(task) && self.tasks[task].stage == Stage::Asked
+    pub fn is_waiting(&self, tasks: &Tasks, task: &TaskKey) -> bool {
+        self.waiting.contains_key(task) && tasks[task].stage == Stage::Asked
     }
 
     /// Why a task waits for its lease. Empty if it does not.
-    pub(crate) fn lease_wait(&self, task: &TaskKey) -> String {
-        self.exclusive
-            .waiting
+    pub fn wait_reason(&self, task: &TaskKey) -> String {
+        self.waiting
             .get(task)
             .map(|it| it.reason.clone())
             .unwrap_or_default()
     }
 
+    /// Turns the end of a process whose lease had expired into a failure that says so.
+    pub fn explain_exit(&mut self, io: &mut Io, task: &TaskKey, end: Minted) -> Minted {
+        let deadline = self.deadlines.remove(task);
+        if deadline.is_none_or(|it| io.now + LEASE_GRACE < it) || end.state() != TaskState::Failed {
+            return end;
+        }
+        io.counters.leases_expired += 1;
+        end.saying(
+            "the exclusive lease expired, because the agent did not reach a majority of its site",
+        )
+    }
+
+    /// Whether a waiting standby is not needed.
+    pub fn is_served(&self, now: Instant, store: &Store, site: &Site, task: &TaskKey) -> bool {
+        self.waiting[task].since + LEASE_ANSWER <= now
+            && sound_processes(site, &store[task])
+                .iter()
+                .any(|it| it.state == State::Healthy)
+    }
+}
+
+impl Agent {
     /// Makes the start of an exclusive task wait for [`Agent::settle_leases`].
     pub(crate) fn defer_for_lease(&mut self, task: &TaskKey, start: Start) {
         if self.exclusive.waiting.contains_key(task) {
@@ -211,20 +230,6 @@ impl Agent {
         }
     }
 
-    /// Turns the end of a process whose lease had expired into a failure that says so.
-    pub(crate) fn blame_lease(&mut self, task: &TaskKey, end: Minted) -> Minted {
-        let deadline = self.exclusive.deadlines.remove(task);
-        if deadline.is_none_or(|it| self.io.now + LEASE_GRACE < it)
-            || end.state() != TaskState::Failed
-        {
-            return end;
-        }
-        self.io.counters.leases_expired += 1;
-        end.saying(
-            "the exclusive lease expired, because the agent did not reach a majority of its site",
-        )
-    }
-
     /// Ends the waits of tasks that must not start, or that need no lease.
     fn cancel_waits(&mut self) {
         for task in Vec::from_iter(self.exclusive.waiting.keys().cloned()) {
@@ -238,14 +243,21 @@ impl Agent {
                 {
                     self.end_unlaunched(&task);
                 }
-            } else if self.is_standby(&task) && (self.is_shutting_down() || self.is_served(&task)) {
+            } else if self.is_standby(&task)
+                && (self.is_shutting_down()
+                    || self
+                        .exclusive
+                        .is_served(self.io.now, &self.store, &self.site, &task))
+            {
                 self.executors
                     .pod_of(&self.store, &task)
                     .iter()
                     .for_each(|one| self.stand_down(one));
             } else if self.is_shutting_down() {
                 self.fail_start(&task, Arc::from("the machine is shutting down"));
-            } else if !self.is_exclusive(&task) && !self.exclusive.waiting[&task].is_preparing {
+            } else if !self.exclusive.covers(&self.store, &self.site, &task)
+                && !self.exclusive.waiting[&task].is_preparing
+            {
                 let start = self.exclusive.waiting[&task].start;
                 self.exclusive.waiting.remove(&task);
                 self.io.emit(Output::Spawn(self.order(&task, start)));
@@ -265,39 +277,9 @@ impl Agent {
         self.observe(task, Process::NotStarted { failure, at });
     }
 
-    /// The processes of a task's service on members that are up, except those that keep failing.
-    fn sound_processes(&self, task: &TaskKey) -> Vec<&ProcessView> {
-        let own = self.store[task].spec().site_task();
-        let Some((own, view)) = own.zip(self.site.view()) else {
-            return Vec::new();
-        };
-        let is_sound = |process: &&ProcessView| {
-            let fails = |it: &Fault| it.kind() == Kind::TaskFailing && it.subject == process.task;
-            let member = view.members.iter().find(|it| it.node == process.node);
-            member.is_some_and(|it| it.state == MemberState::Up && !it.faults.iter().any(fails))
-        };
-        let services = view
-            .services
-            .iter()
-            .filter(|it| it.id == own.service.as_str());
-        services
-            .flat_map(|it| &it.processes)
-            .filter(is_sound)
-            .collect()
-    }
-
-    /// Whether a waiting standby is not needed.
-    fn is_served(&self, task: &TaskKey) -> bool {
-        self.exclusive.waiting[task].since + LEASE_ANSWER <= self.io.now
-            && self
-                .sound_processes(task)
-                .iter()
-                .any(|it| it.state == State::Healthy)
-    }
-
     /// Whether a pod's main process has exited, or keeps failing while a sound one waits.
     fn is_broken(&self, main: &TaskKey) -> bool {
-        let sound = self.sound_processes(main);
+        let sound = sound_processes(&self.site, &self.store[main]);
         let is_failing = sound.iter().all(|it| it.task != main.task.as_str());
         self.tasks[main].stage == Stage::Down
             || (is_failing && sound.iter().any(|it| !it.lease_wait.is_empty()))
@@ -329,9 +311,10 @@ impl Agent {
 
     fn want(&self, task: &TaskKey, plan: &Plan) -> Option<Want> {
         match self.tasks.get(task)?.stage {
-            Stage::Recovered | Stage::Asked | Stage::Running => {
-                self.is_exclusive(task).then_some(())?
-            }
+            Stage::Recovered | Stage::Asked | Stage::Running => self
+                .exclusive
+                .covers(&self.store, &self.site, task)
+                .then_some(())?,
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => return None,
         }
         let waiting = self.exclusive.waiting.get(task);
@@ -376,7 +359,7 @@ impl Agent {
     /// Gives the keeper a later deadline, and starts the task if it waits.
     fn apply_lease(&mut self, task: &TaskKey, want: &Want, plan: &Plan) {
         let kill_at = self.exclusive.leases.deadline(want);
-        let is_waiting = self.awaits_lease(task);
+        let is_waiting = self.exclusive.is_waiting(&self.tasks, task);
         if is_waiting && kill_at <= self.io.now + LEASE_GRACE + LEASE_RENEWAL {
             return self.explain_wait(task, &self.exclusive.leases.wait(want), plan);
         }
@@ -465,4 +448,25 @@ fn describe(wait: &Wait, plan: &Plan) -> Option<String> {
         Wait::Held(node) => format!("{} holds it", name(node)),
         Wait::Voting => return None,
     })
+}
+
+/// The processes of a task's service on members that are up, except those that keep failing.
+fn sound_processes<'a>(site: &'a Site, standing: &Standing) -> Vec<&'a ProcessView> {
+    let own = standing.spec().site_task();
+    let Some((own, view)) = own.zip(site.view()) else {
+        return Vec::new();
+    };
+    let is_sound = |process: &&ProcessView| {
+        let fails = |it: &Fault| it.kind() == Kind::TaskFailing && it.subject == process.task;
+        let member = view.members.iter().find(|it| it.node == process.node);
+        member.is_some_and(|it| it.state == MemberState::Up && !it.faults.iter().any(fails))
+    };
+    let services = view
+        .services
+        .iter()
+        .filter(|it| it.id == own.service.as_str());
+    services
+        .flat_map(|it| &it.processes)
+        .filter(is_sound)
+        .collect()
 }

@@ -56,10 +56,10 @@ impl Agent {
     /// Stops the processes that paused tasks still have.
     pub(crate) fn advance_pause(&mut self) {
         self.paused.retain(|key| self.store.live(key).is_some());
-        let waiting = self
-            .paused
-            .iter()
-            .filter(|it| self.awaits_lease(it) && self.store[*it].state() == TaskState::Running);
+        let waiting = self.paused.iter().filter(|it| {
+            self.exclusive.is_waiting(&self.tasks, it)
+                && self.store[*it].state() == TaskState::Running
+        });
         for task in Vec::from_iter(waiting.cloned()) {
             self.hold_paused(&task);
         }
@@ -87,14 +87,5 @@ impl Agent {
         let end = Minted::of(TaskState::Killed, Source::Agent, now).saying(PAUSED);
         self.tasks.hold_down(&mut self.io, task, end);
         true
-    }
-
-    /// The paused tasks that have no process.
-    pub(crate) fn at_rest(&self) -> Vec<TaskKey> {
-        self.paused
-            .iter()
-            .filter(|task| self.tasks.lacks_process(&self.store, task))
-            .cloned()
-            .collect()
     }
 }

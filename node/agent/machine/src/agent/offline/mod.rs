@@ -9,6 +9,5 @@ pub(super) mod manual;
 pub(super) mod overrides;
 pub(super) mod restart;
 pub(super) mod site;
-pub(super) mod site_plan;
 pub(super) mod standby;
 pub(super) mod volumes;

@@ -3,18 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use shoal_api::check::Found;
 use shoal_api::site::SiteTask;
-use shoal_api::{Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_api::{Fence, Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
 use shoal_site::note::{Port, Process};
 use shoal_site::{Local, Site, State, View};
 
-use crate::agent::offline::site_plan::stored_plan;
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, Record};
+use crate::checkpoint::{Book, Record, Standing};
 use crate::config::Config;
 use crate::io::{Output, Timer};
-use crate::tasks::Stage;
+use crate::offline::plan_feed::{own_plan, stored_plan};
+use crate::tasks::{Runtime, Stage};
 
 /// The agent's tasks that belong to a site.
 #[derive(Clone, Debug, Default)]
@@ -193,20 +194,9 @@ impl Agent {
             is_ready: false,
             is_failing: false,
             followed: self.followed(task),
-            lease_wait: self.lease_wait(task),
+            lease_wait: self.exclusive.wait_reason(task),
             ports: ports(&own.ports),
-            private: self.private_address(task),
-        })
-    }
-
-    fn private_address(&self, task: &TaskKey) -> Option<shoal_site::note::Private> {
-        let standing = &self.store[task];
-        let own = standing.spec().private_networks()?;
-        let networks = self.tasks[task].addresses(standing);
-        let address = shoal_api::private_network::address(networks)?.into();
-        Some(shoal_site::note::Private {
-            address,
-            ports: ports(&own.ports),
+            private: private_address(&self.store[task], &self.tasks[task]),
         })
     }
 
@@ -241,7 +231,9 @@ impl Agent {
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
             Stage::Dormant if self.is_shutting_down() => State::Stopping,
-            Stage::Running if self.is_shutting_down() && !self.awaits_dependents(task) => {
+            Stage::Running
+                if self.is_shutting_down() && !self.stop_order.is_waiting(&self.store[task]) =>
+            {
                 State::Stopping
             }
             Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,
@@ -250,7 +242,7 @@ impl Agent {
             Stage::Writing if own.is_standby => State::Preparing,
             Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
             Stage::Running if runtime.post_start.is_some() => State::Unhealthy,
-            Stage::Running if self.passes_checks(task, own) => State::Healthy,
+            Stage::Running if standing.is_healthy() && is_ready(standing, own) => State::Healthy,
             Stage::Running => State::Unhealthy,
             Stage::Down if runtime.held.as_ref().is_some_and(|held| held.is_done) => State::Healthy,
             Stage::Down => State::Restarting,
@@ -258,14 +250,32 @@ impl Agent {
         }
     }
 
-    fn passes_checks(&self, task: &TaskKey, own: &SiteTask) -> bool {
-        let findings = self.store[task].findings();
-
-        let is_ready = own.ready_statuses.is_empty()
-            || self.store[task].assignment.is_sidecar()
-            || (own.ready_statuses.iter()).any(|ok| findings.check == Some(Found::Http(Some(*ok))));
-        self.store[task].is_healthy() && is_ready
+    /// Takes a plan from a master, unless the current one is newer. Its fence has been checked.
+    pub(crate) fn take_site_plan(&mut self, fence: Fence, bytes: Bytes) {
+        let known = self.site.plan().map(|plan| plan.version());
+        let plan = own_plan(&self.config, &bytes);
+        let Some(plan) = plan.filter(|plan| Some(plan.version()) >= known) else {
+            self.io.counters.ignored += 1;
+            return;
+        };
+        if !self.plan_feed.must_store(&plan) {
+            // The session's epoch is on disk. The index only orders commands within this session, which a crash ends.
+            self.store.raise_fence(fence);
+        } else {
+            self.record(Record::SitePlan { fence, plan: bytes });
+        }
+        self.step_site(shoal_site::Input::Plan(plan));
+        self.report_overrides();
+        self.volumes.report_again();
+        self.look_at_jobs();
     }
+}
+
+fn is_ready(standing: &Standing, own: &SiteTask) -> bool {
+    let found = standing.findings().check;
+    own.ready_statuses.is_empty()
+        || standing.assignment.is_sidecar()
+        || (own.ready_statuses.iter()).any(|ok| found == Some(Found::Http(Some(*ok))))
 }
 
 fn ports(all: &[(Arc<str>, u16)]) -> Vec<Port> {
@@ -274,4 +284,14 @@ fn ports(all: &[(Arc<str>, u16)]) -> Vec<Port> {
         number: u32::from(*number),
     });
     ports.collect()
+}
+
+fn private_address(standing: &Standing, runtime: &Runtime) -> Option<shoal_site::note::Private> {
+    let own = standing.spec().private_networks()?;
+    let networks = runtime.addresses(standing);
+    let address = shoal_api::private_network::address(networks)?.into();
+    Some(shoal_site::note::Private {
+        address,
+        ports: ports(&own.ports),
+    })
 }

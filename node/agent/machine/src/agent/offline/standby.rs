@@ -64,7 +64,9 @@ impl Agent {
         }
         match self.tasks[task].stage {
             Stage::Down => self.return_to_idle(task, STOOD_DOWN),
-            Stage::Asked if self.awaits_lease(task) => self.return_to_idle(task, STOOD_DOWN),
+            Stage::Asked if self.exclusive.is_waiting(&self.tasks, task) => {
+                self.return_to_idle(task, STOOD_DOWN)
+            }
             Stage::Running => {
                 self.begin_stop(task);
                 self.tasks[task].is_standing_down = true;

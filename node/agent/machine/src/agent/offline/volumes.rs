@@ -10,11 +10,12 @@ use shoal_api::site_volumes::{GenerationReport, VolumeGeneration};
 use shoal_api::task::Assignment;
 use shoal_api::trash::Disposal;
 use shoal_api::{TaskKey, Terms, named};
-use shoal_site::State;
 use shoal_site::volumes::{self, Access, Mount, MountState, Usage};
+use shoal_site::{Site, State};
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Ticket};
+use crate::config::Config;
 use crate::io::Output;
 use crate::tasks::Stage;
 
@@ -125,21 +126,6 @@ impl Agent {
     pub(crate) fn is_superseded(&self, task: &TaskKey) -> bool {
         self.store.generations.is_some()
             && matches!(self.volume_access(task), Access::Superseded(_))
-    }
-
-    /// Whether the site has made this copy the current one, and masters do not know that yet.
-    pub(crate) fn is_claimed(&self, terms: &Terms) -> bool {
-        let unreported = self
-            .site
-            .plan()
-            .map(|it| self.site.volumes().unreported(it));
-        let mut own = unreported
-            .iter()
-            .flatten()
-            .filter(|it| it.owner == self.config.info.node.into());
-        own.any(|it| {
-            home_of(terms) == Some(&it.subject) || named::terms(&it.subject, it.copy) == *terms
-        })
     }
 
     /// The live tasks of the same service that have a copy in common with a task.
@@ -260,4 +246,16 @@ impl Agent {
             self.io.send(connection, message);
         }
     }
+}
+
+/// Whether the site has made this copy the current one, and masters do not know that yet.
+pub(crate) fn is_claimed(config: &Config, site: &Site, terms: &Terms) -> bool {
+    let unreported = site.plan().map(|it| site.volumes().unreported(it));
+    let mut own = unreported
+        .iter()
+        .flatten()
+        .filter(|it| it.owner == config.info.node.into());
+    own.any(|it| {
+        home_of(terms) == Some(&it.subject) || named::terms(&it.subject, it.copy) == *terms
+    })
 }
