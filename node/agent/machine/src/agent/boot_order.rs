@@ -166,10 +166,7 @@ impl Agent {
                 && !self.is_suspended(task)
         });
         let mut all = Vec::from_iter(own.filter_map(|(task, _)| {
-            let (service, pod) = (
-                self.store[task].service_name()?,
-                self.executors.pod_of(&self.store, task),
-            );
+            let (service, pod) = (self.store[task].service_name()?, self.pod_of(task));
             let least = pod
                 .iter()
                 .filter_map(|it| task_progress(&self.store[it], &self.tasks[it]))

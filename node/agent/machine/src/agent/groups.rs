@@ -82,4 +82,8 @@ impl Agent {
             }
         }
     }
+
+    pub(crate) fn pod_of(&self, task: &TaskKey) -> Vec<TaskKey> {
+        self.executors.pod_of(&self.store, task)
+    }
 }

@@ -198,7 +198,8 @@ impl Agent {
         match start {
             Start::First if self.is_standby(task) => self.prepare_standby(task),
             _ if self.exclusive.covers(&self.store, &self.site, task) => {
-                self.defer_for_lease(task, start)
+                let spawn = self.order(task, start);
+                self.exclusive.defer(&mut self.io, spawn);
             }
             Start::First | Start::Again => self.io.emit(Output::Spawn(self.order(task, start))),
         }

@@ -27,7 +27,6 @@ use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState,
 use crate::agent::boot_order::BootOrder;
 use crate::agent::offline::interim::Interim;
 use crate::agent::offline::lanes::Lanes;
-use crate::agent::offline::leases::Exclusive;
 use crate::agent::offline::site::SiteTasks;
 use crate::agent::offline::volumes::VolumeGate;
 use crate::agent::shutdown::Shutdown;
@@ -42,6 +41,7 @@ use crate::offline::clock::{Clock, Company};
 use crate::offline::downloads::Downloads;
 use crate::offline::followers::Followers;
 use crate::offline::jobs::Pins;
+use crate::offline::leases::Exclusive;
 use crate::offline::plan_feed::PlanFeed;
 use crate::offline::site_jobs::SiteJobs;
 use crate::oversubscription::Lending;
@@ -481,7 +481,11 @@ impl Agent {
                 Timer::JobDownload(pin) => self.download_for_job(&pin),
                 Timer::Job(pin) => self.look_at_job(&pin),
                 Timer::Held(task) => self.held_too_long(&task),
-                Timer::Leases => self.step_leases(shoal_site::lease::Input::Wake),
+                Timer::Leases => {
+                    let input = shoal_site::lease::Input::Wake;
+                    self.exclusive
+                        .step(&mut self.store, &self.site, &mut self.io, input);
+                }
                 Timer::Site => self.step_site(shoal_site::Input::Wake),
             }
         }

@@ -4,6 +4,7 @@ pub(crate) mod clock;
 pub(crate) mod downloads;
 pub(crate) mod followers;
 pub(crate) mod jobs;
+pub(crate) mod leases;
 pub(crate) mod plan_feed;
 pub(crate) mod site_jobs;
 pub(crate) mod turn;

@@ -162,4 +162,10 @@ impl Tasks {
             io.cancel(task);
         }
     }
+
+    /// Whether a task has a kill on disk, which may be a recovered one.
+    pub fn is_kill_written(&self, store: &Store, task: &TaskKey) -> bool {
+        let kill = self[task].kill;
+        store[task].is_killed() && kill.is_none_or(|it| store.is_written(it.recorded))
+    }
 }

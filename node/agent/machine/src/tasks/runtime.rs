@@ -154,3 +154,12 @@ impl Tasks {
         }
     }
 }
+
+impl Stage {
+    pub fn may_have_process(self) -> bool {
+        match self {
+            Stage::Recovered | Stage::Asked | Stage::Running => true,
+            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
+        }
+    }
+}

@@ -39,7 +39,7 @@ impl Agent {
     /// How far a task has followed. The obstacle is that of its whole pod.
     pub(crate) fn followed(&self, task: &TaskKey) -> Option<Followed> {
         let mut own = self.followers.progress(&self.store, task)?;
-        let pod = self.executors.pod_of(&self.store, task);
+        let pod = self.pod_of(task);
         let is_parked = |it| self.followers.is_parked(&self.tasks, it);
         own.is_suspended = self.is_suspended(task) && pod.iter().all(is_parked);
         own.obstacle = self.followers.obstacle(&pod);
@@ -134,7 +134,7 @@ impl Agent {
 
     /// Sets the timer of a parked task, once its whole pod has stopped and switched.
     fn schedule_start(&mut self, task: &TaskKey) {
-        if self.executors.pod_of(&self.store, task).iter().all(|it| {
+        if self.pod_of(task).iter().all(|it| {
             !self.must_wait(it) && !self.followers.is_parking(it) && self.may_use_volumes(it)
         }) {
             let at = self

@@ -97,10 +97,7 @@ impl Agent {
         let mut keys = self.site_tasks.keys.iter();
         let key = keys.find(|key| key.task.as_str() == id && self.is_standby(key));
         if let Some(key) = key.cloned() {
-            self.executors
-                .pod_of(&self.store, &key)
-                .iter()
-                .for_each(|task| act(self, task));
+            self.pod_of(&key).iter().for_each(|task| act(self, task));
         }
     }
 
@@ -109,9 +106,7 @@ impl Agent {
         let keys = self.site_tasks.keys.iter();
         let idle = keys.filter(|key| {
             self.tasks[*key].stage == Stage::Dormant
-                && self
-                    .pod_state(&self.executors.pod_of(&self.store, key))
-                    .is_active()
+                && self.pod_state(&self.pod_of(key)).is_active()
         });
         for task in idle.cloned().collect::<Vec<_>>() {
             self.take_over(&task);
@@ -170,21 +165,12 @@ impl Agent {
         let own = self.store[task].spec().site_task()?;
         let fails = self.site_state(task, own) == State::Unhealthy
             && self.checks.is_past_grace(self.io.now, &self.store[task]);
-        fails.then(|| {
-            Some(
-                self.executors
-                    .pod_of(&self.store, task)
-                    .first()?
-                    .task
-                    .to_string(),
-            )
-        })?
+        fails.then(|| Some(self.pod_of(task).first()?.task.to_string()))?
     }
 
     fn process(&self, task: &TaskKey) -> Option<Process> {
         let own = self.store[task].spec().site_task()?;
-        let pod = Some(self.executors.pod_of(&self.store, task))
-            .filter(|pod| pod.first() == Some(task))?;
+        let pod = Some(self.pod_of(task)).filter(|pod| pod.first() == Some(task))?;
         Some(Process {
             service: own.service.to_string(),
             task: task.task.as_str().to_owned(),
@@ -194,7 +180,7 @@ impl Agent {
             is_ready: false,
             is_failing: false,
             followed: self.followed(task),
-            lease_wait: self.exclusive.wait_reason(task),
+            lease_wait: self.exclusive.wait_reason(task).unwrap_or_default(),
             ports: ports(&own.ports),
             private: private_address(&self.store[task], &self.tasks[task]),
         })

@@ -159,8 +159,8 @@ impl Agent {
         tasks.sort_by_key(|(task, _)| task.launch);
         let live = tasks.into_iter().filter_map(|(task, copies)| {
             let standing = &self.store[task];
-            let is_unprepared = self.is_standby(task)
-                && self.pod_state(&self.executors.pod_of(&self.store, task)) == State::Preparing;
+            let is_unprepared =
+                self.is_standby(task) && self.pod_state(&self.pod_of(task)) == State::Preparing;
             let state = match self.may_have_process(task) {
                 true => MountState::Active,
                 false if is_unprepared || standing.kill.is_some() => return None,
@@ -219,12 +219,9 @@ impl Agent {
             if self.siblings(&task).any(|it| !self.is_standby(it)) {
                 self.stand_down(&task);
             } else if !self.is_suspended(&task)
-                && self.pod_state(&self.executors.pod_of(&self.store, &task)) == State::Idle
+                && self.pod_state(&self.pod_of(&task)) == State::Idle
             {
-                self.executors
-                    .pod_of(&self.store, &task)
-                    .iter()
-                    .for_each(|it| self.take_over(it));
+                self.pod_of(&task).iter().for_each(|it| self.take_over(it));
             }
         }
         let blocked = self
