@@ -11,7 +11,7 @@ use shoal_api::{Instant, TaskKey, TaskSpec};
 
 use crate::checkpoint::Standing;
 use crate::image::HealthTiming;
-use crate::io::{Io, Timer};
+use crate::io::{Io, Output, Timer};
 use crate::limits;
 
 /// The checks and run time limits of running tasks.
@@ -121,7 +121,7 @@ impl Checks {
     }
 
     /// The timing of a check, if it is active.
-    pub fn pace(&self, task: &TaskKey, kind: CheckKind) -> Option<Pace> {
+    fn pace(&self, task: &TaskKey, kind: CheckKind) -> Option<Pace> {
         Some(self.tasks.get(task)?.spec.probe(kind)?.1)
     }
 
@@ -192,6 +192,18 @@ impl Checks {
         };
         let checker = self.tasks.get(&standing.assignment.key);
         standing.findings().healthy == Some(false) || checker.is_some_and(is_over)
+    }
+
+    /// Asks the shell to run a check that is due.
+    pub fn probe(&self, io: &mut Io, standing: &Standing, kind: CheckKind) {
+        let task = standing.assignment.key.clone();
+        debug_assert!(self.pace(&task, kind).is_some());
+        io.emit(Output::Probe {
+            task,
+            container: standing.container,
+            assignment: Arc::clone(&standing.assignment),
+            kind,
+        });
     }
 }
 

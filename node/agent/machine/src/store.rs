@@ -13,6 +13,7 @@ use shoal_api::{
 use crate::checkpoint::{Book, BootId, Record, Standing, Ticket};
 use crate::config::Config;
 use crate::io::{Io, Output};
+use crate::limits;
 
 /// The only writer of the checkpointed state, which it exposes read-only. Indexing gives a task.
 ///
@@ -215,6 +216,20 @@ impl Store {
         if self.doubted_mark(job) != mark {
             let job = job.name.to_string();
             self.record(io, Record::DoubtedMark { job, mark });
+        }
+    }
+
+    pub fn keys(&self) -> impl Iterator<Item = &TaskKey> {
+        self.tasks.keys()
+    }
+
+    /// Records the wall-clock time once per [`limits::TIME_NOTED`].
+    pub fn note_time(&mut self, io: &mut Io, time: Timestamp) {
+        let is_recent = |noted: Timestamp| {
+            u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()
+        };
+        if !self.time.is_some_and(is_recent) {
+            self.record(io, Record::Time(time));
         }
     }
 }

@@ -13,7 +13,6 @@ use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, BootId, Standing};
 use crate::io::{Start, Timer};
 use crate::limits;
-use crate::status::Minted;
 use crate::store::Store;
 use crate::tasks::{Runtime, Stage};
 
@@ -28,11 +27,8 @@ pub(crate) struct BootOrder {
 
 impl BootOrder {
     pub fn recovered(book: &Book, boot: BootId) -> BootOrder {
-        let edges = book
-            .dependencies
-            .edges
-            .iter()
-            .filter(|_| book.boot != Some(boot));
+        let edges = book.dependencies.edges.iter();
+        let edges = edges.filter(|_| book.boot != Some(boot));
         BootOrder {
             services: edges.map(|it| (it.dependent.clone(), None)).collect(),
             tasks: BTreeMap::new(),
@@ -40,7 +36,7 @@ impl BootOrder {
     }
 
     /// The unmet dependency that a service would wait for longest, and the end of that wait.
-    fn unmet_dependency(
+    fn unmet(
         &self,
         store: &Store,
         service: &str,
@@ -81,16 +77,11 @@ impl Agent {
             return false;
         };
         since.get_or_insert(self.io.now);
-        self.boot_order
-            .tasks
-            .entry(task.clone())
-            .or_insert((service, start));
-        let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp());
-        self.tasks.hold_down(
-            &mut self.io,
-            task,
-            end.saying("the task was waiting for a dependency"),
-        );
+        let entry = self.boot_order.tasks.entry(task.clone());
+        entry.or_insert((service, start));
+        let end = self.draft(TaskState::Failed, Source::Agent);
+        let end = end.saying("the task was waiting for a dependency");
+        self.tasks.hold_down(&mut self.io, task, end);
         true
     }
 
@@ -107,10 +98,8 @@ impl Agent {
             if self.cancel_boot_wait(&task) {
                 continue;
             }
-            if let Some((until, edge)) =
-                self.boot_order
-                    .unmet_dependency(&self.store, &service, &progress)
-            {
+            let reported = self.last_message(&task).unwrap_or_default();
+            if let Some((until, edge)) = self.boot_order.unmet(&self.store, &service, &progress) {
                 let name = edge.dependency;
                 if self.io.now < until {
                     let event = if edge.is_start_enough {
@@ -123,14 +112,10 @@ impl Agent {
                     deadlines.push(until);
                     continue;
                 }
-                self.report_boot_wait(
-                    &task,
-                    &format!("starting without {name}, which did not come up here in time"),
-                );
-            } else if self
-                .last_message(&task)
-                .is_some_and(|it| it.starts_with(DEPENDENCY_WAIT))
-            {
+                let message =
+                    format!("starting without {name}, which did not come up here in time");
+                self.report_boot_wait(&task, &message);
+            } else if reported.starts_with(DEPENDENCY_WAIT) {
                 self.report_boot_wait(&task, "starting after the wait for its dependencies");
             }
             self.boot_order.services.remove(&service);
@@ -138,9 +123,8 @@ impl Agent {
             self.tasks[&task].stage = Stage::Asked;
             self.spawn(&task, start);
         }
-        self.io
-            .timers
-            .set_or_stop(Timer::BootOrder, deadlines.into_iter().min());
+        let deadline = deadlines.into_iter().min();
+        self.io.timers.set_or_stop(Timer::BootOrder, deadline);
     }
 
     /// Returns whether a kill, an override or a shutdown has taken over a held task.
@@ -167,18 +151,12 @@ impl Agent {
         });
         let mut all = Vec::from_iter(own.filter_map(|(task, _)| {
             let (service, pod) = (self.store[task].service_name()?, self.pod_of(task));
-            let least = pod
-                .iter()
-                .filter_map(|it| task_progress(&self.store[it], &self.tasks[it]))
-                .min()?;
-            Some((service, least))
+            let progress = |it| task_progress(&self.store[it], &self.tasks[it]);
+            Some((service, pod.iter().filter_map(progress).min()?))
         }));
         for service in self.site.view().into_iter().flat_map(|it| &it.services) {
-            for process in service
-                .processes
-                .iter()
-                .filter(|it| it.node != self.config.info.node)
-            {
+            let node = self.config.info.node;
+            for process in service.processes.iter().filter(|it| it.node != node) {
                 let progress = match process.state {
                     State::Healthy => Progress::Healthy,
                     State::Unhealthy => Progress::Started,
@@ -198,7 +176,7 @@ impl Agent {
             return;
         }
         let state = self.store[task].state();
-        let mut update = Minted::of(state, Source::Executor, self.timestamp());
+        let mut update = self.draft(state, Source::Executor);
         // This reason keeps the instance out of the routes.
         if state == TaskState::Running {
             update = update.because(Reason::AgentRestarted);

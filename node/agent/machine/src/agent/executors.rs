@@ -48,14 +48,14 @@ impl Agent {
         let group = assignment.spec.host().and_then(|host| host.group);
         let standing = self.store.get(&host);
         if !standing.is_some_and(|host| !host.is_ended() && host.kill.is_none()) {
-            let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp());
+            let minted = self.draft(TaskState::Dropped, Source::Agent);
             let why = "Executor terminated before the task reached it";
             return Some(minted.because(Reason::ExecutorTerminated).saying(why));
         }
         self.executors
             .arrive(&self.store, &mut self.io, &host, group)
             .then(|| {
-                Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
+                self.draft(TaskState::Killed, Source::Agent)
                     .because(Reason::TaskKilledDuringLaunch)
                     .saying("another task of its group ended before this one started")
             })
@@ -64,28 +64,20 @@ impl Agent {
     /// Delivers a hosted task's launch or kill once it is on disk.
     pub(crate) fn advance_hosted(&mut self, task: &TaskKey) {
         let runtime = &mut self.tasks[task];
-        let killed = runtime
-            .kill
-            .filter(|kill| self.store.is_written(kill.recorded));
+        let (store, io) = (&self.store, &mut self.io);
+        let killed = runtime.kill.filter(|it| store.is_written(it.recorded));
         match runtime.stage {
             Stage::Writing if self.store.is_written(runtime.launched) => {
                 runtime.stage = Stage::Asked;
-                self.executors
-                    .deliver(&self.store, &mut self.tasks, &mut self.io, task);
+                self.executors.deliver(store, &mut self.tasks, io, task);
             }
             Stage::Asked if killed.is_some() => self.end_undelivered(task),
-            Stage::Running => {
-                if let Some(kill) = killed.filter(|kill| !kill.asked) {
-                    self.executors.forward_kill(
-                        &self.store,
-                        &mut self.tasks,
-                        &mut self.io,
-                        task,
-                        kill.given,
-                    );
-                }
+            Stage::Running if killed.is_some_and(|it| !it.asked) => {
+                self.executors
+                    .forward_kill(store, &mut self.tasks, io, task);
             }
-            Stage::Writing
+            Stage::Running
+            | Stage::Writing
             | Stage::Asked
             | Stage::Recovered
             | Stage::Down
@@ -143,11 +135,7 @@ impl Agent {
         }
         let found = self.find_executor(&framework, &request.executor);
         let Some(executor) = found.map(|(key, _)| key.clone()) else {
-            let known = self
-                .store
-                .tasks
-                .keys()
-                .any(|key| key.framework == framework);
+            let known = self.store.keys().any(|key| key.framework == framework);
             self.io.emit(answer(match known {
                 true => ExecutorAnswer::UnknownExecutor,
                 false => ExecutorAnswer::UnknownFramework,
@@ -191,10 +179,8 @@ impl Agent {
         known: &BTreeSet<TaskId>,
         updates: Vec<ExecutorUpdate>,
     ) {
-        if !self
-            .executors
-            .subscribe(&mut self.io, &self.store[executor], stream)
-        {
+        let standing = &self.store[executor];
+        if !self.executors.subscribe(&mut self.io, standing, stream) {
             return;
         }
         for update in updates {
@@ -226,13 +212,15 @@ impl Agent {
                 let silent = self.store[task].state() == TaskState::Staging;
                 if silent && !known.contains(&task.task) {
                     // It may have reached the executor, and must not run twice.
-                    let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
+                    let minted = self
+                        .draft(TaskState::Dropped, Source::Agent)
                         .because(Reason::AgentRestarted)
                         .saying("Task was lost on its way to the executor");
                     self.end(task, minted);
-                } else {
+                } else if self.tasks.is_kill_written(&self.store, task) {
+                    // This includes a recovered kill.
                     self.executors
-                        .repeat_kill(&self.store, &mut self.tasks, &mut self.io, task);
+                        .forward_kill(&self.store, &mut self.tasks, &mut self.io, task);
                 }
             }
             Stage::Writing | Stage::Asked | Stage::Down | Stage::Dormant | Stage::Ended => {}
@@ -247,28 +235,22 @@ impl Agent {
             runs_it && standing.assignment.host().as_ref() == Some(executor)
         });
         let news = own.filter(|task| !task.is_ended() && !task.heard.contains(&update.id));
-        if let Some(task) = news.map(|it| it.assignment.key.clone()) {
-            self.take_told(&task, &update);
+        if let Some(task) = &news.map(|it| it.assignment.key.clone()) {
+            let at = update.timestamp.unwrap_or_else(|| self.timestamp());
+            let source = Source::Told(Arc::clone(&update.told));
+            let minted = Minted::of(update.state, source, at)
+                .saying(&update.message)
+                .known_as(update.id);
+            self.tasks[task].stage = Stage::Running;
+            match update.state.is_terminal() {
+                true => self.end(task, minted),
+                false => _ = self.mint(task, minted),
+            }
         } else {
             self.io.counters.ignored += u64::from(own.is_none());
         }
         self.executors.add_receipt(&self.store, executor, update);
         self.executors.acknowledge(&self.store, &mut self.io);
-    }
-
-    fn take_told(&mut self, task: &TaskKey, update: &ExecutorUpdate) {
-        let at = update.timestamp.unwrap_or_else(|| self.timestamp());
-        let source = Source::Told(Arc::clone(&update.told));
-        let minted = Minted::of(update.state, source, at)
-            .saying(&update.message)
-            .known_as(update.id);
-        self.tasks[task].stage = Stage::Running;
-        match update.state.is_terminal() {
-            true => self.end(task, minted),
-            false => {
-                self.mint(task, minted);
-            }
-        }
     }
 
     /// Ends an executor's tasks before the executor itself, so that a crash cannot orphan them.

@@ -11,7 +11,6 @@ use shoal_api::{Source, TaskKey, TaskState};
 use crate::agent::Agent;
 use crate::io::Timer;
 use crate::limits;
-use crate::status::Minted;
 use crate::tasks::{Saying, Stage};
 
 impl Agent {
@@ -50,18 +49,15 @@ impl Agent {
 
     /// Ends a default executor without tasks. Unless it was killed, it first waits for missing ones.
     pub(crate) fn settle_stand_in(&mut self, executor: &TaskKey) {
-        let Some(standing) = self
-            .store
-            .get(executor)
-            .filter(|it| self.executors.is_drained(it))
-        else {
+        let standing = self.store.get(executor);
+        let Some(standing) = standing.filter(|it| self.executors.is_drained(it)) else {
             return;
         };
         let state = match standing.is_killed() {
             true => TaskState::Killed,
             false => TaskState::Finished,
         };
-        let minted = Minted::of(state, Source::Executor, self.timestamp()).exiting(Exit::Code(0));
+        let minted = self.draft(state, Source::Executor).exiting(Exit::Code(0));
         self.end(executor, minted);
     }
 

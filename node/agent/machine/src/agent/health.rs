@@ -8,25 +8,11 @@ use shoal_api::{Reason, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::checkpoint::{Excess, Record};
-use crate::io::{Output, Use};
+use crate::io::Use;
 use crate::limits;
-use crate::status::Minted;
 use crate::tasks::{Saying, Stage};
 
 impl Agent {
-    pub(crate) fn check_due(&mut self, task: &TaskKey, kind: CheckKind) {
-        if !self.tasks.is_in(task, Stage::Running) || self.checks.pace(task, kind).is_none() {
-            return;
-        }
-        let standing = &self.store[task];
-        self.io.emit(Output::Probe {
-            task: task.clone(),
-            container: standing.container,
-            assignment: standing.assignment.clone(),
-            kind,
-        });
-    }
-
     /// Kills a task at its maximum run time. A job's run gets its grace period. As in Mesos, other tasks get none.
     pub(crate) fn completion_due(&mut self, task: &TaskKey) {
         if self.tasks.is_in(task, Stage::Running) {
@@ -38,6 +24,9 @@ impl Agent {
     }
 
     pub(crate) fn probed(&mut self, task: &TaskKey, kind: CheckKind, found: Found, why: &str) {
+        if !self.tasks.is_in(task, Stage::Running) {
+            return;
+        }
         let (io, standing) = (&mut self.io, &self.store[task]);
         let Some(verdict) = self.checks.evaluate(io, standing, kind, found, why) else {
             return;
@@ -47,7 +36,7 @@ impl Agent {
             CheckKind::Health(_) => Reason::HealthCheckStatusUpdated,
         };
         let source = Source::Checked(verdict.findings);
-        let minted = Minted::of(TaskState::Running, source, self.timestamp());
+        let minted = self.draft(TaskState::Running, source);
         self.mint(task, minted.because(reason).saying(&verdict.message));
         if verdict.is_fatal {
             self.kill_or_hold(task);
@@ -61,12 +50,8 @@ impl Agent {
             return;
         }
         self.record(excess.record(task.clone(), why));
-        self.kill(
-            self.store.fence,
-            task,
-            Some(Duration::ZERO),
-            Saying::Nothing,
-        );
+        let grace = Some(Duration::ZERO);
+        self.kill(self.store.fence, task, grace, Saying::Nothing);
     }
 
     /// Preempts revocable tasks if a usage sample requires it.
@@ -74,9 +59,8 @@ impl Agent {
         if self.stopping {
             return;
         }
-        let (victims, has_changed) =
-            self.lending
-                .sample(self.io.now, &self.config, &self.store, tasks);
+        let (now, config) = (self.io.now, &self.config);
+        let (victims, has_changed) = self.lending.sample(now, config, &self.store, tasks);
         for task in victims {
             // A task that has not started is preempted after a later sample.
             if !self.tasks.is_up(&task) {

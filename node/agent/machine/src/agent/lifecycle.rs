@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::task::{Assignment, Exit};
-use shoal_api::{Fence, Plant, Reason, Source, TaskKey, TaskState, Timestamp};
+use shoal_api::{Fence, Plant, Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::{Agent, TaskView};
 use crate::checkpoint::{Record, Ticket};
@@ -21,14 +21,13 @@ impl Agent {
             self.io.counters.ignored += 1;
             return;
         }
-        if let Some(refusal) = self.no_room() {
+        if let Some(refusal) = no_room(self.admission(), self.timestamp()) {
             self.turn_away(fence, &key, refusal);
             self.lacks(&assignment);
             return;
         }
-        let refusal = self
-            .host_refusal(&assignment)
-            .or_else(|| self.refusal(&assignment));
+        let refusal = self.host_refusal(&assignment);
+        let refusal = refusal.or_else(|| self.refusal(&assignment));
         if assignment.spec.command.is_none() && assignment.spec.host().is_some() {
             self.launch_hosted(fence, assignment, refusal);
             return;
@@ -50,7 +49,7 @@ impl Agent {
             None if !assignment.spec.is_standby() => TaskState::Starting,
             Some(_) | None => TaskState::Staging,
         };
-        let minted = Minted::of(state, Source::Executor, self.timestamp());
+        let minted = self.draft(state, Source::Executor);
         self.tasks[&key].launched = self.mint(&key, minted);
         if self.config.plants.has(Plant::SpawnBeforeCheckpoint) {
             self.tasks[&key].launched = Ticket(0);
@@ -63,7 +62,7 @@ impl Agent {
     /// The terminal update for a task that cannot run here.
     pub(crate) fn refusal(&self, assignment: &Assignment) -> Option<Minted> {
         let reject = |state, reason, message: &str| {
-            let minted = Minted::of(state, Source::Agent, self.timestamp());
+            let minted = self.draft(state, Source::Agent);
             Some(minted.because(reason).saying(message))
         };
         let fail = |why: &str| {
@@ -119,24 +118,15 @@ impl Agent {
         self.checks.stop(&mut self.io, task);
         let deadline = self.io.now + grace;
         let runtime = &mut self.tasks[task];
-        match &mut runtime.kill {
-            Some(kill) => {
-                kill.deadline = kill.deadline.min(deadline);
-                kill.given = given;
-                // Every kill is forwarded to a custom executor.
-                kill.asked &= !runtime.hosted;
-                // A recovered kill has lost this setting.
-                kill.saying = saying;
-            }
-            None => {
-                runtime.kill = Some(Kill {
-                    recorded,
-                    saying,
-                    given,
-                    ..Kill::quiet(deadline)
-                });
-            }
-        }
+        let kill = runtime.kill.get_or_insert(Kill {
+            recorded,
+            ..Kill::quiet(deadline)
+        });
+        kill.deadline = kill.deadline.min(deadline);
+        // The latest request decides, because a recovered kill has lost these settings.
+        (kill.given, kill.saying) = (given, saying);
+        // Every kill is forwarded to a custom executor.
+        kill.asked &= !runtime.hosted;
         if runtime.stage == Stage::Writing && runtime.hosted {
             self.end_undelivered(task);
         } else if runtime.stage == Stage::Writing {
@@ -148,7 +138,8 @@ impl Agent {
 
     /// Ends a task that was killed before its process started.
     pub(crate) fn end_unlaunched(&mut self, task: &TaskKey) {
-        let minted = Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
+        let minted = self
+            .draft(TaskState::Killed, Source::Agent)
             .because(Reason::TaskKilledDuringLaunch)
             .saying("the task was killed before its process was started");
         self.end(task, minted);
@@ -215,7 +206,6 @@ impl Agent {
             && !self.followers.contains(task)
             && !self.is_standby(task)
             && !self.exclusive.covers(&self.store, &self.site, task)
-            && !self.store.is_stand_in(task)
             && !self.store.is_pin(task)
     }
 
@@ -249,8 +239,7 @@ impl Agent {
             return;
         }
         if kill.saying == Saying::Killing && self.store[task].state() == TaskState::Running {
-            let minted = Minted::of(TaskState::Killing, Source::Executor, self.timestamp());
-            self.mint(task, minted);
+            self.mint(task, self.draft(TaskState::Killing, Source::Executor));
         }
         if !self.tasks.advance_pre_stop(&self.store, &mut self.io, task) || self.awaits_main(task) {
             return;
@@ -263,38 +252,23 @@ impl Agent {
         self.io.timers.set(Timer::Kill(task.clone()), deadline);
     }
 
-    /// Sends KILL after the grace period, and again until the process exits.
-    pub(crate) fn kill_due(&mut self, task: &TaskKey) {
-        if self.store.is_pin(task) {
-            self.end_run_of(task);
-            return;
-        }
-        self.tasks.force_kill(&mut self.io, task);
-    }
-
     /// Handles the keeper's report about one process.
     pub(crate) fn observe(&mut self, task: &TaskKey, process: Process) {
         let Some(runtime) = self.tasks.get(task) else {
             self.stray(task, &process);
             return;
         };
-        if runtime.stage == Stage::Ended {
-            match process {
-                // The task has a terminal state, so it must not run.
-                Process::Running { .. } => self.io.signal(task, Signal::Kill),
-                Process::Ended { .. } | Process::NotStarted { .. } => {}
-            }
-            return;
-        }
         match process {
+            // The task has a terminal state, so it must not run.
+            Process::Running { .. } if runtime.stage == Stage::Ended => {
+                self.io.signal(task, Signal::Kill)
+            }
             Process::Running { since } => self.observe_running(task, since),
             Process::Ended { .. } | Process::NotStarted { .. }
-                if matches!(runtime.stage, Stage::Down | Stage::Dormant) => {}
+                if matches!(runtime.stage, Stage::Down | Stage::Dormant | Stage::Ended) => {}
             Process::Ended { end, at } => {
-                match self
-                    .tasks
-                    .end_post_start(&self.store, &mut self.io, task, at)
-                {
+                let (store, io) = (&self.store, &mut self.io);
+                match self.tasks.end_post_start(store, io, task, at) {
                     Some(failure) => self.end_or_hold(task, failure),
                     None => self.observe_end(task, &end, at),
                 }
@@ -304,10 +278,8 @@ impl Agent {
     }
 
     fn observe_running(&mut self, task: &TaskKey, since: Timestamp) {
-        let resumed = self
-            .tasks
-            .is_interrupted(&self.store, task)
-            .then(|| self.store[task].grace(None));
+        let is_interrupted = self.tasks.is_interrupted(&self.store, task);
+        let resumed = is_interrupted.then(|| self.store[task].grace(None));
         let grace = self.store[task].kill.or(resumed);
         let (now, was_parked) = (self.io.now, self.is_resumed(task));
         let runtime = &mut self.tasks[task];
@@ -345,18 +317,13 @@ impl Agent {
             return self.end_interrupted(task, at);
         }
         self.say_running(task, at);
-        self.end_or_hold(
-            task,
-            self.tasks[task].exit_status(&self.store[task], end, at),
-        );
+        let minted = self.tasks[task].exit_status(&self.store[task], end, at);
+        self.end_or_hold(task, minted);
     }
 
     fn observe_failure(&mut self, task: &TaskKey, failure: Failure, at: Timestamp) {
         match failure {
-            Failure::Exec(_) => {
-                let end = End::Exit(Exit::Code(1));
-                self.observe_end(task, &end, at);
-            }
+            Failure::Exec(_) => self.observe_end(task, &End::Exit(Exit::Code(1)), at),
             Failure::Setup(_) if self.store[task].is_killed() => self.end_unlaunched(task),
             Failure::Setup(_) if self.is_shutting_down() => self.end_interrupted(task, at),
             Failure::Setup(why) => {
@@ -432,4 +399,20 @@ impl Agent {
             self.kill(self.store.fence, task, None, Saying::Nothing);
         }
     }
+}
+
+/// The update that rejects a launch, if the agent cannot start tasks.
+fn no_room(room: Room, at: Timestamp) -> Option<Minted> {
+    let why = match room {
+        Room::Free => return None,
+        Room::ShuttingDown => "the agent's machine is shutting down",
+        Room::Full => "the agent's disk is full: it starts no tasks until space is freed",
+        Room::ReadOnly => {
+            "the agent's disk is not writable: it starts no tasks until that is fixed"
+        }
+    };
+    let minted = Minted::of(TaskState::Dropped, Source::Agent, at)
+        .because(Reason::ContainerLaunchFailed)
+        .saying(why);
+    Some(minted)
 }

@@ -185,16 +185,13 @@ impl Agent {
     }
 
     fn handle(&mut self, now: Instant, input: Input) {
+        let io = &mut self.io;
         match input {
             Input::Wake | Input::Calendar(_) => {}
             Input::Witness { node, time } => {
                 self.set_clock(|clock, company| clock.hear(now, node, time, company));
             }
-            Input::Masters(masters) => {
-                if self.session.set_masters(&mut self.io, masters) {
-                    self.abandon_session("other members report the master as failed");
-                }
-            }
+            Input::Masters(masters) => self.set_masters(masters),
             Input::Connected { connection } => self.connected(connection),
             Input::Disconnected { connection, why } => self.disconnected(connection, &why),
             Input::Message {
@@ -220,23 +217,20 @@ impl Agent {
                 self.tasks.update(&task, |it| it.networks = networks)
             }
             Input::Used { task, used } => self.tasks.update(&task, |it| it.used = Some(used)),
-            Input::Probed { task, .. }
-            | Input::NotProbed { task, .. }
-            | Input::ImageHealth { task, .. }
-                if !self.tasks.is_in(&task, Stage::Running) => {}
+
             Input::Probed {
                 task,
                 kind,
                 found,
                 why,
             } => self.probed(&task, kind, found, &why),
-            Input::NotProbed { task, kind } => self.checks.retry(&mut self.io, &task, kind),
+            Input::NotProbed { task, kind } => self.checks.retry(io, &task, kind),
             Input::ImageHealth { task, kind, timing } => self.checks.adopt(&task, kind, timing),
             Input::PostStarted(task, since, result) => self.post_started(&task, since, result),
             Input::PreStopped { task } => self.pre_stopped(&task),
             Input::PortFaults(faults) => self.site_tasks.port_faults = faults,
             Input::Prepared { task, result } if self.downloads.is_pending(&task) => {
-                self.downloads.finished(&mut self.io, &task, result)
+                self.downloads.finished(io, &task, result)
             }
             Input::Prepared { task, result } => self.prepared(&task, result),
             Input::Note { from, bytes } => self.take_datagram(from, bytes),
@@ -245,14 +239,9 @@ impl Agent {
                 connection,
                 request,
                 piece,
-            } => self
-                .session
-                .file_read(&mut self.io, connection, request, piece),
-            Input::VolumeTrashed(volume) => {
-                // Without a session, the next one repeats the request.
-                self.session
-                    .send(&mut self.io, AgentMessage::VolumeTrashed(volume));
-            }
+            } => self.session.file_read(io, connection, request, piece),
+            // Without a session, the next one repeats the request.
+            Input::VolumeTrashed(key) => self.session.send(io, AgentMessage::VolumeTrashed(key)),
             Input::Lane(_) if self.stopping => {}
             Input::Lane(input) => self.lanes.step(now, input),
             Input::Manual(request) => self.manual(request),
@@ -315,10 +304,7 @@ impl Agent {
 
     /// The latest time for the next [`Input::Wake`], which an [`Input::Calendar`] should precede.
     pub fn next_deadline(&self) -> Option<Instant> {
-        if self.stopping {
-            return None;
-        }
-        self.io.timers.next()
+        self.io.timers.next().filter(|_| !self.stopping)
     }
 
     /// A snapshot that can replace the checkpoint log. Records that have not been polled may follow it, because replay
@@ -344,10 +330,8 @@ impl Agent {
 
     /// Every task that is not forgotten, with its latest state and its sandbox, in order of key.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = (&TaskKey, TaskState, ContainerId)> {
-        self.store
-            .tasks
-            .iter()
-            .map(|(key, standing)| (key, standing.state(), standing.container))
+        let all = self.store.tasks.iter();
+        all.map(|(key, standing)| (key, standing.state(), standing.container))
     }
 
     /// A task that is not forgotten, and its sandbox.
@@ -461,10 +445,9 @@ impl Agent {
     }
 
     fn expire(&mut self) {
-        while !self.stopping {
-            let Some(timer) = self.io.timers.expired(self.io.now) else {
-                break;
-            };
+        while !self.stopping
+            && let Some(timer) = self.io.timers.expired(self.io.now)
+        {
             match timer {
                 // The end of the step handles these.
                 Timer::Lanes | Timer::BootOrder | Timer::StopOrder => {}
@@ -473,9 +456,11 @@ impl Agent {
                 Timer::Attempt => self.session.abort_attempt(&mut self.io),
                 Timer::Silence => self.abandon_session("the master did not respond in time"),
                 Timer::Resend(task) => self.status.resend(&self.store, &mut self.io, &task),
-                Timer::Kill(task) => self.kill_due(&task),
+                Timer::Kill(pin) if self.store.is_pin(&pin) => self.end_run_of(&pin),
+                Timer::Kill(task) => self.tasks.force_kill(&mut self.io, &task),
                 Timer::PreStop(task) => self.advance_process(&task),
-                Timer::Check(task, kind) => self.check_due(&task, kind),
+                Timer::Check(task, _) if !self.tasks.is_in(&task, Stage::Running) => {}
+                Timer::Check(key, kind) => self.checks.probe(&mut self.io, &self.store[&key], kind),
                 Timer::Completion(task) => self.completion_due(&task),
                 Timer::Executor(executor) => self.executor_late(&executor),
                 Timer::JobDownload(pin) => self.download_for_job(&pin),

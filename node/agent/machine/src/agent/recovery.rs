@@ -9,7 +9,6 @@ use shoal_api::{Reason, Source, TaskKey, TaskState};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::{End, KeeperEvent, KeeperTask, Output, Process, Start};
-use crate::status::Minted;
 use crate::tasks::{Saying, Stage, lost_state};
 
 impl Agent {
@@ -18,11 +17,8 @@ impl Agent {
             return;
         }
         match event {
-            KeeperEvent::Lost => {
-                if self.keeper == Keeper::Known {
-                    self.keeper = Keeper::Lost;
-                }
-            }
+            KeeperEvent::Lost | KeeperEvent::Task(_) if self.keeper != Keeper::Known => {}
+            KeeperEvent::Lost => self.keeper = Keeper::Lost,
             KeeperEvent::Listed(tasks) => {
                 let first = self.keeper == Keeper::Unheard;
                 self.keeper = Keeper::Known;
@@ -32,11 +28,7 @@ impl Agent {
                     self.begin();
                 }
             }
-            KeeperEvent::Task(task) => {
-                if self.keeper == Keeper::Known {
-                    self.observe(&task.task, task.process);
-                }
-            }
+            KeeperEvent::Task(task) => self.observe(&task.task, task.process),
         }
     }
 
@@ -58,7 +50,7 @@ impl Agent {
         let rebooted = self.store.is_rebooted();
         let mut seen: BTreeMap<TaskKey, Process> =
             tasks.into_iter().map(|t| (t.task, t.process)).collect();
-        let keys: Vec<TaskKey> = self.store.tasks.keys().cloned().collect();
+        let keys: Vec<TaskKey> = self.store.keys().cloned().collect();
         let mut pins = Vec::new();
         for key in keys {
             match seen.remove(&key) {
@@ -72,8 +64,7 @@ impl Agent {
                 }
                 Some(process) => {
                     // Signals that were asked for may have been lost with the connection.
-                    let runtime = &mut self.tasks[&key];
-                    if let Some(kill) = &mut runtime.kill {
+                    if let Some(kill) = &mut self.tasks[&key].kill {
                         (kill.asked, kill.forced) = (false, false);
                     }
                     self.observe(&key, process);
@@ -152,7 +143,8 @@ impl Agent {
             return;
         }
         let state = lost_state(standing.is_killed());
-        let minted = Minted::of(state, Source::Agent, self.timestamp())
+        let minted = self
+            .draft(state, Source::Agent)
             .because(Reason::AgentRestarted)
             .saying("the machine restarted, which ended the task");
         self.end_or_hold(task, minted);
@@ -170,7 +162,8 @@ impl Agent {
             // Releases the update that says how its process ended.
             self.heard_of(task, u64::MAX);
         } else {
-            let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp())
+            let end = self
+                .draft(TaskState::Failed, Source::Agent)
                 .because(Reason::AgentRestarted)
                 .saying("the agent restarted with fewer resources");
             self.end(task, end);

@@ -7,7 +7,7 @@ use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal, Tas
 use shoal_api::task::Assignment;
 use shoal_api::trash::{Disposal, OwnedVolume};
 use shoal_api::{
-    AgentId, ClusterId, Fence, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
+    AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
 };
 
 use crate::agent::offline::volumes::is_claimed;
@@ -83,10 +83,8 @@ impl Agent {
                 // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
                 let is_overridden = self.followers.override_for(&self.site, key).is_some();
                 let last = standing.durable.iter();
-                updates.extend(
-                    last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)))
-                        .cloned(),
-                );
+                let last = last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)));
+                updates.extend(last.cloned());
             }
             raw_bytes += standing.spec().raw.len();
             let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {
@@ -178,7 +176,7 @@ impl Agent {
             | MasterMessage::TrashDiverged { fence, .. }
                 if !self.obeys(connection, fence) => {}
             MasterMessage::Welcome { .. } | MasterMessage::Refused(_) => {
-                self.io.counters.ignored += 1;
+                self.io.counters.ignored += 1
             }
             MasterMessage::Launch { fence, assignment } => {
                 // Below level 3 the master would answer a refusal with another launch. It handles this one as lost.
@@ -193,9 +191,7 @@ impl Agent {
                 self.kill(fence, &task, grace, Saying::Killing)
             }
             MasterMessage::Forget { fence, task } => self.forget(fence, &task),
-            MasterMessage::UpdateDurable { task, sequence } => {
-                self.update_durable(&task, sequence);
-            }
+            MasterMessage::UpdateDurable { task, sequence } => self.update_durable(&task, sequence),
             MasterMessage::Ping => self.answer_ping(connection),
             MasterMessage::Move { peer } => self.session.dial_to(&mut self.io, peer),
             MasterMessage::ReadFile(read) => {
@@ -211,10 +207,8 @@ impl Agent {
             }
             MasterMessage::SitePlan { fence, plan } => self.take_site_plan(fence, plan),
             MasterMessage::SitePlanUpdate { fence, update } => {
-                if let Some(plan) = self
-                    .plan_feed
-                    .apply(&mut self.io, connection, fence, update)
-                {
+                let io = &mut self.io;
+                if let Some(plan) = self.plan_feed.apply(io, connection, fence, update) {
                     self.take_site_plan(fence, plan);
                 }
             }
@@ -312,10 +306,8 @@ impl Agent {
 
     fn refused(&mut self, connection: ConnectionId, refusal: SessionRefusal) {
         self.io.emit(Output::Close { connection });
-        let reported_dead = self
-            .session
-            .sent_hello()
-            .is_some_and(|it| it.has_dead_tasks);
+        let hello = self.session.sent_hello();
+        let reported_dead = hello.is_some_and(|it| it.has_dead_tasks);
         match &refusal {
             // The next hello reports that those tasks have ended.
             SessionRefusal::ResourcesShrunk(_) if reported_dead => {
@@ -389,6 +381,12 @@ impl Agent {
     fn trash(&mut self, volume: Box<OwnedVolume>, disposal: Disposal) {
         if self.may_destroy(&volume.terms) {
             self.io.emit(Output::TrashVolume(volume, disposal));
+        }
+    }
+
+    pub(crate) fn set_masters(&mut self, masters: Vec<HostPort>) {
+        if self.session.set_masters(&mut self.io, masters) {
+            self.abandon_session("other members report the master as failed");
         }
     }
 }

@@ -51,24 +51,18 @@ impl Agent {
         let cancelled = BTreeSet::new();
         self.shutdown = Some(Shutdown::Stopping { cancelled });
         let mut stop_times = BTreeMap::<String, Duration>::new();
+        let mut longest = Duration::ZERO;
         for task in self.tasks.with_process(&self.store) {
+            let time = self.executors.stop_time(&self.store, &self.tasks, task);
+            longest = longest.max(time);
             if let Some(service) = self.store[task].service_name() {
-                let longest = stop_times.entry(service).or_default();
-                *longest = self
-                    .executors
-                    .stop_time(&self.store, &self.tasks, task)
-                    .max(*longest);
+                let known = stop_times.entry(service).or_default();
+                *known = time.max(*known);
             }
         }
         self.stop_order = StopOrder::new(self.io.now, &self.store.dependencies, &stop_times);
         let last_turn = self.stop_order.deadlines().max().unwrap_or(self.io.now);
-        let longest = self
-            .tasks
-            .with_process(&self.store)
-            .map(|task| self.executors.stop_time(&self.store, &self.tasks, task))
-            .max();
         let wait = longest
-            .unwrap_or_default()
             .saturating_add(last_turn.since(self.io.now))
             .saturating_add(limits::SHUTDOWN_SLACK);
         self.io
@@ -83,32 +77,21 @@ impl Agent {
         }
     }
 
-    fn advance_stop_order(&mut self) {
-        // A task whose launch is being written ends in this step.
-        let tasks = self
-            .tasks
-            .with_process(&self.store)
-            .filter(|it| self.tasks[*it].stage != Stage::Writing);
-        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.store[it].service_name()));
-        self.stop_order
-            .advance(self.io.now, &self.store.dependencies, &live);
-        self.io
-            .timers
-            .set_or_stop(Timer::StopOrder, self.stop_order.deadlines().min());
-    }
-
     /// Advances a shutdown at the end of each step.
     pub(crate) fn advance_shutdown(&mut self) {
         if !self.is_shutting_down() || self.stopping || self.keeper != Keeper::Known {
             return;
         }
-        self.advance_stop_order();
-        for task in self
-            .tasks
-            .with_process(&self.store)
-            .cloned()
-            .collect::<Vec<_>>()
-        {
+        let all = Vec::from_iter(self.tasks.with_process(&self.store).cloned());
+        // A task whose launch is being written ends in this step.
+        let is_started = |it: &&TaskKey| !self.tasks.is_in(it, Stage::Writing);
+        let tasks = all.iter().filter(is_started);
+        let live = BTreeSet::from_iter(tasks.filter_map(|it| self.store[it].service_name()));
+        self.stop_order
+            .advance(self.io.now, &self.store.dependencies, &live);
+        let deadline = self.stop_order.deadlines().min();
+        self.io.timers.set_or_stop(Timer::StopOrder, deadline);
+        for task in all {
             self.interrupt(&task);
         }
         if matches!(self.shutdown, Some(Shutdown::Stopping { .. }))
@@ -134,7 +117,8 @@ impl Agent {
         }
         match runtime.stage {
             Stage::Writing => {
-                let dropped = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
+                let dropped = self
+                    .draft(TaskState::Dropped, Source::Agent)
                     .because(Reason::TaskKilledDuringLaunch)
                     .saying("the machine shut down before the task started");
                 self.end(task, dropped);
@@ -151,7 +135,8 @@ impl Agent {
             Stage::Running if !self.tasks.is_interrupted(&self.store, task) => {
                 self.tasks.release(&mut self.io, task);
                 self.checks.stop(&mut self.io, task);
-                let mark = Minted::of(TaskState::Running, Source::Executor, self.timestamp())
+                let mark = self
+                    .draft(TaskState::Running, Source::Executor)
                     .because(Reason::AgentRestarted)
                     .saying("the machine is shutting down");
                 let ticket = self.mint(task, mark);
@@ -173,11 +158,8 @@ impl Agent {
         let end = Minted::of(state, Source::Agent, at)
             .because(Reason::AgentRestarted)
             .saying("the machine shut down, which stopped the task");
-        let offline = self
-            .store
-            .restart_policy(task)
-            .map(|own| own.restarts.offline);
-        match offline {
+        let policy = self.store.restart_policy(task);
+        match policy.map(|it| it.restarts.offline) {
             _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),
             Some(Offline::Restart) => self.tasks.hold_down(&mut self.io, task, end),
             Some(Offline::Wait | Offline::Keep) | None => self.end(task, end),

@@ -1,4 +1,4 @@
-//! Sidecars that restart within their task, and sidecars that stop after the main process of their pod.
+//! Delays the stop of sidecars until the main process of their pod has exited.
 //!
 //! Nothing here is checkpointed. After a restart of the agent, the keeper reports each process again.
 
@@ -11,12 +11,8 @@ impl Agent {
     /// Whether TERM for a task must wait for the main process of its pod.
     pub(crate) fn awaits_main(&mut self, task: &TaskKey) -> bool {
         let kill = *self.tasks.kill_mut(task);
-        let Some(main) = self
-            .executors
-            .stops_after(&self.store, &self.tasks, task)
-            .filter(|_| !kill.asked)
-            .cloned()
-        else {
+        let main = self.executors.stops_after(&self.store, &self.tasks, task);
+        let Some(main) = main.filter(|_| !kill.asked).cloned() else {
             if self.waiting_sidecars.remove(task) && kill.given.is_none() {
                 self.tasks.kill_mut(task).deadline =
                     self.io.now + self.store[task].grace(self.store[task].kill);
@@ -43,11 +39,8 @@ impl Agent {
 
     /// Continues the kills of the sidecars whose main process has exited.
     pub(crate) fn stop_waiting_sidecars(&mut self) {
-        let due = self.waiting_sidecars.iter().filter(|task| {
-            self.executors
-                .stops_after(&self.store, &self.tasks, task)
-                .is_none()
-        });
+        let main = |it| self.executors.stops_after(&self.store, &self.tasks, it);
+        let due = self.waiting_sidecars.iter().filter(|it| main(it).is_none());
         for task in due.cloned().collect::<Vec<_>>() {
             self.advance(&task);
             self.waiting_sidecars.remove(&task);

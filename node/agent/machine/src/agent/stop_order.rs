@@ -25,14 +25,9 @@ impl StopOrder {
         graph: &Dependencies,
         stop_times: &BTreeMap<String, Duration>,
     ) -> StopOrder {
-        let edges = graph
-            .edges
-            .iter()
-            .map(|it| (it.dependent.as_str(), it.dependency.as_str()));
-        let mut edges =
-            Vec::from_iter(edges.filter(|(from, to)| {
-                stop_times.contains_key(*from) && stop_times.contains_key(*to)
-            }));
+        let edges = graph.edges.iter();
+        let mut edges = Vec::from_iter(edges.map(|it| (&*it.dependent, &*it.dependency)));
+        edges.retain(|(from, to)| stop_times.contains_key(*from) && stop_times.contains_key(*to));
         // The graph is transitive, so a service has more edges than each of its dependencies.
         edges.sort_by_cached_key(|(from, _)| graph.of(from).count());
         let time = |id: &str| stop_times[id].min(MACHINE_SHUTDOWN) + SHUTDOWN_SLACK;

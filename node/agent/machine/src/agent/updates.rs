@@ -1,6 +1,6 @@
 //! Reports the status of tasks, and handles the confirmations.
 
-use shoal_api::{Fence, Plant, Reason, Room, Source, TaskKey, TaskState};
+use shoal_api::{Fence, Plant, Reason, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::checkpoint::{Record, Ticket};
@@ -13,9 +13,8 @@ impl Agent {
         if minted.state().is_terminal() {
             minted.source = self.tasks.with_usage(task, minted.source);
         }
-        let ticket = self
-            .status
-            .append(&mut self.store, &mut self.io, task, minted);
+        let (store, io) = (&mut self.store, &mut self.io);
+        let ticket = self.status.append(store, io, task, minted);
         self.settle_lane_task(task);
         if self.config.plants.has(Plant::ReportBeforeCheckpoint) {
             self.status.flush(&self.store, &mut self.io, task);
@@ -25,10 +24,8 @@ impl Agent {
 
     /// The ledger has a task's updates up to this one.
     pub(crate) fn update_durable(&mut self, task: &TaskKey, sequence: u64) {
-        if !self
-            .status
-            .confirm(&mut self.store, &mut self.io, task, sequence)
-        {
+        let (store, io) = (&mut self.store, &mut self.io);
+        if !self.status.confirm(store, io, task, sequence) {
             return;
         }
         // Masters do not restart a standby's process, so its agent does, whether or not they have the update.
@@ -45,27 +42,12 @@ impl Agent {
         }
 
         let fenced = self.record(Record::Fenced(fence));
-        let minted = Minted::of(TaskState::Killed, Source::Agent, self.timestamp())
+        let minted = self
+            .draft(TaskState::Killed, Source::Agent)
             .because(Reason::TaskKilledDuringLaunch)
             .saying("the task was killed before it reached its agent");
         self.status.add_tombstone(task, minted, fenced);
         self.store.wait_for(fenced, task);
-    }
-
-    /// The update that rejects a launch, if the agent cannot start tasks.
-    pub(crate) fn no_room(&self) -> Option<Minted> {
-        let why = match self.admission() {
-            Room::Free => return None,
-            Room::ShuttingDown => "the agent's machine is shutting down",
-            Room::Full => "the agent's disk is full: it starts no tasks until space is freed",
-            Room::ReadOnly => {
-                "the agent's disk is not writable: it starts no tasks until that is fixed"
-            }
-        };
-        let minted = Minted::of(TaskState::Dropped, Source::Agent, self.timestamp())
-            .because(Reason::ContainerLaunchFailed)
-            .saying(why);
-        Some(minted)
     }
 
     /// Rejects a launch without storing the task. The answer waits for no write: an agent that loses this fence in a
@@ -75,5 +57,10 @@ impl Agent {
         self.record(Record::Fenced(fence));
         self.status.add_tombstone(task, minted, Ticket(0));
         self.status.send_tombstone(&self.store, &mut self.io, task);
+    }
+
+    /// An update with the time of this step.
+    pub(crate) fn draft(&self, state: TaskState, source: Source) -> Minted {
+        Minted::of(state, source, self.timestamp())
     }
 }

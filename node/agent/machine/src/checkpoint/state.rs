@@ -241,6 +241,12 @@ impl Standing {
         let key = &self.assignment.key;
         self.spec().local_run().is_some() || is_lane_task(key) || key.is_interim()
     }
+
+    /// When its process started, if a pending update has that.
+    pub fn started(&self) -> Option<Timestamp> {
+        let mut updates = self.pending.iter();
+        Some(updates.find(|it| it.state == TaskState::Running)?.timestamp)
+    }
 }
 
 impl Book {

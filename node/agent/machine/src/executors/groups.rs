@@ -13,7 +13,7 @@ use crate::executors::Executors;
 use crate::io::{Io, Timer};
 use crate::limits;
 use crate::store::Store;
-use crate::tasks::{Stage, Tasks};
+use crate::tasks::Tasks;
 
 /// The tasks of a group that have not arrived.
 #[derive(Clone, Copy, Debug)]
@@ -129,12 +129,7 @@ impl Executors {
     pub fn stops_after(&self, store: &Store, tasks: &Tasks, task: &TaskKey) -> Option<&TaskKey> {
         let main = self.main_of(store, task)?;
         let rules = store[task].spec().supervision();
-        match tasks[main].stage {
-            Stage::Recovered | Stage::Asked | Stage::Running => {
-                rules.stop_sidecars_last.then_some(main)
-            }
-            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => None,
-        }
+        (tasks[main].stage.may_have_process() && rules.stop_sidecars_last).then_some(main)
     }
 
     /// The longest time that a graceful stop of a task takes.

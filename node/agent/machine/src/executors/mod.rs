@@ -4,7 +4,6 @@ mod groups;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::time::Duration;
 
 use shoal_api::executor::{ExecutorUpdate, Words};
 use shoal_api::isolation::ResourceLimits;
@@ -271,14 +270,7 @@ impl Executors {
         }
     }
 
-    pub fn forward_kill(
-        &mut self,
-        store: &Store,
-        tasks: &mut Tasks,
-        io: &mut Io,
-        task: &TaskKey,
-        grace: Option<Duration>,
-    ) {
+    pub fn forward_kill(&mut self, store: &Store, tasks: &mut Tasks, io: &mut Io, task: &TaskKey) {
         let host = store[task].assignment.host();
         let stream = host.and_then(|host| self.stream_of(&host));
         let Some(stream) = stream else {
@@ -288,17 +280,8 @@ impl Executors {
         if let Some(kill) = &mut runtime.kill {
             kill.asked = true;
         }
-        let task = task.task.clone();
+        let (grace, task) = (tasks[task].kill.and_then(|it| it.given), task.task.clone());
         io.notify(stream, ExecutorEvent::Kill { task, grace });
-    }
-
-    /// Repeats a kill that is on disk, including a recovered one.
-    pub fn repeat_kill(&mut self, store: &Store, tasks: &mut Tasks, io: &mut Io, task: &TaskKey) {
-        let standing = store[task].kill;
-        let kill = tasks[task].kill;
-        if kill.is_none_or(|kill| store.is_written(kill.recorded)) && standing.is_some() {
-            self.forward_kill(store, tasks, io, task, kill.and_then(|kill| kill.given));
-        }
     }
 
     /// Forwards a framework's message. It is dropped if the executor is not subscribed.

@@ -11,7 +11,6 @@ use shoal_site::Site;
 use shoal_site::overrides::Followed;
 
 use crate::checkpoint::{Book, Ticket};
-use crate::executors::Executors;
 use crate::limits;
 use crate::store::Store;
 use crate::tasks::{Stage, Tasks};
@@ -131,10 +130,8 @@ impl Followers {
     /// Why a pod cannot be rolled back. Empty if it can.
     pub fn obstacle(&self, pod: &[TaskKey]) -> String {
         let all = pod.iter().filter_map(|it| self.all.get(it));
-        all.map(|it| &it.obstacle)
-            .max()
-            .cloned()
-            .unwrap_or_default()
+        let last = all.map(|it| &it.obstacle).max();
+        last.cloned().unwrap_or_default()
     }
 
     /// Whether a change of a task's definition has yet to reach the disk.
@@ -204,18 +201,10 @@ impl Followers {
     }
 
     /// A sidecar follows its main container.
-    pub fn has_turn(
-        &self,
-        store: &Store,
-        executors: &Executors,
-        site: &Site,
-        task: &TaskKey,
-    ) -> bool {
-        executors.pod_of(store, task).first().is_some_and(|main| {
-            !self.is_behind(store, site, main)
-                || site
-                    .overrides()
-                    .has_turn(&self.all[task].service, main.task.as_str())
+    pub fn has_turn(&self, store: &Store, site: &Site, task: &TaskKey, pod: &[TaskKey]) -> bool {
+        let (overrides, service) = (site.overrides(), &self.all[task].service);
+        pod.first().is_some_and(|main| {
+            !self.is_behind(store, site, main) || overrides.has_turn(service, main.task.as_str())
         })
     }
 
@@ -225,9 +214,7 @@ impl Followers {
             return;
         };
         follower.prefetch_at = result.is_err().then_some(now + limits::PREFETCH_RETRY);
-        follower.obstacle = result
-            .err()
-            .map(|why| format!("the previous version is not on the agent: {why:.200}"))
-            .unwrap_or_default();
+        let describe = |why| format!("the previous version is not on the agent: {why:.200}");
+        follower.obstacle = result.err().map(describe).unwrap_or_default();
     }
 }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::local::Progress;
+use shoal_api::local::{LocalJob, Progress};
 use shoal_api::{Instant, NodeId, TaskKey, Timestamp};
 use shoal_site::note::Mark;
 use shoal_site::{MemberState, Site};
 
+use crate::checkpoint::Record;
 use crate::io::Io;
 use crate::limits::{JOB_LISTEN, JOB_MARK_AHEAD, JOB_STALL};
 use crate::offline::clock::Clock;
@@ -83,23 +84,18 @@ impl SiteJobs {
     }
 
     /// The newest time of a job that this agent reports to its site as taken.
-    fn job_mark(&self, store: &Store, pins: &Pins, pin: &TaskKey) -> Option<Timestamp> {
+    pub fn mark(&self, store: &Store, pins: &Pins, pin: &TaskKey) -> Option<Mark> {
+        let job = store[pin].spec().local_job()?.name.to_string();
         let (stored, holding) = (pins.stored_progress(store, pin), self.holdings.get(pin));
-        holding.map_or(stored.taken, |holding| holding.turn.mark(stored))
+        let taken = holding.map_or(stored.taken, |it| it.turn.mark(stored))?;
+        let taken = taken.as_nanos();
+        Some(Mark { job, taken })
     }
 
-    /// Whether a pin whose times are over must stay, so that the other holders hear its last mark.
+    /// Whether a pin whose schedule is exhausted must stay, so that the other holders receive its last mark.
     pub fn is_announcing(&self, now: Instant, pin: &TaskKey) -> bool {
         let holding = self.holdings.get(pin);
         holding.is_some_and(|holding| now < holding.announces_until)
-    }
-
-    pub fn mark(&self, store: &Store, pins: &Pins, pin: &TaskKey) -> Option<Mark> {
-        let job = store[pin].spec().local_job()?;
-        Some(Mark {
-            job: job.name.to_string(),
-            taken: self.job_mark(store, pins, pin)?.as_nanos(),
-        })
     }
 }
 
@@ -130,4 +126,16 @@ pub(crate) fn inherit_mark(store: &mut Store, site: &Site, io: &mut Io, pin: &Ta
     let horizon = job.progress.taken.unwrap_or(job.written) + JOB_MARK_AHEAD;
     let mark = site.job_taken(job.name.as_str());
     store.doubt_mark(io, &job, mark.filter(|mark| *mark > horizon));
+}
+
+pub(crate) fn store_mark(
+    store: &mut Store,
+    site: &mut Site,
+    io: &mut Io,
+    job: &LocalJob,
+    taken: Timestamp,
+) {
+    let job = job.name.to_string();
+    site.set_job_taken(&job, taken);
+    store.record(io, Record::SiteMark { job, taken });
 }

@@ -17,7 +17,7 @@ pub(crate) struct Held {
     /// The sequence number of that update.
     pub sequence: u64,
     /// `None` if the process still runs and is to be killed.
-    pub end: Option<Minted>,
+    end: Option<Minted>,
     /// It is a standby's sidecar that has finished. It runs again in the next takeover.
     pub is_done: bool,
 }
@@ -82,10 +82,10 @@ impl Tasks {
         io.timers.set_or_stop(Timer::Held(task.clone()), until);
     }
 
-    /// Removes a task's hold and its timer.
-    pub fn release(&mut self, io: &mut Io, task: &TaskKey) -> Option<Box<Held>> {
+    /// Removes a task's hold and its timer. Returns the withheld terminal update, if there is one.
+    pub fn release(&mut self, io: &mut Io, task: &TaskKey) -> Option<Minted> {
         let held = self.all.get_mut(task)?.held.take()?;
         io.timers.stop(&Timer::Held(task.clone()));
-        Some(held)
+        held.end
     }
 }

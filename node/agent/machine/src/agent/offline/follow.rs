@@ -71,23 +71,18 @@ impl Agent {
         let next = self.next_record(task);
         let must_stop = is_suspended || next.is_some();
         let is_stopping = self.tasks[task].kill.is_some();
+        let (store, site, phase) = (&self.store, &self.site, self.followers.phase(task));
+        let has_turn = || {
+            self.followers
+                .has_turn(store, site, task, &self.pod_of(task))
+        };
         match self.tasks[task].stage {
             Stage::Running | Stage::Down
                 if is_suspended && self.is_standby(task) && !is_stopping =>
             {
                 self.stand_down(task)
             }
-            Stage::Running
-                if !is_stopping
-                    && (is_suspended
-                        || (must_stop
-                            && self.followers.has_turn(
-                                &self.store,
-                                &self.executors,
-                                &self.site,
-                                task,
-                            ))) =>
-            {
+            Stage::Running if !is_stopping && (is_suspended || (must_stop && has_turn())) => {
                 self.followers.set_phase(task, Phase::Stopping);
                 self.begin_stop(task);
                 self.advance_process(task);
@@ -103,10 +98,8 @@ impl Agent {
             Stage::Running if !is_stopping && self.followers.is_parking(task) => {
                 self.followers.set_phase(task, Phase::Ordinary)
             }
-            Stage::Down if must_stop && self.followers.phase(task) != Phase::Parked => {
-                self.park(task)
-            }
-            Stage::Down if !is_suspended && self.followers.phase(task) == Phase::Parked => {
+            Stage::Down if must_stop && phase != Phase::Parked => self.park(task),
+            Stage::Down if !is_suspended && phase == Phase::Parked => {
                 self.switch(task, next);
                 self.schedule_start(task);
             }
@@ -124,23 +117,14 @@ impl Agent {
         }
     }
 
-    /// Changes the definition of a task without a process.
-    fn switch(&mut self, task: &TaskKey, record: Option<Record>) {
-        let Some(record) = record else { return };
-        self.tasks[task].tries = None;
-        let ticket = self.record(record);
-        self.followers.switched(task, ticket);
-    }
-
     /// Sets the timer of a parked task, once its whole pod has stopped and switched.
     fn schedule_start(&mut self, task: &TaskKey) {
-        if self.pod_of(task).iter().all(|it| {
+        let is_ready = |it: &TaskKey| {
             !self.must_wait(it) && !self.followers.is_parking(it) && self.may_use_volumes(it)
-        }) {
-            let at = self
-                .followers
-                .not_before(&self.site, task)
-                .max(self.io.now + limits::PARKED);
+        };
+        if self.pod_of(task).iter().all(is_ready) {
+            let backoff_end = self.followers.not_before(&self.site, task);
+            let at = backoff_end.max(self.io.now + limits::PARKED);
             self.io.timers.set(Timer::Held(task.clone()), at);
             self.followers.set_phase(task, Phase::Due);
         }
@@ -158,9 +142,8 @@ impl Agent {
         {
             // It may have to start during a cut.
             if start == Start::First && !self.followers.is_behind(&self.store, &self.site, task) {
-                self.io.emit(Output::Override(OverrideOutput::Prefetch(
-                    self.order(task, start),
-                )));
+                let prefetch = OverrideOutput::Prefetch(self.order(task, start));
+                self.io.emit(Output::Override(prefetch));
             }
             self.park(task);
             return None;
@@ -229,11 +212,7 @@ impl Agent {
         if findings != self.store[task].findings() {
             self.mint(
                 task,
-                Minted::of(
-                    TaskState::Running,
-                    Source::Checked(findings),
-                    self.timestamp(),
-                ),
+                self.draft(TaskState::Running, Source::Checked(findings)),
             );
         }
     }
@@ -253,7 +232,7 @@ impl Agent {
         };
         self.tasks.release(&mut self.io, task);
         self.report_down(task, &why);
-        let end = Minted::of(TaskState::Failed, Source::Agent, self.timestamp()).saying(&why);
+        let end = self.draft(TaskState::Failed, Source::Agent).saying(&why);
         self.tasks.hold_down(&mut self.io, task, end);
         self.followers.set_phase(task, Phase::Parked);
     }
@@ -268,8 +247,7 @@ impl Agent {
             }),
             false => Source::Executor,
         };
-        let minted = Minted::of(state, source, self.timestamp()).saying(why);
-        self.mint(task, minted);
+        self.mint(task, self.draft(state, source).saying(why));
     }
 
     fn prefetch_previous(&mut self, task: &TaskKey) {
@@ -298,14 +276,20 @@ impl Agent {
 
     /// The change that a task is behind by, if the agent has what that needs.
     fn next_record(&self, task: &TaskKey) -> Option<Record> {
-        let (known, own) = (
-            self.followers.override_for(&self.site, task)?,
-            self.followed(task)?,
-        );
+        let known = self.followers.override_for(&self.site, task)?;
+        let own = self.followed(task)?;
         let wants_previous = own.wants_previous(known);
         let is_possible = self.room == shoal_api::Room::Free
             && (!wants_previous || own.is_rolled_back || own.obstacle.is_empty());
         (own.is_behind(known) && is_possible)
             .then(|| Record::Followed(task.clone(), known.restart, wants_previous))
+    }
+
+    /// Changes the definition of a task without a process.
+    fn switch(&mut self, task: &TaskKey, record: Option<Record>) {
+        let Some(record) = record else { return };
+        self.tasks[task].tries = None;
+        let ticket = self.record(record);
+        self.followers.switched(task, ticket);
     }
 }

@@ -41,13 +41,9 @@ pub(crate) struct Interim {
 
 impl Interim {
     pub fn recovered(now: Instant, book: &Book) -> Interim {
+        let tasks = book.tasks.keys().filter(|it| it.is_interim());
         Interim {
-            tasks: book
-                .tasks
-                .keys()
-                .filter(|it| it.is_interim())
-                .cloned()
-                .collect(),
+            tasks: tasks.cloned().collect(),
             deferred: Vec::new(),
             moved: BTreeMap::new(),
             not_before: now + limits::INTERIM_AFTER,
@@ -67,11 +63,8 @@ impl Interim {
 
     pub fn is_concluded(&self, store: &Store, definition: &Definition) -> bool {
         main_of(definition).is_none_or(|(main, _)| {
-            let keys = self
-                .tasks
-                .iter()
-                .filter(|it| it.repeats(&main.key))
-                .chain([&main.key]);
+            let keys = self.tasks.iter().filter(|it| it.repeats(&main.key));
+            let keys = keys.chain([&main.key]);
             keys.filter_map(|it| store.get(it)).any(has_concluded)
         })
     }
@@ -81,12 +74,26 @@ impl Interim {
         let has_left = |group: &VolumeGroup| {
             group.owner() != Some(node) && site.volumes().may_have_left(group, node)
         };
-        let moved = store
-            .definitions
-            .iter()
-            .filter(|(_, it)| wanted_group(node, site, it).is_some_and(has_left));
+        let all = store.definitions.iter();
+        let moved = all.filter(|(_, it)| wanted_group(node, site, it).is_some_and(has_left));
         let since = |name| self.moved.get(name).copied().unwrap_or(now);
         self.moved = moved.map(|(name, _)| (name.clone(), since(name))).collect();
+    }
+
+    pub fn may_repeat(
+        &self,
+        config: &Config,
+        store: &Store,
+        site: &Site,
+        definition: &Definition,
+    ) -> bool {
+        let (node, volumes) = (config.info.node, site.volumes());
+        let access = |(subject, copy)| volumes.access(site.plan()?, node, subject, copy);
+        let mut accesses = copies_in(definition).into_iter().filter_map(access);
+        self.tasks.iter().all(|it| !store[it].is_ended())
+            && wanted_group(node, site, definition)
+                .is_some_and(|it| !volumes.may_have_left(it, node))
+            && accesses.all(|it| it == Access::Open)
     }
 }
 
@@ -94,17 +101,18 @@ impl Interim {
 fn name_of(task: &Assignment) -> Option<String> {
     let index = InstanceId::parse(task.key.task.as_str())
         .and(task.spec.environment.get("SHOAL_INSTANCE_INDEX"));
-    Some(format!(
-        "{} {}",
-        task.spec.site_task()?.service,
-        index.unwrap_or("0")
-    ))
+    let service = &task.spec.site_task()?.service;
+    Some(format!("{service} {}", index.unwrap_or("0")))
 }
 
 fn main_of(definition: &Definition) -> Option<(&Assignment, &SiteTask)> {
     definition
         .iter()
         .find_map(|it| Some((&**it, &**it.spec.site_task()?)))
+}
+
+fn service_view<'a>(site: &'a Site, id: &str) -> Option<&'a shoal_site::ServiceView> {
+    site.view()?.services.iter().find(|it| it.id == id)
 }
 
 fn copies_in(definition: &Definition) -> BTreeSet<(&str, u64)> {
@@ -183,10 +191,8 @@ impl Agent {
     /// Forgets the definitions that mount a volume which goes to the trash.
     pub(crate) fn drop_definitions_with(&mut self, terms: &Terms) {
         self.drop_definitions(|_, tasks| {
-            tasks
-                .iter()
-                .flat_map(|it| it.spec.volume_terms())
-                .any(|it| *it == *terms)
+            let mut mounted = tasks.iter().flat_map(|it| it.spec.volume_terms());
+            mounted.any(|it| *it == *terms)
         });
     }
 
@@ -217,11 +223,8 @@ impl Agent {
         self.interim
             .track_moves(self.io.now, &self.config, &self.store, &self.site);
         for task in self.interim.tasks.clone() {
-            if !self
-                .definitions()
-                .flat_map(|it| it.1)
-                .any(|it| task.repeats(&it.key))
-            {
+            let mut stored = self.store.definitions.values().flatten();
+            if !stored.any(|it| task.repeats(&it.key)) {
                 self.kill_once(&task);
             }
             let standing = &self.store[&task];
@@ -234,27 +237,22 @@ impl Agent {
         if self.is_shutting_down() {
             return;
         }
-        if self
-            .interim
-            .tasks
-            .iter()
-            .all(|it| !self.store[it].is_killed())
-        {
+        let is_killed = |it| self.store[it].is_killed();
+        if !self.interim.tasks.iter().any(is_killed) {
             for (fence, new) in std::mem::take(&mut self.interim.deferred) {
                 self.launch_or_defer(fence, new);
             }
         }
-        let due = self.interrupted().find(|it| self.may_repeat(it)).cloned();
-        if let Some(definition) = due {
+        let (config, store, site) = (&self.config, &self.store, &self.site);
+        let may_repeat = |it: &&Vec<_>| self.interim.may_repeat(config, store, site, it);
+        let due = self.interrupted().find(may_repeat).cloned();
+        if let Some(definition) = due.filter(|_| self.admission() == Room::Free) {
             let random = self.run_dice.next_u64();
             for task in definition.iter().map(|it| repeat(it, random)) {
                 self.launch(self.store.fence, Arc::clone(&task));
-                self.interim.tasks.extend(
-                    self.store
-                        .tasks
-                        .contains_key(&task.key)
-                        .then(|| task.key.clone()),
-                );
+                if self.store.get(&task.key).is_some() {
+                    self.interim.tasks.insert(task.key.clone());
+                }
             }
         }
     }
@@ -262,20 +260,13 @@ impl Agent {
     /// Stores a definition only once it has run, because it may have converted the data for its version.
     fn store_definitions(&mut self) {
         let node = self.config.info.node;
-        let running = self
-            .site_tasks
-            .keys()
-            .filter(|it| !it.is_interim() && self.tasks.is_in(it, Stage::Running));
+        let keys = self.site_tasks.keys();
+        let running = keys.filter(|it| !it.is_interim() && self.tasks.is_in(it, Stage::Running));
         let new = running.filter_map(|key| {
-            let (task, pod) = (
-                &self.store[key].launched,
-                Vec::from_iter(self.executors.launched_pod(&self.store, key).cloned()),
-            );
-            let size = task
-                .spec
-                .host()
-                .and_then(|it| it.group)
-                .map_or(1, |it| it.tasks as usize + 1);
+            let task = &self.store[key].launched;
+            let pod = Vec::from_iter(self.executors.launched_pod(&self.store, key).cloned());
+            let group = task.spec.host().and_then(|it| it.group);
+            let size = group.map_or(1, |it| it.tasks as usize + 1);
             let name = wanted_group(node, &self.site, &pod).and_then(|_| name_of(task))?;
             let stored = self.store.definitions.get(&name).and_then(|it| main_of(it));
             let is_new = stored.is_none_or(|(it, _)| {
@@ -306,24 +297,13 @@ impl Agent {
 
     fn is_vacant(&self, name: &str, definition: &Definition) -> Option<bool> {
         let service = &main_of(definition)?.1.service;
-        let wanted = self
-            .site
-            .view()?
-            .services
-            .iter()
-            .find(|it| it.id == service.as_str())?
-            .wanted;
-        let live = self
-            .site_tasks
-            .keys()
-            .filter_map(|it| self.store.get(it))
-            .filter(|task| {
-                let Assignment { key, spec, .. } = &*task.assignment;
-                let is_spare = || spec.is_standby() && definition.iter().all(|it| it.key != *key);
-                !task.is_ended()
-                    && spec.site_task().is_some_and(|it| it.service == *service)
-                    && !is_spare()
-            });
+        let wanted = service_view(&self.site, service.as_str())?.wanted;
+        let live = self.site_tasks.keys().filter_map(|it| self.store.live(it));
+        let live = live.filter(|task| {
+            let Assignment { key, spec, .. } = &*task.assignment;
+            let is_spare = || spec.is_standby() && definition.iter().all(|it| it.key != *key);
+            spec.site_task().is_some_and(|it| it.service == *service) && !is_spare()
+        });
         let names = BTreeSet::from_iter(live.filter_map(|it| name_of(&it.assignment)));
         Some(!names.contains(name) && names.len() < wanted as usize)
     }
@@ -336,23 +316,6 @@ impl Agent {
             .chain(stalled.filter_map(|(name, _)| self.store.definitions.get(name)))
             .flat_map(|it| mounts("", copies_in(it), MountState::Interrupted))
     }
-
-    fn may_repeat(&self, definition: &Definition) -> bool {
-        let (node, site) = (self.config.info.node, self.site.volumes());
-        let access = |(subject, copy)| site.access(self.site.plan()?, node, subject, copy);
-        self.admission() == Room::Free
-            && self
-                .interim
-                .tasks
-                .iter()
-                .all(|it| !self.store[it].is_ended())
-            && wanted_group(node, &self.site, definition)
-                .is_some_and(|it| !site.may_have_left(it, node))
-            && copies_in(definition)
-                .into_iter()
-                .filter_map(access)
-                .all(|it| it == Access::Open)
-    }
 }
 
 /// The volumes of a definition, if the plan wants its service on them and this agent has them or may get them back.
@@ -363,19 +326,10 @@ fn wanted_group<'a>(node: NodeId, site: &'a Site, tasks: &Definition) -> Option<
     let is_own = volumes
         .generation(plan, subject)
         .is_some_and(|it| (it.owner, it.copy) == (node.into(), copy));
-    let view = site
-        .view()?
-        .services
-        .iter()
-        .find(|it| it.id == service.as_str())?;
-    let runs_elsewhere = || {
-        view.processes
-            .iter()
-            .filter(|it| it.node != node && it.state.is_active())
-            .count()
-            >= view.wanted as usize
-    };
+    let view = service_view(site, service.as_str())?;
+    let others = view.processes.iter().filter(|it| it.node != node);
+    let runs_elsewhere = others.filter(|it| it.state.is_active()).count() >= view.wanted as usize;
     let is_wanted = group.services.iter().any(|it| it == service.as_str());
-    (is_wanted && (is_own || (volumes.may_have_left(group, node) && !runs_elsewhere())))
+    (is_wanted && (is_own || (volumes.may_have_left(group, node) && !runs_elsewhere)))
         .then_some(group)
 }

@@ -17,11 +17,10 @@ use shoal_api::local::{
 use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::{Agent, TaskView};
-use crate::checkpoint::{Record, Standing};
 use crate::io::{Start, Timer};
 use crate::limits;
 use crate::offline::jobs::{assign_run, skip_pull};
-use crate::offline::site_jobs::inherit_mark;
+use crate::offline::site_jobs::{inherit_mark, store_mark};
 use crate::offline::turn::{Grant, Timetable};
 use crate::status::Minted;
 use crate::tasks::Stage;
@@ -49,8 +48,24 @@ fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
     }
 }
 
-/// The message for a time that was skipped because of an active run.
-const HELD: &str = "the previous run had not ended";
+/// The result and the message of a time without a run.
+type Skip = (LocalResult, &'static str);
+
+const OVERLAPPED: Skip = (LocalResult::Skipped, "the previous run had not ended");
+
+fn skipped(job: &LocalJob, times: Times, (result, why): Skip, progress: Progress) -> LocalReport {
+    LocalReport {
+        written: job.written,
+        run: None,
+        times,
+        attempt: 0,
+        started: None,
+        exit: None,
+        result,
+        message: Arc::from(why),
+        progress,
+    }
+}
 
 /// The message for a time that was skipped without an active run.
 fn why(result: LocalResult) -> &'static str {
@@ -61,13 +76,6 @@ fn why(result: LocalResult) -> &'static str {
         }
         LocalResult::Succeeded | LocalResult::Failed | LocalResult::Killed => "",
     }
-}
-
-/// When a run's process started, if it did.
-fn began(standing: &Standing) -> Option<Timestamp> {
-    let mut updates = standing.pending.iter();
-    let began = updates.find(|update| update.state == TaskState::Running);
-    began.map(|update| update.timestamp)
 }
 
 /// The retry after a failure, if any is left.
@@ -124,8 +132,7 @@ impl Agent {
             self.io.timers.set(Timer::Kill(pin.clone()), at);
             return;
         }
-        let minted = Minted::of(TaskState::Killed, Source::Executor, self.timestamp());
-        self.end(pin, minted);
+        self.end(pin, self.draft(TaskState::Killed, Source::Executor));
     }
 
     /// Kills a job's active run, if it has one.
@@ -137,11 +144,7 @@ impl Agent {
 
     /// Evaluates every local job, such as after a change of the clock or of the disk's state.
     pub(crate) fn look_at_jobs(&mut self) {
-        let pins = self
-            .store
-            .tasks
-            .keys()
-            .filter(|task| self.store.is_pin(task));
+        let pins = self.store.keys().filter(|task| self.store.is_pin(task));
         for pin in Vec::from_iter(pins.cloned()) {
             self.look_at_job(&pin);
         }
@@ -163,15 +166,16 @@ impl Agent {
         if !self.may_begin(pin) {
             return;
         }
-        let job = self.store[pin].spec().local_job().cloned();
-        let Some(job) = job else {
+        let Some(job) = self.store[pin].spec().local_job().cloned() else {
             return;
         };
         if let Some(until) = self.clock.doubted_until(self.io.now, job.written) {
             self.io.timers.set(Timer::Job(pin.clone()), until);
             return;
         }
-        self.note_time();
+        self.clock.rely(self.io.now);
+        let time = self.clock.best(self.io.now);
+        self.store.note_time(&mut self.io, time);
         // No event announces a clock change, and an agent without masters may be idle for long, so it polls.
         let look = self.io.now + limits::CLOCK_LOOK;
         if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
@@ -197,9 +201,7 @@ impl Agent {
                     break;
                 }
                 Next::Over => {
-                    let minted =
-                        Minted::of(TaskState::Finished, Source::Executor, self.timestamp());
-                    self.end(pin, minted);
+                    self.end(pin, self.draft(TaskState::Finished, Source::Executor));
                     return;
                 }
             }
@@ -207,24 +209,10 @@ impl Agent {
         self.io.timers.set(Timer::Job(pin.clone()), wake.min(look));
     }
 
-    /// Records the wall-clock time once per [`limits::TIME_NOTED`].
-    fn note_time(&mut self) {
-        self.clock.rely(self.io.now);
-        let time = self.clock.best(self.io.now);
-        let is_recent = |noted: Timestamp| {
-            u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()
-        };
-        if !self.store.time.is_some_and(is_recent) {
-            self.record(Record::Time(time));
-        }
-    }
-
     /// Takes one scheduling step. A site job has a `grant`, which limits the times that it may claim.
     fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
-        let (mut progress, now) = (
-            self.site_jobs.progress(&self.store, &self.pins, pin),
-            self.clock.best(self.io.now),
-        );
+        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
+        let now = self.clock.best(self.io.now);
         let run = self.pins.run_of(pin);
         let runs = run.is_some();
         if run.is_some_and(|run| self.store[run].is_ended()) {
@@ -262,45 +250,21 @@ impl Agent {
                 _ if was_held => (result, "the agent did not trust its clock"),
                 _ if !runs => (result, why(result)),
                 CatchUp::All => (result, "the previous run took too long"),
-                CatchUp::None | CatchUp::Last => (LocalResult::Skipped, HELD),
+                CatchUp::None | CatchUp::Last => OVERLAPPED,
             };
-            self.leave_out(pin, job, times, result, why, progress);
+            self.tell(pin, skipped(job, times, (result, why), progress), now);
         }
         if let Some(at) = at {
             let times = Times::of(at);
             progress.take(&times);
             if is_busy {
-                self.leave_out(pin, job, times, LocalResult::Skipped, HELD, progress);
+                self.tell(pin, skipped(job, times, OVERLAPPED, progress), now);
             } else {
                 progress.again = None;
                 self.begin_run(pin, (at, 0), progress);
             }
         }
         Next::More
-    }
-
-    /// Reports times that get no run.
-    fn leave_out(
-        &mut self,
-        pin: &TaskKey,
-        job: &LocalJob,
-        times: Times,
-        result: LocalResult,
-        why: &str,
-        progress: Progress,
-    ) {
-        let report = LocalReport {
-            written: job.written,
-            run: None,
-            times,
-            attempt: 0,
-            started: None,
-            exit: None,
-            result,
-            message: Arc::from(why),
-            progress,
-        };
-        self.tell(pin, report, self.clock.best(self.io.now));
     }
 
     fn tell(&mut self, pin: &TaskKey, report: LocalReport, at: Timestamp) {
@@ -321,7 +285,7 @@ impl Agent {
             .insert(&mut self.store, &mut self.io, fence, &run);
         self.tasks.allocate(&mut self.io, &run.spec);
         self.pins.start_run(pin, &key);
-        let minted = Minted::of(TaskState::Starting, Source::Executor, self.timestamp());
+        let minted = self.draft(TaskState::Starting, Source::Executor);
         self.tasks[&key].launched = self.mint(&key, minted);
     }
 
@@ -330,18 +294,19 @@ impl Agent {
         let Some(standing) = self.store.get(task) else {
             return;
         };
-        let Some(run) = standing.spec().local_run().cloned() else {
+        let Some((run, end)) = standing.spec().local_run().zip(standing.latest()) else {
             return;
         };
-        let Some(end) = standing.latest().cloned() else {
-            return;
-        };
+        let (run, end) = (run.clone(), end.clone());
+
         let corrected = |time| self.clock.corrected(self.io.now, time);
         // The clock may have been set since.
         let ended = corrected(end.timestamp)
             .max(run.due)
             .min(self.clock.best(self.io.now));
-        let started = began(standing).map(|time| corrected(time).max(run.due).min(ended));
+        let started = standing
+            .started()
+            .map(|time| corrected(time).max(run.due).min(ended));
         if !end.state.is_terminal() || !self.status.is_written(&self.store, task) {
             return;
         }
@@ -404,16 +369,20 @@ impl Agent {
         let (stored, now) = (self.pins.stored_progress(&self.store, pin), self.io.now);
         if self.store.doubted_mark(job) > Some(self.clock.best(now) + limits::JOB_MARK_AHEAD) {
             self.site_jobs.reset(pin);
-            self.store_mark(job, stored.taken.unwrap_or_default());
+            store_mark(
+                &mut self.store,
+                &mut self.site,
+                &mut self.io,
+                job,
+                stored.taken.unwrap_or_default(),
+            );
             self.store.doubt_mark(&mut self.io, job, None);
         }
         self.site_jobs.prune(&self.store);
         let calendar = self.config.calendar;
         let times = Timetable { calendar, job };
-        Some(
-            self.site_jobs
-                .grant(self.io.now, &self.clock, &self.site, pin, times, stored),
-        )
+        let (clock, site) = (&self.clock, &self.site);
+        Some(self.site_jobs.grant(now, clock, site, pin, times, stored))
     }
 
     /// Saves the progress of a pin that is stopping. Masters discard the reports of a machine that is down for
@@ -423,13 +392,7 @@ impl Agent {
             && let Some(taken) = self.pins.stored_progress(&self.store, pin).taken
             && self.site.job_taken(job.name.as_str()) < Some(taken)
         {
-            self.store_mark(&job, taken);
+            store_mark(&mut self.store, &mut self.site, &mut self.io, &job, taken);
         }
-    }
-
-    fn store_mark(&mut self, job: &LocalJob, taken: Timestamp) {
-        let job = job.name.to_string();
-        self.site.set_job_taken(&job, taken);
-        self.record(Record::SiteMark { job, taken });
     }
 }

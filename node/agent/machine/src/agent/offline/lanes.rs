@@ -14,7 +14,6 @@ use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing, Ticket};
 use crate::io::{Output, Timer};
-use crate::status::Minted;
 use crate::store::Store;
 use crate::tasks::Saying;
 
@@ -91,9 +90,8 @@ fn outcome(standing: &Standing) -> Option<Outcome> {
         Some(Exit::Signal(signal)) => outcome.signal = Some(signal.into()),
         None => return Some(outcome),
     }
-    let mut updates = standing.pending.iter();
-    if let Some(start) = updates.find(|update| update.state == TaskState::Running) {
-        let nanos = (end.timestamp.as_nanos()).saturating_sub(start.timestamp.as_nanos());
+    if let Some(start) = standing.started() {
+        let nanos = (end.timestamp.as_nanos()).saturating_sub(start.as_nanos());
         outcome.duration_us = u64::try_from(nanos / 1_000).unwrap_or(0);
     }
     Some(outcome)
@@ -168,7 +166,7 @@ impl Agent {
             }
             Order::Release(pin) if self.store[&pin].is_ended() => {}
             Order::Release(pin) => {
-                let end = Minted::of(TaskState::Killed, Source::Executor, self.timestamp());
+                let end = self.draft(TaskState::Killed, Source::Executor);
                 self.end(&pin, end);
             }
         }

@@ -15,7 +15,6 @@ use shoal_site::limits::{LEASE_GRACE, LEASE_RENEWAL};
 use crate::agent::{Agent, Keeper};
 use crate::io::{Failure, Output, Process};
 use crate::offline::leases::is_failing;
-use crate::status::Minted;
 use crate::tasks::{Kill, Stage};
 
 impl Agent {
@@ -173,8 +172,7 @@ impl Agent {
                     true => TaskState::Running,
                     false => TaskState::Starting,
                 };
-                let minted = Minted::of(state, Source::Executor, self.timestamp()).saying(&reason);
-                self.mint(task, minted);
+                self.mint(task, self.draft(state, Source::Executor).saying(&reason));
             }
         } else if self.keeper == Keeper::Known
             && !(is_waiting && self.store[task].is_killed())

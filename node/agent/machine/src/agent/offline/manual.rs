@@ -20,10 +20,8 @@ impl Agent {
             Manual::Unpause(tasks) => {
                 for task in tasks {
                     // This also ends the backoff of a task that kept failing on the previous data.
-                    let waits = self
-                        .tasks
-                        .get(&task)
-                        .is_some_and(|it| it.held.as_ref().is_some_and(|held| !held.is_done));
+                    let held = self.tasks.get(&task).and_then(|it| it.held.as_ref());
+                    let waits = held.is_some_and(|it| !it.is_done);
                     if self.paused.remove(&task)
                         && waits
                         && !self.followers.is_parked(&self.tasks, &task)
@@ -42,10 +40,8 @@ impl Agent {
         else {
             return;
         };
-        let (mut progress, now) = (
-            self.site_jobs.progress(&self.store, &self.pins, pin),
-            self.clock.best(self.io.now),
-        );
+        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
+        let now = self.clock.best(self.io.now);
         progress.again = None;
         if self.config.plants.has(Plant::ManualRunTakesTime) {
             progress.taken = (self.config.calendar)(job, &progress, now).next;

@@ -26,11 +26,8 @@ impl Agent {
         if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
             return;
         }
-        if let Some(policy) = self
-            .executors
-            .sidecar_policy(&self.store, task)
-            .filter(|_| !end.is_interruption())
-        {
+        let policy = self.executors.sidecar_policy(&self.store, task);
+        if let Some(policy) = policy.filter(|_| !end.is_interruption()) {
             return self.hold_sidecar(task, end, &policy);
         }
         // A member of a task group that succeeds is done. A standby needs all its tasks for the next takeover.
@@ -43,43 +40,31 @@ impl Agent {
                     false => policy.restarts.finished == Finished::Done,
                 }
         };
-        let policy = self
-            .store
-            .restart_policy(task)
-            .filter(|policy| !is_done(policy));
+        let mut policy = self.store.restart_policy(task).filter(|it| !is_done(it));
         let last = self.tasks[task].tries.as_deref().copied();
         // A standby's sidecar that has finished waits without a deadline, and cannot reach the limit.
         let rests = end.state() == TaskState::Finished
             && self.store[task].assignment.is_sidecar()
             && self.tasks[task].kill.is_none();
-        let policy = policy.map(|mut policy| {
-            policy
-                .restarts
-                .limit
-                .take_if(|_| rests || end.is_interruption());
-            policy
-        });
-        let Some(tries) = policy.and_then(|policy| Tries::and_one(last, &policy, self.io.now))
-        else {
+        if let Some(policy) = policy.as_mut().filter(|_| rests || end.is_interruption()) {
+            policy.restarts.limit = None;
+        }
+        let Some(tries) = policy.and_then(|it| Tries::and_one(last, &it, self.io.now)) else {
             self.end_or_keep_for_rollback(task, end);
             return;
         };
         self.tasks.finish_kill(&mut self.io, task, Stage::Down);
         self.checks.stop(&mut self.io, task);
         let message = format!("{PROCESS_EXITED}{}", end.message());
-        let mut told = Minted::of(TaskState::Running, Source::Executor, self.timestamp());
+        let mut told = self.draft(TaskState::Running, Source::Executor);
         if end.is_interruption() {
             told = told.because(shoal_api::Reason::AgentRestarted);
         }
         self.mint(task, told.saying(&message));
         self.tasks[task].tries = Some(Box::new(tries));
-        self.tasks.hold_until(
-            &self.store,
-            &mut self.io,
-            task,
-            Some(end),
-            (!rests).then_some(tries.until),
-        );
+        let until = (!rests).then_some(tries.until);
+        self.tasks
+            .hold_until(&self.store, &mut self.io, task, Some(end), until);
     }
 
     /// Restarts a sidecar after its backoff. Until then it is unhealthy, so that a crash loop fails a rollout.
@@ -96,8 +81,10 @@ impl Agent {
             ..self.store[task].findings()
         });
         self.checks.stop(&mut self.io, task);
-        let minted = Minted::of(TaskState::Running, source, self.timestamp()).saying(&message);
-        self.mint(task, minted);
+        self.mint(
+            task,
+            self.draft(TaskState::Running, source).saying(&message),
+        );
         self.tasks.hold_down(&mut self.io, task, end);
         self.tasks[task].tries = Some(Box::new(tries));
         let at = self.io.now + tries.wait.max(limits::SIDECAR_RESTART);
@@ -137,11 +124,7 @@ impl Agent {
             return;
         }
         let is_killed = self.store[task].is_killed();
-        match self
-            .tasks
-            .release(&mut self.io, task)
-            .and_then(|held| held.end)
-        {
+        match self.tasks.release(&mut self.io, task) {
             Some(end) => self.end(task, end),
             None if is_killed => {}
             None => self.kill(self.store.fence, task, None, Saying::Killing),
@@ -152,10 +135,7 @@ impl Agent {
     pub(crate) fn end_down(&mut self, task: &TaskKey) {
         let kill = self.tasks[task].kill;
         if kill.is_some_and(|kill| self.store.is_written(kill.recorded))
-            && let Some(end) = self
-                .tasks
-                .release(&mut self.io, task)
-                .and_then(|held| held.end)
+            && let Some(end) = self.tasks.release(&mut self.io, task)
         {
             self.end(task, end.killed());
         }
@@ -171,13 +151,11 @@ impl Agent {
             self.io.schedule(Timer::Held(task.clone()), limits::HELD);
             return;
         }
-        let held = self
-            .tasks
-            .release(&mut self.io, task)
-            .expect("what is not held has no timer");
+        debug_assert!(self.tasks[task].held.is_some());
+        let end = self.tasks.release(&mut self.io, task);
         let grace = self.store[task].grace(None);
         let runtime = &mut self.tasks[task];
-        if held.end.is_none() {
+        if end.is_none() {
             runtime.kill = Some(Kill::quiet(self.io.now + grace));
             self.advance_process(task);
             return;

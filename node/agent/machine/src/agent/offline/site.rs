@@ -82,13 +82,14 @@ impl Agent {
                 shoal_site::Output::Note { to, bytes } => self.io.emit(Output::Note { to, bytes }),
                 shoal_site::Output::TakeOver(id) => self.with_standby(&id, Agent::take_over),
                 shoal_site::Output::StandDown(id) => self.with_standby(&id, Agent::stand_down),
-                shoal_site::Output::Volumes(output) => self.volume_output(output),
+                shoal_site::Output::Volumes(output) => {
+                    self.volumes.execute(&mut self.store, &mut self.io, output)
+                }
                 shoal_site::Output::JobTaken { job, taken } => self.job_taken(job, taken),
             }
         }
-        self.io
-            .timers
-            .set_or_stop(Timer::Site, self.site.next_deadline());
+        let deadline = self.site.next_deadline();
+        self.io.timers.set_or_stop(Timer::Site, deadline);
     }
 
     /// Acts on the standby with this task id. The site machine presumes the result, so the next report is not skipped.
@@ -136,20 +137,14 @@ impl Agent {
             self.complete_takeovers();
         }
         let keys = self.site_tasks.keys.iter();
+        let failing = keys.clone().filter_map(|key| self.failing_pod(key));
+        let faults = self.downloads.faults(&self.store);
+        let mark = |key| self.site_jobs.mark(&self.store, &self.pins, key);
         let local = Local {
-            failing_checks: keys
-                .clone()
-                .filter_map(|key| self.failing_pod(key))
-                .collect(),
-            faults: self
-                .downloads
-                .faults(&self.store)
-                .chain(self.site_tasks.port_faults.clone())
-                .collect(),
+            failing_checks: failing.collect(),
+            faults: faults.chain(self.site_tasks.port_faults.clone()).collect(),
             processes: keys.clone().filter_map(|key| self.process(key)).collect(),
-            marks: keys
-                .filter_map(|key| self.site_jobs.mark(&self.store, &self.pins, key))
-                .collect(),
+            marks: keys.filter_map(mark).collect(),
             host: self.config.info.http.host.to_string(),
             volumes: self.volume_usage(),
             boot: self.config.boot.0 as u64,
@@ -217,9 +212,7 @@ impl Agent {
         match runtime.stage {
             _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
             Stage::Dormant if self.is_shutting_down() => State::Stopping,
-            Stage::Running
-                if self.is_shutting_down() && !self.stop_order.is_waiting(&self.store[task]) =>
-            {
+            Stage::Running if self.is_shutting_down() && !self.stop_order.is_waiting(standing) => {
                 State::Stopping
             }
             Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,

@@ -10,7 +10,6 @@ use shoal_api::{Reason, Source, TaskKey, TaskState};
 
 use crate::agent::{Agent, Keeper};
 use crate::io::{Output, Process, Start};
-use crate::status::Minted;
 use crate::tasks::Stage;
 
 const STOOD_DOWN: &str = "the service has enough healthy processes";
@@ -39,7 +38,7 @@ impl Agent {
         match result {
             Ok(()) => self.report_idle(task, "the standby is ready"),
             Err(why) => {
-                let failed = Minted::of(TaskState::Failed, Source::Agent, self.timestamp());
+                let failed = self.draft(TaskState::Failed, Source::Agent);
                 let failed = failed.because(Reason::ContainerLaunchFailed);
                 self.end(task, failed.saying(&why));
             }
@@ -92,14 +91,10 @@ impl Agent {
 
     /// Ends a standby without a process once its kill is on disk.
     pub(crate) fn end_dormant(&mut self, task: &TaskKey) {
-        let kill = self.tasks[task].kill;
-        let is_written = kill.is_none_or(|kill| self.store.is_written(kill.recorded));
-        if self.store[task].is_killed() && is_written {
-            let killed = Minted::of(TaskState::Killed, Source::Agent, self.timestamp());
-            self.end(
-                task,
-                killed.saying("the standby was killed while it had no process"),
-            );
+        if self.tasks.is_kill_written(&self.store, task) {
+            let killed = self.draft(TaskState::Killed, Source::Agent);
+            let why = "the standby was killed while it had no process";
+            self.end(task, killed.saying(why));
         }
     }
 
@@ -150,7 +145,7 @@ impl Agent {
 
     /// An update from the agent carries no check results, so those of the last process do not reach the next one.
     fn report_idle(&mut self, task: &TaskKey, message: &str) {
-        let idle = Minted::of(TaskState::Starting, Source::Agent, self.timestamp());
+        let idle = self.draft(TaskState::Starting, Source::Agent);
         self.mint(task, idle.saying(message));
     }
 }

@@ -16,8 +16,8 @@ use shoal_site::{Site, State};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Ticket};
 use crate::config::Config;
-use crate::io::Output;
-use crate::tasks::Stage;
+use crate::io::{Io, Output};
+use crate::store::Store;
 
 /// What the agent tracks about generations. None of it is checkpointed.
 #[derive(Debug, Default)]
@@ -34,6 +34,20 @@ impl VolumeGate {
     pub fn report_again(&mut self) {
         self.reported.clear();
     }
+
+    pub fn execute(&mut self, store: &mut Store, io: &mut Io, output: volumes::Output) {
+        match output {
+            volumes::Output::Store(bytes) => {
+                self.write = Some(store.record(io, Record::Generations(bytes)))
+            }
+            volumes::Output::Discard(volume) => {
+                io.emit(Output::TrashVolume(Box::new(volume), Disposal::Removed))
+            }
+            volumes::Output::Diverged(volume) => {
+                io.emit(Output::TrashVolume(Box::new(volume), Disposal::Diverged))
+            }
+        }
+    }
 }
 
 /// The subject and the copy of each volume of these tasks.
@@ -41,17 +55,10 @@ pub(crate) fn copies<'a>(
     tasks: impl IntoIterator<Item = &'a Assignment>,
 ) -> BTreeSet<(&'a str, u64)> {
     let all = tasks.into_iter().flat_map(|task| {
-        let homes = task
-            .spec
-            .resources
-            .iter()
-            .filter_map(|it| Some((home_of(it.terms.as_deref()?)?, 0)));
-        homes.chain(
-            task.spec
-                .named_volumes()
-                .iter()
-                .map(|it| (&*it.name, it.created)),
-        )
+        let (resources, named) = (&task.spec.resources, task.spec.named_volumes());
+        let terms = resources.iter().filter_map(|it| it.terms.as_deref());
+        let homes = terms.filter_map(|it| Some((home_of(it)?, 0)));
+        homes.chain(named.iter().map(|it| (&*it.name, it.created)))
     });
     all.collect()
 }
@@ -78,31 +85,21 @@ pub(crate) fn mounts(
 
 impl Agent {
     fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
-        copies(
-            self.executors
-                .launched_pod(&self.store, task)
-                .map(|it| &**it),
-        )
+        let pod = self.executors.launched_pod(&self.store, task);
+        copies(pod.map(|it| &**it))
     }
 
     /// What a task may do with the volumes of its pod.
     pub(crate) fn volume_access(&self, task: &TaskKey) -> Access {
-        let copies = self
-            .store
-            .tasks
-            .contains_key(task)
-            .then(|| self.copies_of(task));
+        let copies = self.store.get(task).map(|_| self.copies_of(task));
         let Some(copies) = copies.filter(|it| !it.is_empty() && self.config.knows_generations())
         else {
             return Access::Open;
         };
         let (node, is_standby) = (self.config.info.node, self.is_standby(task));
         let all = copies.into_iter().map(|(subject, copy)| {
-            match self
-                .site
-                .plan()
-                .and_then(|it| self.site.volumes().access(it, node, subject, copy))
-            {
+            let plan = self.site.plan();
+            match plan.and_then(|it| self.site.volumes().access(it, node, subject, copy)) {
                 Some(access) => access,
                 None if is_standby => {
                     Access::Wait("the standby has no copy of its volumes".to_owned())
@@ -141,21 +138,16 @@ impl Agent {
     }
 
     fn may_have_process(&self, task: &TaskKey) -> bool {
-        match self.tasks[task].stage {
-            _ if self.store.is_pin(task) => self.pins.run_of(task).is_some(),
-            Stage::Recovered | Stage::Asked | Stage::Running => true,
-            Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
+        match self.store.is_pin(task) {
+            true => self.pins.run_of(task).is_some(),
+            false => self.tasks[task].stage.may_have_process(),
         }
     }
 
     /// What the site machine needs to know about the agent's volumes.
     pub(crate) fn volume_usage(&self) -> Option<Usage> {
-        let mut tasks = Vec::from_iter(
-            self.site_tasks
-                .keys()
-                .map(|it| (it, self.copies_of(it)))
-                .filter(|it| !it.1.is_empty()),
-        );
+        let tasks = self.site_tasks.keys().map(|it| (it, self.copies_of(it)));
+        let mut tasks = Vec::from_iter(tasks.filter(|it| !it.1.is_empty()));
         tasks.sort_by_key(|(task, _)| task.launch);
         let live = tasks.into_iter().filter_map(|(task, copies)| {
             let standing = &self.store[task];
@@ -166,10 +158,8 @@ impl Agent {
                 false if is_unprepared || standing.kill.is_some() => return None,
                 false => MountState::Waiting,
             };
-            let service = standing
-                .spec()
-                .site_task()
-                .map_or("", |it| it.service.as_str());
+            let own = standing.spec().site_task();
+            let service = own.map_or("", |it| it.service.as_str());
             Some(mounts(service, copies, state))
         });
         self.config.knows_generations().then(|| Usage {
@@ -179,42 +169,19 @@ impl Agent {
         })
     }
 
-    pub(crate) fn volume_output(&mut self, output: volumes::Output) {
-        match output {
-            volumes::Output::Store(bytes) => {
-                self.volumes.write = Some(self.record(Record::Generations(bytes)))
-            }
-            volumes::Output::Discard(volume) => self
-                .io
-                .emit(Output::TrashVolume(Box::new(volume), Disposal::Removed)),
-            volumes::Output::Diverged(volume) => self
-                .io
-                .emit(Output::TrashVolume(Box::new(volume), Disposal::Diverged)),
-        }
-    }
-
     /// Starts and stops standbys as the generations say, and reports those. Runs at the end of each step.
     pub(crate) fn follow_generations(&mut self) {
-        if self
-            .volumes
-            .write
-            .take_if(|it| self.store.is_written(*it))
-            .is_some()
-        {
+        let write = &mut self.volumes.write;
+        if write.take_if(|it| self.store.is_written(*it)).is_some() {
             self.step_site(shoal_site::Input::Volumes(volumes::Input::Stored));
         }
-        let plan = self
-            .site
-            .plan()
-            .filter(|it| !it.volumes.is_empty())
-            .cloned();
-        let Some(plan) = plan.filter(|_| self.keeper == Keeper::Known && !self.stopping) else {
+        let plan = self.site.plan().filter(|it| !it.volumes.is_empty());
+        let is_active = self.keeper == Keeper::Known && !self.stopping;
+        let Some(plan) = plan.filter(|_| is_active).cloned() else {
             return;
         };
-        let standbys = self
-            .site_tasks
-            .keys()
-            .filter(|it| self.is_standby(it) && !self.copies_of(it).is_empty());
+        let keys = self.site_tasks.keys();
+        let standbys = keys.filter(|it| self.is_standby(it) && !self.copies_of(it).is_empty());
         for task in Vec::from_iter(standbys.cloned()) {
             if self.siblings(&task).any(|it| !self.is_standby(it)) {
                 self.stand_down(&task);
@@ -224,11 +191,8 @@ impl Agent {
                 self.pod_of(&task).iter().for_each(|it| self.take_over(it));
             }
         }
-        let blocked = self
-            .site_tasks
-            .keys()
-            .filter(|it| self.store.is_pin(it) && !self.may_use_volumes(it))
-            .count();
+        let pins = self.site_tasks.keys().filter(|it| self.store.is_pin(it));
+        let blocked = pins.filter(|it| !self.may_use_volumes(it)).count();
         if std::mem::replace(&mut self.volumes.blocked_jobs, blocked) > blocked {
             self.look_at_jobs();
         }
@@ -248,10 +212,8 @@ impl Agent {
 /// Whether the site has made this copy the current one, and masters do not know that yet.
 pub(crate) fn is_claimed(config: &Config, site: &Site, terms: &Terms) -> bool {
     let unreported = site.plan().map(|it| site.volumes().unreported(it));
-    let mut own = unreported
-        .iter()
-        .flatten()
-        .filter(|it| it.owner == config.info.node.into());
+    let all = unreported.iter().flatten();
+    let mut own = all.filter(|it| it.owner == config.info.node.into());
     own.any(|it| {
         home_of(terms) == Some(&it.subject) || named::terms(&it.subject, it.copy) == *terms
     })
