@@ -12,7 +12,6 @@ mod recovery;
 mod session;
 mod shutdown;
 mod sidecars;
-mod stop_order;
 mod updates;
 mod view;
 
@@ -25,12 +24,8 @@ use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
 
 use crate::agent::boot_order::BootOrder;
-use crate::agent::offline::interim::Interim;
-use crate::agent::offline::lanes::Lanes;
 use crate::agent::offline::site::SiteTasks;
-use crate::agent::offline::volumes::VolumeGate;
 use crate::agent::shutdown::Shutdown;
-use crate::agent::stop_order::StopOrder;
 use crate::checkpoint::{Excess, Record, Ticket};
 use crate::checks::Checks;
 use crate::config::{Config, Recovered};
@@ -40,10 +35,15 @@ use crate::limits;
 use crate::offline::clock::{Clock, Company};
 use crate::offline::downloads::Downloads;
 use crate::offline::followers::Followers;
+use crate::offline::interim::Interim;
 use crate::offline::jobs::Pins;
+use crate::offline::lanes::Lanes;
 use crate::offline::leases::Exclusive;
+use crate::offline::overrides::Commands;
 use crate::offline::plan_feed::PlanFeed;
 use crate::offline::site_jobs::SiteJobs;
+use crate::offline::stop_order::StopOrder;
+use crate::offline::volumes::VolumeGate;
 use crate::oversubscription::Lending;
 use crate::session::Session;
 use crate::status::StatusUpdates;
@@ -95,8 +95,7 @@ pub struct Agent {
     site_tasks: SiteTasks,
     plan_feed: PlanFeed,
     followers: Followers,
-    /// The numbers of the local commands that wait for a record.
-    unanswered: VecDeque<(Ticket, u64)>,
+    commands: Commands,
     exclusive: Exclusive,
     interim: Interim,
     volumes: VolumeGate,
@@ -136,7 +135,7 @@ impl Agent {
             site_tasks: SiteTasks::recovered(&store),
             plan_feed: PlanFeed::recovered(&store),
             followers: Followers::recovered(&store),
-            unanswered: VecDeque::new(),
+            commands: Commands::default(),
             interim: Interim::recovered(now, &store),
             volumes: Default::default(),
             exclusive: Exclusive::recovered(now, &config, &store),
@@ -428,7 +427,7 @@ impl Agent {
         self.stopping
             || self.is_shutting_down()
             || self.session.gone().is_some()
-            || !self.unanswered.is_empty()
+            || self.commands.pending() > 0
             || self.executors.has_receipts()
     }
 

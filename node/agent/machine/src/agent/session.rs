@@ -10,11 +10,12 @@ use shoal_api::{
     AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
 };
 
-use crate::agent::offline::volumes::is_claimed;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
 use crate::io::{ConnectionId, Output, SessionChange};
 use crate::limits;
+use crate::offline::overrides::report_overrides;
+use crate::offline::volumes::is_claimed;
 use crate::session::SentHello;
 use crate::tasks::Saying;
 
@@ -223,7 +224,7 @@ impl Agent {
         self.io.send(connection, AgentMessage::Pong);
         self.tell_room();
         self.lending.report(&self.session, &mut self.io);
-        self.report_overrides();
+        report_overrides(&self.session, &self.site, &mut self.io);
         self.volumes.report_again();
     }
 
@@ -297,7 +298,7 @@ impl Agent {
         let reported = self.session.opened(&mut self.io, cluster, agent).updates;
         self.tell_room();
         self.lending.report(&self.session, &mut self.io);
-        self.report_overrides();
+        report_overrides(&self.session, &self.site, &mut self.io);
         self.plan_feed
             .subscribe(&self.config, &mut self.io, connection);
         self.status

@@ -11,11 +11,11 @@ use std::time::Duration;
 use shoal_api::standing::Offline;
 use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
-use crate::agent::stop_order::StopOrder;
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::Timer;
 use crate::limits;
+use crate::offline::stop_order::StopOrder;
 use crate::status::Minted;
 use crate::tasks::{Kill, Stage, lost_state};
 

@@ -48,7 +48,7 @@ impl Agent {
 
     /// Moves each task one step towards its service's override.
     pub(crate) fn follow_overrides(&mut self) {
-        self.answer_overrides();
+        self.commands.answer(&self.store, &mut self.io);
         self.followers.remove_ended(&self.store);
         if self.keeper != Keeper::Known || self.stopping || self.is_shutting_down() {
             return;

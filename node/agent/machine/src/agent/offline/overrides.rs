@@ -2,12 +2,12 @@
 
 use shoal_api::Room;
 use shoal_api::overrides::{Command, Override, Refusal};
-use shoal_api::session::AgentMessage;
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::{Output, OverrideInput, OverrideOutput};
 use crate::limits;
+use crate::offline::overrides::report_overrides;
 
 impl Agent {
     pub(crate) fn override_input(&mut self, input: OverrideInput) {
@@ -18,8 +18,7 @@ impl Agent {
             OverrideInput::Command(number, command) => match self.decide_override(&command) {
                 Ok(decided) => {
                     self.step_site(shoal_site::Input::Override(decided));
-                    self.unanswered
-                        .push_back((self.store.last_ticket(), number));
+                    self.commands.accept(&self.store, number);
                 }
                 Err(refusal) => self.io.emit(Output::Override(OverrideOutput::Answer(
                     number,
@@ -34,7 +33,7 @@ impl Agent {
             "is starting or stopping"
         } else if self.config.may_be_downgraded() {
             "has not confirmed its upgrade"
-        } else if self.room != Room::Free || self.unanswered.len() >= limits::OVERRIDE_COMMANDS {
+        } else if self.room != Room::Free || self.commands.pending() >= limits::OVERRIDE_COMMANDS {
             "cannot write to its disk"
         } else {
             return self
@@ -44,17 +43,6 @@ impl Agent {
         Err(Refusal::Unavailable(format!(
             "this agent {why}; use another agent of the site"
         )))
-    }
-
-    /// Answers the commands that are on disk.
-    pub(crate) fn answer_overrides(&mut self) {
-        while let Some(&(ticket, number)) = self.unanswered.front()
-            && self.store.is_written(ticket)
-        {
-            self.unanswered.pop_front();
-            self.io
-                .emit(Output::Override(OverrideOutput::Answer(number, Ok(()))));
-        }
     }
 
     /// Stores and reports the overrides that the site machine has changed.
@@ -68,20 +56,6 @@ impl Agent {
         for bytes in changed {
             self.record(Record::Override(bytes));
         }
-        self.report_overrides();
-    }
-
-    /// Sends the overrides that the last plan lacks. Plans thus serve as acknowledgements, and restored masters catch up.
-    pub(crate) fn report_overrides(&mut self) {
-        let Some((connection, plan)) = self.session.open().zip(self.site.plan().cloned()) else {
-            return;
-        };
-        for service in plan.services.iter().filter(|it| it.release != 0) {
-            let known = self.site.overrides().get(&service.id);
-            if let Some(news) = known.and_then(|it| it.merged(service.overridden.as_ref())) {
-                let message = AgentMessage::Override(news.to_bytes());
-                self.io.send(connection, message);
-            }
-        }
+        report_overrides(&self.session, &self.site, &mut self.io);
     }
 }

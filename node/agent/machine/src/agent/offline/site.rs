@@ -14,6 +14,7 @@ use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Book, Record, Standing};
 use crate::config::Config;
 use crate::io::{Output, Timer};
+use crate::offline::overrides::report_overrides;
 use crate::offline::plan_feed::{own_plan, stored_plan};
 use crate::tasks::{Runtime, Stage};
 
@@ -244,7 +245,7 @@ impl Agent {
             self.record(Record::SitePlan { fence, plan: bytes });
         }
         self.step_site(shoal_site::Input::Plan(plan));
-        self.report_overrides();
+        report_overrides(&self.session, &self.site, &mut self.io);
         self.volumes.report_again();
         self.look_at_jobs();
     }

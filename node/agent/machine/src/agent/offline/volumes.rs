@@ -4,84 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use prost::Message as _;
-use shoal_api::session::AgentMessage;
-use shoal_api::site_volumes::{GenerationReport, VolumeGeneration};
-use shoal_api::task::Assignment;
-use shoal_api::trash::Disposal;
-use shoal_api::{TaskKey, Terms, named};
-use shoal_site::volumes::{self, Access, Mount, MountState, Usage};
-use shoal_site::{Site, State};
+use shoal_api::TaskKey;
+use shoal_site::State;
+use shoal_site::volumes::{self, Access, MountState, Usage};
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Record, Ticket};
-use crate::config::Config;
-use crate::io::{Io, Output};
-use crate::store::Store;
-
-/// What the agent tracks about generations. None of it is checkpointed.
-#[derive(Debug, Default)]
-pub(crate) struct VolumeGate {
-    /// The record for which the site machine waits.
-    write: Option<Ticket>,
-    /// What the agent has sent since the last ping or plan.
-    reported: Vec<VolumeGeneration>,
-    /// The number of pins of jobs that may not use their volumes.
-    blocked_jobs: usize,
-}
-
-impl VolumeGate {
-    pub fn report_again(&mut self) {
-        self.reported.clear();
-    }
-
-    pub fn execute(&mut self, store: &mut Store, io: &mut Io, output: volumes::Output) {
-        match output {
-            volumes::Output::Store(bytes) => {
-                self.write = Some(store.record(io, Record::Generations(bytes)))
-            }
-            volumes::Output::Discard(volume) => {
-                io.emit(Output::TrashVolume(Box::new(volume), Disposal::Removed))
-            }
-            volumes::Output::Diverged(volume) => {
-                io.emit(Output::TrashVolume(Box::new(volume), Disposal::Diverged))
-            }
-        }
-    }
-}
-
-/// The subject and the copy of each volume of these tasks.
-pub(crate) fn copies<'a>(
-    tasks: impl IntoIterator<Item = &'a Assignment>,
-) -> BTreeSet<(&'a str, u64)> {
-    let all = tasks.into_iter().flat_map(|task| {
-        let (resources, named) = (&task.spec.resources, task.spec.named_volumes());
-        let terms = resources.iter().filter_map(|it| it.terms.as_deref());
-        let homes = terms.filter_map(|it| Some((home_of(it)?, 0)));
-        homes.chain(named.iter().map(|it| (&*it.name, it.created)))
-    });
-    all.collect()
-}
-
-/// The id of a sized volume is `HOME-POSITION`.
-fn home_of(terms: &Terms) -> Option<&str> {
-    Some(terms.volume()?.id.rsplit_once('-')?.0)
-}
-
-/// The mounts of one task or pod.
-pub(crate) fn mounts(
-    service: &str,
-    copies: BTreeSet<(&str, u64)>,
-    state: MountState,
-) -> Vec<Mount> {
-    let mount = |(subject, copy): (&str, u64)| Mount {
-        service: service.to_owned(),
-        subject: subject.to_owned(),
-        copy,
-        state,
-    };
-    copies.into_iter().map(mount).collect()
-}
+use crate::offline::volumes::{copies, mounts};
 
 impl Agent {
     fn copies_of(&self, task: &TaskKey) -> BTreeSet<(&str, u64)> {
@@ -171,8 +99,7 @@ impl Agent {
 
     /// Starts and stops standbys as the generations say, and reports those. Runs at the end of each step.
     pub(crate) fn follow_generations(&mut self) {
-        let write = &mut self.volumes.write;
-        if write.take_if(|it| self.store.is_written(*it)).is_some() {
+        if self.volumes.take_written(&self.store) {
             self.step_site(shoal_site::Input::Volumes(volumes::Input::Stored));
         }
         let plan = self.site.plan().filter(|it| !it.volumes.is_empty());
@@ -193,28 +120,12 @@ impl Agent {
         }
         let pins = self.site_tasks.keys().filter(|it| self.store.is_pin(it));
         let blocked = pins.filter(|it| !self.may_use_volumes(it)).count();
-        if std::mem::replace(&mut self.volumes.blocked_jobs, blocked) > blocked {
+        if self.volumes.set_blocked_jobs(blocked) {
             self.look_at_jobs();
         }
         let generations = self.site.volumes().unreported(&plan);
-        if let Some(connection) = self.session.open().filter(|_| self.plan_feed.is_fresh())
-            && !generations.is_empty()
-            && generations != self.volumes.reported
-        {
-            self.volumes.reported.clone_from(&generations);
-            let message =
-                AgentMessage::Generations(GenerationReport { generations }.encode_to_vec().into());
-            self.io.send(connection, message);
+        if let Some(connection) = self.session.open().filter(|_| self.plan_feed.is_fresh()) {
+            self.volumes.report(&mut self.io, connection, generations);
         }
     }
-}
-
-/// Whether the site has made this copy the current one, and masters do not know that yet.
-pub(crate) fn is_claimed(config: &Config, site: &Site, terms: &Terms) -> bool {
-    let unreported = site.plan().map(|it| site.volumes().unreported(it));
-    let all = unreported.iter().flatten();
-    let mut own = all.filter(|it| it.owner == config.info.node.into());
-    own.any(|it| {
-        home_of(terms) == Some(&it.subject) || named::terms(&it.subject, it.copy) == *terms
-    })
 }
