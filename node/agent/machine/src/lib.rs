@@ -26,7 +26,7 @@ mod status;
 mod store;
 mod tasks;
 
-pub use agent::{Agent, AgentView, TaskView};
+pub use agent::{Agent, AgentView};
 pub use checkpoint::{BootId, Record, RecordError, Ticket, frames};
 pub use checks::explains_checks;
 pub use config::{Config, Recovered, Share};
@@ -35,3 +35,4 @@ pub use io::{
     Failure, Input, KeeperEvent, KeeperTask, Manual, Output, OverrideInput, OverrideOutput,
     Process, RequestNumber, SessionChange, Signal, Spawn, Start, Use,
 };
+pub use tasks::TaskView;

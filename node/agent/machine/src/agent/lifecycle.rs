@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::task::{Assignment, Exit};
 use shoal_api::{Fence, Plant, Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
-use crate::agent::{Agent, TaskView};
+use crate::agent::Agent;
 use crate::checkpoint::{Record, Ticket};
 use crate::io::{End, Failure, Output, Process, Signal, Spawn, Start, Timer};
 use crate::limits;
@@ -361,8 +361,7 @@ impl Agent {
             self.io.counters.ignored += 1;
             return;
         }
-        let view = TaskView::of(standing, true);
-        self.remember(view);
+        self.tasks.archive(standing);
         self.record(Record::Forgotten {
             fence,
             task: task.clone(),

@@ -15,13 +15,14 @@ mod sidecars;
 mod updates;
 mod view;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::AgentMessage;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
+use shoal_site::Site;
 
 use crate::agent::boot_order::BootOrder;
 use crate::agent::offline::site::SiteTasks;
@@ -50,7 +51,7 @@ use crate::status::StatusUpdates;
 use crate::store::Store;
 use crate::tasks::{Stage, Tasks};
 
-pub use view::{AgentView, TaskView};
+pub use view::AgentView;
 
 /// The state machine of one agent.
 ///
@@ -61,37 +62,32 @@ pub use view::{AgentView, TaskView};
 pub struct Agent {
     config: Config,
     io: Io,
-    clock: Clock,
-    status: StatusUpdates,
-
-    run_dice: Dice,
     store: Store,
-    tasks: Tasks,
-    checks: Checks,
-    executors: Executors,
-
-    forgotten: VecDeque<TaskView>,
-    session: Session,
+    clock: Clock,
     keeper: Keeper,
+    /// Whether the disk is writable.
+    room: Room,
 
+    session: Session,
+    status: StatusUpdates,
     /// Whether a master has refused a session since the last one, because the machine was down for maintenance.
     was_taken_down: bool,
-    /// The cluster revoked this node.
-    evicted: bool,
-    /// Set once the machine shuts down.
-    shutdown: Option<Shutdown>,
-    stop_order: StopOrder,
-    boot_order: BootOrder,
-    /// Whether it can write to its disk.
-    room: Room,
-    lanes: Lanes,
+
+    tasks: Tasks,
+    executors: Executors,
+    checks: Checks,
     lending: Lending,
+    /// Sidecars whose TERM waits for their main process. A subset of the stored tasks.
+    waiting_sidecars: BTreeSet<TaskKey>,
+
     pins: Pins,
     site_jobs: SiteJobs,
     downloads: Downloads,
-    paused: BTreeSet<TaskKey>,
+    lanes: Lanes,
+    /// For the launch numbers of runs and interim tasks.
+    run_dice: Dice,
 
-    site: shoal_site::Site,
+    site: Site,
     site_tasks: SiteTasks,
     plan_feed: PlanFeed,
     followers: Followers,
@@ -99,11 +95,20 @@ pub struct Agent {
     exclusive: Exclusive,
     interim: Interim,
     volumes: VolumeGate,
-    /// Sidecars whose TERM waits for their main process. A subset of the store's tasks.
-    waiting_sidecars: BTreeSet<TaskKey>,
+    /// The tasks that are stopped while their volumes are restored.
+    paused: BTreeSet<TaskKey>,
 
+    boot_order: BootOrder,
+    stop_order: StopOrder,
+    /// Set once the machine shuts down.
+    shutdown: Option<Shutdown>,
+    /// The cluster revoked this node.
+    evicted: bool,
+    /// [`Input::Shutdown`] has arrived.
     stopping: bool,
+    /// [`Output::Stopped`] was emitted.
     stopped: bool,
+    /// [`Output::Fatal`] was emitted because the agent is gone.
     given_up: bool,
 }
 
@@ -147,7 +152,6 @@ impl Agent {
             pins: Pins::recovered(&store),
             store,
 
-            forgotten: VecDeque::new(),
             session: Session::new(&config, dice.child("dial")),
             keeper: Keeper::Unheard,
 

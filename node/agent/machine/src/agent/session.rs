@@ -2,18 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal, TaskReport};
-use shoal_api::task::Assignment;
+use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::trash::{Disposal, OwnedVolume};
-use shoal_api::{
-    AgentId, ClusterId, Fence, HostPort, Plant, Room, Source, TaskKey, TaskSpec, TaskState, Terms,
-};
+use shoal_api::{AgentId, ClusterId, Fence, HostPort, Plant, Room, TaskKey, Terms};
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Standing};
 use crate::io::{ConnectionId, Output, SessionChange};
-use crate::limits;
 use crate::offline::overrides::report_overrides;
 use crate::offline::volumes::is_claimed;
 use crate::session::SentHello;
@@ -30,7 +25,9 @@ impl Agent {
             self.io.emit(Output::Close { connection: old });
             self.session_closed("the agent is switching to another master");
         }
-        let (tasks, updates) = self.report();
+        let is_overridden = |it: &TaskKey| self.followers.override_for(&self.site, it).is_some();
+        let (store, was_down) = (&self.store, self.was_taken_down);
+        let (tasks, updates) = self.status.task_reports(store, was_down, is_overridden);
         let has_dead_tasks = self.tasks.reports_dead_tasks(&self.store, &tasks);
         let hello = Hello {
             info: self.config.info.clone(),
@@ -46,60 +43,6 @@ impl Agent {
             has_dead_tasks,
         };
         self.session.send_hello(&mut self.io, hello, sent);
-    }
-
-    /// The task reports of a hello, and the highest pending update of each task that they include.
-    fn report(&self) -> (Vec<TaskReport>, Vec<(TaskKey, u64)>) {
-        let mut tasks = Vec::with_capacity(self.store.tasks.len());
-        let mut reported = Vec::new();
-        let mut raw_bytes = 0;
-        for (key, standing) in self.store.tasks.iter().filter(|(_, it)| !it.is_local()) {
-            let written = self.status.written_sequence(&self.store, key);
-            let mut updates = Vec::new();
-            for update in standing.pending.iter().filter(|u| u.sequence <= written) {
-                // Updates from executors can be large. The rest are sent individually after the welcome.
-                if let Source::Told(told) = &update.source {
-                    raw_bytes += told.raw.len();
-                    if raw_bytes > limits::HELLO_RAW_BYTES {
-                        break;
-                    }
-                }
-                // A local job can have many pending reports.
-                if updates.len() >= limits::UPDATES_PER_TASK {
-                    break;
-                }
-                updates.push(update.clone());
-            }
-            // A launch that is not on disk yet runs once it is, so the hello must include it.
-            let latest = match self.was_taken_down {
-                // Masters refuse the session until every task has ended, and that update may not fit into a hello.
-                true => (standing.pending.iter()).rfind(|update| update.sequence <= written),
-                false => updates.last(),
-            };
-            let latest = latest.or(standing.durable.as_ref());
-            let state = latest.map_or(TaskState::Staging, |latest| latest.state);
-            if let Some(last) = updates.last() {
-                reported.push((key.clone(), last.sequence));
-            } else {
-                // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
-                let is_overridden = self.followers.override_for(&self.site, key).is_some();
-                let last = standing.durable.iter();
-                let last = last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)));
-                updates.extend(last.cloned());
-            }
-            raw_bytes += standing.spec().raw.len();
-            let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {
-                Arc::clone(&standing.launched)
-            } else {
-                without_raw(&standing.launched)
-            };
-            tasks.push(TaskReport {
-                assignment,
-                state,
-                updates,
-            });
-        }
-        (tasks, reported)
     }
 
     pub(crate) fn disconnected(&mut self, connection: ConnectionId, why: &str) {
@@ -193,7 +136,14 @@ impl Agent {
             }
             MasterMessage::Forget { fence, task } => self.forget(fence, &task),
             MasterMessage::UpdateDurable { task, sequence } => self.update_durable(&task, sequence),
-            MasterMessage::Ping => self.answer_ping(connection),
+            MasterMessage::Ping => {
+                self.io.send(connection, AgentMessage::Pong);
+                // A former leader may have lost these reports.
+                self.tell_room();
+                self.lending.report(&self.session, &mut self.io);
+                report_overrides(&self.session, &self.site, &mut self.io);
+                self.volumes.report_again();
+            }
             MasterMessage::Move { peer } => self.session.dial_to(&mut self.io, peer),
             MasterMessage::ReadFile(read) => {
                 self.session
@@ -217,15 +167,6 @@ impl Agent {
             MasterMessage::TrashVolume { volume, .. } => self.trash(volume, Disposal::Removed),
             MasterMessage::TrashDiverged { volume, .. } => self.trash(volume, Disposal::Diverged),
         }
-    }
-
-    /// Also repeats the reports that a former leader may have lost.
-    fn answer_ping(&mut self, connection: ConnectionId) {
-        self.io.send(connection, AgentMessage::Pong);
-        self.tell_room();
-        self.lending.report(&self.session, &mut self.io);
-        report_overrides(&self.session, &self.site, &mut self.io);
-        self.volumes.report_again();
     }
 
     /// Whether a command's fence is current. Answers `Stale` if it is not.
@@ -390,15 +331,4 @@ impl Agent {
             self.abandon_session("other members report the master as failed");
         }
     }
-}
-
-/// Drops the framework's original message to keep a hello within its size limit. Masters need it only for a task that
-/// the ledger lacks.
-fn without_raw(assignment: &Assignment) -> Arc<Assignment> {
-    let mut spec = TaskSpec::clone(&assignment.spec);
-    spec.raw = Bytes::new();
-    Arc::new(Assignment {
-        spec: Arc::new(spec),
-        ..assignment.clone()
-    })
 }

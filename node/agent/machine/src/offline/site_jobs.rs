@@ -139,3 +139,20 @@ pub(crate) fn store_mark(
     site.set_job_taken(&job, taken);
     store.record(io, Record::SiteMark { job, taken });
 }
+
+/// Saves the progress of a pin that is stopping. Masters discard the reports of a machine that is down for
+/// maintenance, so the next pin may start at an earlier time.
+pub(crate) fn save_mark(
+    store: &mut Store,
+    site: &mut Site,
+    io: &mut Io,
+    pin: &TaskKey,
+    taken: Option<Timestamp>,
+) {
+    if let Some(job) = store.site_job(pin)
+        && let Some(taken) = taken
+        && site.job_taken(job.name.as_str()) < Some(taken)
+    {
+        store_mark(store, site, io, &job, taken);
+    }
+}

@@ -5,6 +5,7 @@
 
 mod draft;
 pub(crate) mod exit_message;
+mod hello;
 
 use std::collections::BTreeMap;
 use std::time::Duration;

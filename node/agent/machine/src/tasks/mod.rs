@@ -5,8 +5,9 @@ mod hold;
 mod kill;
 mod runtime;
 mod shrink;
+mod view;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ pub(crate) use exit::lost_state;
 pub(crate) use hold::{Held, Tries};
 pub(crate) use kill::{Kill, Saying};
 pub(crate) use runtime::{PostStart, Runtime, Stage};
+pub use view::TaskView;
 
 /// A [`Runtime`] for each task in the store, found by indexing.
 ///
@@ -31,6 +33,8 @@ pub(crate) struct Tasks {
     all: BTreeMap<TaskKey, Runtime>,
     allocated: Resources,
     live: usize,
+    /// Forgotten tasks, the oldest first. They are kept only for display.
+    completed: VecDeque<TaskView>,
 }
 
 impl Index<&TaskKey> for Tasks {
@@ -53,6 +57,7 @@ impl Tasks {
         let all = all.map(|(key, it)| (key.clone(), Runtime::recovered(it)));
         Tasks {
             all: all.collect(),
+            completed: VecDeque::new(),
             allocated: book.allocated(),
             live: book.tasks.values().filter(|it| !it.is_ended()).count(),
         }

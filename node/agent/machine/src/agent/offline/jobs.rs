@@ -16,11 +16,11 @@ use shoal_api::local::{
 };
 use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
-use crate::agent::{Agent, TaskView};
+use crate::agent::Agent;
 use crate::io::{Start, Timer};
 use crate::limits;
 use crate::offline::jobs::{assign_run, skip_pull};
-use crate::offline::site_jobs::{inherit_mark, store_mark};
+use crate::offline::site_jobs::{inherit_mark, save_mark, store_mark};
 use crate::offline::turn::{Grant, Timetable};
 use crate::status::Minted;
 use crate::tasks::Stage;
@@ -116,7 +116,8 @@ impl Agent {
         if self.store.is_lane_pin(pin) {
             return self.lanes.sync_pin(&self.store, pin);
         }
-        self.save_mark(pin);
+        let taken = self.pins.stored_progress(&self.store, pin).taken;
+        save_mark(&mut self.store, &mut self.site, &mut self.io, pin, taken);
         self.downloads.cancel(&mut self.io, pin);
         self.pins.resume(pin);
         self.io.timers.stop(&Timer::Job(pin.clone()));
@@ -343,8 +344,7 @@ impl Agent {
             },
             progress,
         };
-        let view = TaskView::of(&self.store[task], true);
-        self.remember(view);
+        self.tasks.archive(&self.store[task]);
         self.pins.finish_run(pin);
         self.tell(pin, report, ended);
         self.discard(task);
@@ -383,16 +383,5 @@ impl Agent {
         let times = Timetable { calendar, job };
         let (clock, site) = (&self.clock, &self.site);
         Some(self.site_jobs.grant(now, clock, site, pin, times, stored))
-    }
-
-    /// Saves the progress of a pin that is stopping. Masters discard the reports of a machine that is down for
-    /// maintenance, so the next pin may start at an earlier time.
-    pub(crate) fn save_mark(&mut self, pin: &TaskKey) {
-        if let Some(job) = self.store.site_job(pin)
-            && let Some(taken) = self.pins.stored_progress(&self.store, pin).taken
-            && self.site.job_taken(job.name.as_str()) < Some(taken)
-        {
-            store_mark(&mut self.store, &mut self.site, &mut self.io, &job, taken);
-        }
     }
 }

@@ -3,9 +3,6 @@
 //! A lane's pin is a task without a process. The agent launches a lane task itself, and never reports it to masters. It
 //! is otherwise an ordinary task, and stays in the store until its result is acknowledged.
 
-use std::sync::Arc;
-
-use shoal_api::task::Assignment;
 use shoal_api::{Plant, Room, Source, TaskKey, TaskState};
 use shoal_lanes::worker::{LaneView, Order, Readiness, is_lane_task};
 
@@ -50,7 +47,16 @@ impl Agent {
 
     fn obey_worker(&mut self, order: Order) {
         match order {
-            Order::Launch(assignment) => self.launch_lane_task(assignment),
+            Order::Launch(assignment) => {
+                let task = assignment.key.clone();
+                self.launch(self.store.fence, assignment);
+                if self.config.plants.has(Plant::LaneSpawnBeforeSync)
+                    && self.tasks.get(&task).is_some()
+                {
+                    self.tasks[&task].launched = Ticket(0);
+                    self.advance_process(&task);
+                }
+            }
             Order::Kill(task) => self.kill(self.store.fence, &task, None, Saying::Nothing),
             Order::Forget(task) => {
                 self.lanes.acknowledge(&task);
@@ -61,15 +67,6 @@ impl Agent {
                 let end = self.draft(TaskState::Killed, Source::Executor);
                 self.end(&pin, end);
             }
-        }
-    }
-
-    fn launch_lane_task(&mut self, assignment: Arc<Assignment>) {
-        let task = assignment.key.clone();
-        self.launch(self.store.fence, assignment);
-        if self.config.plants.has(Plant::LaneSpawnBeforeSync) && self.tasks.get(&task).is_some() {
-            self.tasks[&task].launched = Ticket(0);
-            self.advance_process(&task);
         }
     }
 }
