@@ -4,24 +4,23 @@
 mod boot_order;
 mod executors;
 mod groups;
-mod health;
+mod kill;
+mod launch;
 mod lifecycle;
 mod offline;
 mod post_start;
 mod recovery;
 mod session;
 mod shutdown;
-mod sidecars;
+mod supervision;
 mod updates;
 mod view;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::AgentMessage;
-use shoal_api::task::Assignment;
-use shoal_api::{ContainerId, Dice, Instant, Resources, Room, TaskKey, TaskState, Timestamp};
+use shoal_api::{Dice, Instant, Room, TaskKey, Timestamp};
 use shoal_site::Site;
 
 use crate::agent::boot_order::BootOrder;
@@ -31,7 +30,7 @@ use crate::checkpoint::{Excess, Record, Ticket};
 use crate::checks::Checks;
 use crate::config::{Config, Recovered};
 use crate::executors::Executors;
-use crate::io::{Counters, ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
+use crate::io::{ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
 use crate::limits;
 use crate::offline::clock::{Clock, Company};
 use crate::offline::downloads::Downloads;
@@ -314,82 +313,6 @@ impl Agent {
     /// is idempotent.
     pub fn image(&self) -> Vec<Record> {
         self.store.image()
-    }
-
-    /// The counts since the agent started.
-    pub fn counters(&self) -> Counters {
-        self.io.counters
-    }
-
-    /// The agent's id, once the ledger gave it one.
-    pub fn id(&self) -> Option<shoal_api::AgentId> {
-        self.store.bound.map(|(_, agent)| agent)
-    }
-
-    /// Whether a session is open.
-    pub fn is_connected(&self) -> bool {
-        self.session.open().is_some()
-    }
-
-    /// Every task that is not forgotten, with its latest state and its sandbox, in order of key.
-    pub fn tasks(&self) -> impl ExactSizeIterator<Item = (&TaskKey, TaskState, ContainerId)> {
-        let all = self.store.tasks.iter();
-        all.map(|(key, standing)| (key, standing.state(), standing.container))
-    }
-
-    /// A task that is not forgotten, and its sandbox.
-    pub fn find_task(&self, task: &TaskKey) -> Option<(&Arc<Assignment>, ContainerId)> {
-        let standing = self.store.get(task)?;
-        Some((&standing.assignment, standing.container))
-    }
-
-    /// The message of a task's latest status update.
-    pub fn last_message(&self, task: &TaskKey) -> Option<&str> {
-        self.store.get(task)?.message()
-    }
-
-    /// The sandbox of a task that is not forgotten, if it has an image.
-    pub fn find_with_image(&self, task: &TaskKey) -> Option<ContainerId> {
-        let standing = self.store.get(task)?;
-        let has_image = standing.spec().image().is_some();
-        has_image.then_some(standing.container)
-    }
-
-    /// The live tasks with a sandbox of their own, in order of key. The third item is as in
-    /// [`Spawn::holds`](crate::Spawn::holds).
-    pub fn running_tasks(
-        &self,
-    ) -> impl Iterator<Item = (&Arc<Assignment>, ContainerId, Option<Resources>)> {
-        let all = self.store.tasks.iter();
-        let all = all.filter(|(_, task)| !task.is_ended() && !task.is_hosted());
-        let all = all.filter(|(key, _)| !self.store.is_pin(key));
-        all.map(|(key, task)| {
-            let holds = match self.store.is_stand_in(key) {
-                true => None,
-                false => self.executors.granted(&self.store, key),
-            };
-            (&task.assignment, task.container, holds)
-        })
-    }
-
-    /// Whether the disk is writable. If it is not, launches are rejected.
-    pub fn room(&self) -> Room {
-        self.room
-    }
-
-    /// Whether the wall clock is neither before the last known time nor far from the clocks of other members.
-    pub fn trusts_clock(&self) -> bool {
-        self.clock.is_trusted()
-    }
-
-    /// How many tasks have not ended.
-    pub fn running(&self) -> usize {
-        self.tasks.live()
-    }
-
-    /// The resources of the tasks that have not ended.
-    pub fn allocated(&self) -> &Resources {
-        self.tasks.allocated()
     }
 
     /// The wall-clock time of this step.

@@ -1,13 +1,13 @@
 //! Starts and stops tasks without a master: restarts, local jobs, lanes and the services of a site.
 
-pub(super) mod follow;
-pub(super) mod interim;
-pub(super) mod jobs;
-pub(super) mod lanes;
-pub(super) mod leases;
-pub(super) mod manual;
-pub(super) mod overrides;
-pub(super) mod restart;
+mod follow;
+mod interim;
+mod jobs;
+mod lanes;
+mod leases;
+mod manual;
+mod overrides;
+mod restart;
 pub(super) mod site;
-pub(super) mod standby;
-pub(super) mod volumes;
+mod standby;
+mod volumes;
