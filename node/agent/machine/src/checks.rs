@@ -9,7 +9,7 @@ use std::time::Duration;
 use shoal_api::check::{CheckKind, Findings, Found, Pace};
 use shoal_api::{Instant, TaskKey, TaskSpec};
 
-use crate::checkpoint::Standing;
+use crate::checkpoint::StoredTask;
 use crate::image::HealthTiming;
 use crate::io::{Io, Output, Timer};
 use crate::limits;
@@ -79,8 +79,8 @@ fn remaining(period: Duration, ran: Duration) -> Duration {
 
 impl Checks {
     /// Starts the checks and the time limit of a process that has run for `ran`, unless they have started.
-    pub fn start(&mut self, io: &mut Io, standing: &Standing, ran: Duration) {
-        let (task, spec) = (&standing.assignment.key, &standing.assignment.spec);
+    pub fn start(&mut self, io: &mut Io, stored: &StoredTask, ran: Duration) {
+        let (task, spec) = (&stored.assignment.key, &stored.assignment.spec);
         if self.tasks.contains_key(task) {
             return;
         }
@@ -94,7 +94,7 @@ impl Checks {
         let health = spec.health_checks().map(|check| Health {
             grace: io.now + remaining(check.grace, ran),
             // A restarted agent does not know which check failed, so each must pass again.
-            passed: standing.findings().healthy,
+            passed: stored.findings().healthy,
             ..Health::default()
         });
         let checker = Checker {
@@ -148,15 +148,15 @@ impl Checks {
     pub fn evaluate(
         &mut self,
         io: &mut Io,
-        standing: &Standing,
+        stored: &StoredTask,
         kind: CheckKind,
         found: Found,
         why: &str,
     ) -> Option<Verdict> {
-        let task = &standing.assignment.key;
+        let task = &stored.assignment.key;
         let (mut wait, checker) = (self.pace(task, kind)?.interval, self.tasks.get_mut(task)?);
         let verdict = match kind {
-            CheckKind::State => checker.readiness_result(standing, found, why),
+            CheckKind::State => checker.readiness_result(stored, found, why),
             CheckKind::Health(index) => {
                 let index = usize::from(index);
                 let check = &mut checker.health[index];
@@ -166,14 +166,14 @@ impl Checks {
                 // An image's long interval must not delay the first success.
                 wait = if is_starting { own.min(wait) } else { own };
                 if found.is_good() {
-                    checker.health_passed(standing.findings(), index, why)
+                    checker.health_passed(stored.findings(), index, why)
                 } else if is_starting {
-                    check.failed_in_grace(standing, why)
+                    check.failed_in_grace(stored, why)
                 } else if checker.spec.settings().docker_rules && check.take_recheck() {
                     wait = wait.min(limits::HEALTH_RECHECK_WAIT);
                     None
                 } else {
-                    Some(checker.health_failed(standing.findings(), index, why))
+                    Some(checker.health_failed(stored.findings(), index, why))
                 }
             }
         };
@@ -184,24 +184,24 @@ impl Checks {
     }
 
     /// Whether a process has had its time to pass its checks.
-    pub fn is_past_grace(&self, now: Instant, standing: &Standing) -> bool {
+    pub fn is_past_grace(&self, now: Instant, stored: &StoredTask) -> bool {
         let is_over = |checker: &Checker| {
             let (began, ran) = checker.began;
             ran + now.since(began) >= limits::READY_WITHIN
                 && (checker.health.iter()).all(|it| it.passed.is_some() && it.grace <= now)
         };
-        let checker = self.tasks.get(&standing.assignment.key);
-        standing.findings().healthy == Some(false) || checker.is_some_and(is_over)
+        let checker = self.tasks.get(&stored.assignment.key);
+        stored.findings().healthy == Some(false) || checker.is_some_and(is_over)
     }
 
     /// Asks the shell to run a check that is due.
-    pub fn probe(&self, io: &mut Io, standing: &Standing, kind: CheckKind) {
-        let task = standing.assignment.key.clone();
+    pub fn probe(&self, io: &mut Io, stored: &StoredTask, kind: CheckKind) {
+        let task = stored.assignment.key.clone();
         debug_assert!(self.pace(&task, kind).is_some());
         io.emit(Output::Probe {
             task,
-            container: standing.container,
-            assignment: Arc::clone(&standing.assignment),
+            container: stored.container,
+            assignment: Arc::clone(&stored.assignment),
             kind,
         });
     }
@@ -211,11 +211,11 @@ impl Checker {
     /// Reports a changed result. With continuous readiness, a ready task must first fail often enough.
     fn readiness_result(
         &mut self,
-        standing: &Standing,
+        stored: &StoredTask,
         found: Found,
         why: &str,
     ) -> Option<Verdict> {
-        let mut findings = standing.findings();
+        let mut findings = stored.findings();
         let reported = findings.check.replace(found);
         if let Some(rule) = self.spec.supervision().readiness {
             let counts = reported.is_some_and(|it| rule.accepts(it)) && !rule.accepts(found);
@@ -224,9 +224,9 @@ impl Checker {
                 return None;
             }
         }
-        let explains = explains_checks(&standing.assignment.key) && !found.is_good();
+        let explains = explains_checks(&stored.assignment.key) && !found.is_good();
         // The ledger keeps only a task's last message, so another update hides the cause.
-        let is_hidden = explains && !why.is_empty() && standing.message() == Some("");
+        let is_hidden = explains && !why.is_empty() && stored.message() == Some("");
         let message = if found.is_good() || explains { why } else { "" };
         (reported != Some(found) || is_hidden).then(|| Verdict::new(findings, message))
     }
@@ -270,12 +270,12 @@ impl Checker {
 
 impl Health {
     /// Such a failure does not count, but the cause of one is reported.
-    fn failed_in_grace(&mut self, standing: &Standing, why: &str) -> Option<Verdict> {
+    fn failed_in_grace(&mut self, stored: &StoredTask, why: &str) -> Option<Verdict> {
         self.early_failures = self.early_failures.saturating_add(1);
-        let findings = standing.findings();
+        let findings = stored.findings();
         let is_due = self.early_failures == limits::REPORTED_EARLY_FAILURE;
         let message = format!("the health check has not passed yet: {why}");
-        (is_due && findings.healthy.is_none() && explains_checks(&standing.assignment.key))
+        (is_due && findings.healthy.is_none() && explains_checks(&stored.assignment.key))
             .then(|| Verdict::new(findings, &message))
     }
 

@@ -4,6 +4,24 @@
 //! executes each [`Output`] and answers with an [`Input`]. The simulator does the same with a simulated network, disk
 //! and keeper.
 //!
+//! # Layout
+//! Start at [`Agent::step`]. Each module depends only on those above it.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | [`image`] | OCI references, manifests and process defaults |
+//! | `checkpoint` | The log's records, and the state that they describe |
+//! | `io` | Inputs, outputs, timers and counters |
+//! | `store` | The checkpointed state, and how much of it is on disk |
+//! | `session` | Dialling, the handshake and the silence timeout |
+//! | `status` | Reliable delivery of status updates |
+//! | `tasks` | Process stages, kills in progress, exit statuses and allocated resources |
+//! | `checks` | Health and readiness checks |
+//! | `executors` | Executors, task groups and pods |
+//! | `oversubscription` | The estimate of revocable resources, and the tasks to preempt |
+//! | `offline` | Local jobs, lanes, leases, overrides and the other state of work without a master |
+//! | `agent` | [`Agent`], which owns these parts, and the steps that span several of them |
+//!
 //! # Invariants
 //! - A process starts only after its task's launch is on disk. A task gets another process only for an offline
 //!   restart, a supervised sidecar, a standby's takeover or a local command.

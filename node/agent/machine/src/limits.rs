@@ -17,7 +17,7 @@ pub const TOLD_PER_JOB: usize = 4_096;
 /// the master repeats its command in the next session. Ours.
 pub const TOMBSTONES: usize = 1_024;
 /// Completed tasks that the agent retains for display; at the limit, the oldest is evicted. Ours.
-pub const FORGOTTEN: usize = 256;
+pub const COMPLETED_TASKS: usize = 256;
 /// Concurrent reads of file chunks; further reads are refused. Ours.
 pub const READS: usize = 64;
 /// Bytes in one frame of the checkpoint log; further records go into another frame. Ours.
@@ -32,7 +32,7 @@ pub const KILL_GRACE: Duration = shoal_api::limits::KILL_GRACE;
 /// The longest kill grace period; a longer one is reduced to this. Ours.
 pub const KILL_GRACE_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Interval at which SIGKILL is repeated while the task is still running. Ours.
-pub const KILL_AGAIN: Duration = Duration::from_secs(5);
+pub const KILL_RETRY: Duration = Duration::from_secs(5);
 /// The shortest interval between two checks of a task; a shorter one is raised to this. Ours.
 pub const CHECK_WAIT_MIN: Duration = Duration::from_millis(100);
 /// A check that the agent could not run is retried after this time, or after its interval if that is shorter. Ours.
@@ -50,29 +50,29 @@ pub const CHECK_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub const LEND_WINDOW: Duration = Duration::from_secs(30);
 /// Minimum time before an agent raises its estimate of revocable resources. Source: Mesos,
 /// oversubscribed_resources_interval.
-pub const LEND_MORE: Duration = Duration::from_secs(15);
+pub const REVOCABLE_INTERVAL: Duration = Duration::from_secs(15);
 /// Granularity of revocable CPU, in thousandths of a CPU, so that small changes in usage are not reported.
 /// Ours.
-pub const LEND_CPUS: i64 = 100;
+pub const REVOCABLE_CPU_STEP: i64 = 100;
 /// Granularity of revocable memory, in thousandths of a MB. Ours.
-pub const LEND_MEM: i64 = 32_000;
+pub const REVOCABLE_MEM_STEP: i64 = 32_000;
 /// The longest time between SIGTERM and SIGKILL when a task on revocable resources is preempted. Ours; Mesos
 /// kills immediately.
 pub const PREEMPT_GRACE: Duration = Duration::from_secs(3);
 /// How long a new executor may take to subscribe, excluding the time to fetch its files. Source: Mesos,
 /// executor_registration_timeout.
-pub const EXECUTOR_THERE: Duration = Duration::from_secs(60);
+pub const EXECUTOR_SUBSCRIBE: Duration = Duration::from_secs(60);
 /// How long an executor may take to resubscribe after an agent restart. Ours: Mesos waits 2 s, but some
 /// executors retry only after 15 s.
-pub const EXECUTOR_BACK: Duration = Duration::from_secs(30);
+pub const EXECUTOR_RESUBSCRIBE: Duration = Duration::from_secs(30);
 /// Default time between the SHUTDOWN event and SIGKILL, if the executor sets none. Source: Mesos,
 /// executor_shutdown_grace_period.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 /// Executor status updates remembered per task for deduplication; at the limit, the oldest is evicted. Ours.
-pub const HEARD: usize = 64;
+pub const DEDUPLICATED_UPDATES: usize = 64;
 /// Executor status updates that are waiting for a disk write before they are acknowledged; further ones are
 /// refused, and the executor must resend them. Ours.
-pub const RECEIPTS: usize = 4096;
+pub const PENDING_ACKNOWLEDGEMENTS: usize = 4096;
 /// Initial delay before an unacknowledged status update is resent; it doubles with each retry. Source: Mesos.
 pub const RESEND_FIRST: Duration = Duration::from_secs(10);
 /// The longest delay between retries of a status update. Source: Mesos.
@@ -98,12 +98,12 @@ pub const RESTART_MAX: Duration = Duration::from_secs(60);
 /// How late a job run may start and still count as on time. Ours.
 pub const ON_TIME: Duration = Duration::from_secs(5);
 /// The smallest jump of the wall clock that makes the agent recompute its job schedules. Ours.
-pub const CLOCK_SET: Duration = Duration::from_secs(1);
+pub const CLOCK_JUMP: Duration = Duration::from_secs(1);
 /// Interval at which a waiting job rereads the wall clock to detect a jump. Ours.
-pub const CLOCK_LOOK: Duration = Duration::from_secs(10);
+pub const CLOCK_POLL: Duration = Duration::from_secs(10);
 /// The largest difference at which the clocks of two nodes count as agreeing. Ours: far above the error of
 /// NTP, and below the one-minute resolution of schedules.
-pub const CLOCK_APART: Duration = Duration::from_secs(30);
+pub const CLOCK_SKEW: Duration = Duration::from_secs(30);
 /// Clock samples from other members that the agent keeps, one per member; at the limit, the oldest is
 /// evicted. Ours.
 pub const WITNESSES: usize = 5;
@@ -116,17 +116,17 @@ pub const CLOCK_LEAP: Duration = Duration::from_secs(3_600);
 /// that it is the only node. Ours: two probes of the slowest gossip profile.
 pub const WITNESS_WAIT: Duration = Duration::from_secs(10);
 /// Interval at which an agent with local jobs records the current time on disk. Ours: less than 1 MB per day.
-pub const TIME_NOTED: Duration = Duration::from_secs(900);
+pub const TIME_CHECKPOINT: Duration = Duration::from_secs(900);
 /// How far the last known run of a site job may be ahead of both the clock and a new assignment of that job. More: the agent
 /// attributes that run to a wrong clock, and follows the assignment. Ours.
 pub const JOB_MARK_AHEAD: Duration = Duration::from_secs(300);
 /// Minimum time that an agent waits for the ledger to record a task's exit before it restarts the task
 /// locally. Ours: the time that it has to find another master.
-pub const HELD: Duration = Duration::from_secs(5);
+pub const RESTART_HOLD: Duration = Duration::from_secs(5);
 /// Schedule evaluations for one job in one batch, when the job has missed many scheduled times. Ours.
-pub const TIMES_AT_ONCE: u32 = 100;
-/// Pause between batches of [`TIMES_AT_ONCE`], which lets other work run. Ours.
-pub const TIMES_AGAIN: Duration = Duration::from_millis(1);
+pub const SCHEDULE_BATCH: u32 = 100;
+/// Pause between batches of [`SCHEDULE_BATCH`], which lets other work run. Ours.
+pub const SCHEDULE_PAUSE: Duration = Duration::from_millis(1);
 /// How long a holder's window for claiming a time of a site job stays open. Ours: half of the delay between ranks.
 pub const JOB_WINDOW: Duration = Duration::from_secs(5);
 /// Interval at which a holder of a site job looks at a due time that it cannot claim yet. Ours.

@@ -35,12 +35,12 @@ impl Load {
         self.with(other, i64::saturating_add)
     }
 
-    fn less(self, other: Load) -> Load {
+    fn minus(self, other: Load) -> Load {
         self.with(other, i64::saturating_sub)
     }
 
     /// Whether both are positive for the same resource.
-    fn meets(self, other: Load) -> bool {
+    fn overlaps(self, other: Load) -> bool {
         let mut both = self.0.iter().zip(other.0);
         both.any(|(own, other)| *own > 0 && other > 0)
     }
@@ -52,7 +52,7 @@ struct Meter {
     read: Instant,
     cpu_time: Duration,
     opened: Instant,
-    most: Load,
+    peak: Load,
     before: Option<Load>,
     /// The task was in the first sample after the agent started.
     inherited: bool,
@@ -64,7 +64,7 @@ impl Meter {
             read: now,
             cpu_time: used.cpu_time,
             opened: now,
-            most: Load([0, memory(used)]),
+            peak: Load([0, memory(used)]),
             before: None,
             inherited,
         }
@@ -77,19 +77,19 @@ impl Meter {
         let cpus = i64::try_from((worked * 1_000).div_ceil(passed)).unwrap_or(i64::MAX);
         let load = Load([cpus, memory(used)]);
         let closes = now.since(self.opened) >= limits::LEND_WINDOW;
-        let most = self.most.with(load, i64::max);
+        let peak = self.peak.with(load, i64::max);
         Meter {
             read: now,
             cpu_time: used.cpu_time,
             opened: if closes { now } else { self.opened },
-            most: if closes { load } else { most },
-            before: if closes { Some(most) } else { self.before },
+            peak: if closes { load } else { peak },
+            before: if closes { Some(peak) } else { self.before },
             inherited: self.inherited,
         }
     }
 
-    fn most(&self) -> Load {
-        self.most.with(self.before.unwrap_or_default(), i64::max)
+    fn peak(&self) -> Load {
+        self.peak.with(self.before.unwrap_or_default(), i64::max)
     }
 }
 
@@ -101,35 +101,35 @@ fn memory(used: &Use) -> i64 {
 
 /// Combines Mesos' resource estimator and QoS controller.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Lending {
+pub(crate) struct Oversubscription {
     /// One for each task in the latest sample.
     meters: BTreeMap<TaskKey, Meter>,
     /// Whether a sample has arrived.
-    begun: bool,
-    lent: Resources,
+    has_sample: bool,
+    estimate: Resources,
     /// The earliest time at which the estimate may rise.
-    more_at: Instant,
+    raise_at: Instant,
     /// Whether the estimate has changed since the agent started.
-    told: bool,
+    has_changed: bool,
 }
 
-impl Lending {
+impl Oversubscription {
     /// The revocable total, including the allocated part.
-    pub fn lent(&self) -> &Resources {
-        &self.lent
+    pub fn estimate(&self) -> &Resources {
+        &self.estimate
     }
 
     /// Whether the estimate covers these revocable allocations.
-    pub fn covers(&self, borrowed: &Resources) -> bool {
-        borrowed.iter().all(|resource| match resource.value {
-            Value::Scalar(amount) => amount <= self.lent.scalar(&resource.name),
+    pub fn covers(&self, revocable: &Resources) -> bool {
+        revocable.iter().all(|resource| match resource.value {
+            Value::Scalar(amount) => amount <= self.estimate.scalar(&resource.name),
             Value::Ranges(_) | Value::Set(_) => false,
         })
     }
 
     fn read(&mut self, now: Instant, tasks: &[(TaskKey, Use)]) {
-        let inherited = !self.begun;
-        self.begun = true;
+        let inherited = !self.has_sample;
+        self.has_sample = true;
         let mut before = std::mem::take(&mut self.meters);
         let read = |(task, used): &(TaskKey, Use)| {
             let meter = match before.remove(task) {
@@ -154,47 +154,47 @@ impl Lending {
         };
         self.read(now, tasks);
         let balance = self.balance(config, store);
-        let steps = [limits::LEND_CPUS, limits::LEND_MEM];
+        let steps = [limits::REVOCABLE_CPU_STEP, limits::REVOCABLE_MEM_STEP];
         let part = |amount: i64, step: i64| {
             let part = amount / 100 * i64::from(share.hundredths());
             part / step * step
         };
-        let [cpus, mem] = balance.spare.with(Load(steps), part).0;
-        let mut lent = Resources::scalar_of("cpus", Amount(cpus));
-        lent.add(&Resources::scalar_of("mem", Amount(mem)))
+        let [cpus, mem] = balance.slack.with(Load(steps), part).0;
+        let mut estimate = Resources::scalar_of("cpus", Amount(cpus));
+        estimate
+            .add(&Resources::scalar_of("mem", Amount(mem)))
             .expect("the resources have different names");
-
-        let less = !lent.contains(&self.lent);
-        let has_changed = less || (lent != self.lent && self.more_at <= now);
+        let has_fallen = !estimate.contains(&self.estimate);
+        let has_changed = has_fallen || (estimate != self.estimate && self.raise_at <= now);
         if has_changed {
-            self.lent = lent;
-            self.more_at = now + limits::LEND_MORE;
-            self.told = true;
+            self.estimate = estimate;
+            self.raise_at = now + limits::REVOCABLE_INTERVAL;
+            self.has_changed = true;
         }
         (balance.victims(), has_changed)
     }
 
     fn balance(&self, config: &Config, store: &Store) -> Balance {
         let mut balance = Balance {
-            spare: Load::default(),
+            slack: Load::default(),
             room: Load::of(&config.info.resources),
-            borrowers: BTreeMap::new(),
+            revocable_tasks: BTreeMap::new(),
         };
-        for (task, standing) in store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
-            let resources = &standing.spec().resources;
+        for (task, stored) in store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
+            let resources = &stored.spec().resources;
             let held = Load::of(&resources.lasting());
             let meter = self.meters.get(task);
             let known = meter.filter(|meter| meter.before.is_some());
-            let most = known.or(meter.filter(|meter| meter.inherited));
-            let used = most.map_or(held, |meter| meter.most().with(held, i64::min));
-            balance.room = balance.room.less(used);
+            let peak = known.or(meter.filter(|meter| meter.inherited));
+            let used = peak.map_or(held, |meter| meter.peak().with(held, i64::min));
+            balance.room = balance.room.minus(used);
             if known.is_some() {
-                balance.spare = balance.spare.plus(held.less(used));
+                balance.slack = balance.slack.plus(held.minus(used));
             }
-            let borrowed = resources.revocable();
-            if !borrowed.is_empty() {
+            let revocable = resources.revocable();
+            if !revocable.is_empty() {
                 let newest = std::cmp::Reverse((task.launch, task.clone()));
-                balance.borrowers.insert(newest, Load::of(&borrowed));
+                balance.revocable_tasks.insert(newest, Load::of(&revocable));
             }
         }
         balance
@@ -202,8 +202,8 @@ impl Lending {
 
     /// Sends the estimate, unless it has always been empty.
     pub fn report(&mut self, session: &Session, io: &mut Io) {
-        if self.told {
-            let resources = self.lent.clone();
+        if self.has_changed {
+            let resources = self.estimate.clone();
             session.send(io, AgentMessage::Lends { resources });
         }
     }
@@ -213,22 +213,22 @@ impl Lending {
 #[derive(Debug)]
 struct Balance {
     /// Allocated but unused by the tasks that were measured for a full window.
-    spare: Load,
+    slack: Load,
     /// The capacity that is left for revocable tasks.
     room: Load,
     /// Those tasks, the newest first.
-    borrowers: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
+    revocable_tasks: BTreeMap<std::cmp::Reverse<(LaunchIndex, TaskKey)>, Load>,
 }
 
 impl Balance {
     /// The revocable tasks without which the others' usage fits.
     fn victims(self) -> Vec<TaskKey> {
-        let borrowed = self.borrowers.values().copied();
-        let mut missing = borrowed.fold(Load::default(), Load::plus).less(self.room);
+        let revocable = self.revocable_tasks.values().copied();
+        let mut missing = revocable.fold(Load::default(), Load::plus).minus(self.room);
         let mut victims = Vec::new();
-        for (std::cmp::Reverse((_, task)), held) in self.borrowers {
-            if missing.meets(held) {
-                missing = missing.less(held);
+        for (std::cmp::Reverse((_, task)), held) in self.revocable_tasks {
+            if missing.overlaps(held) {
+                missing = missing.minus(held);
                 victims.push(task);
             }
         }

@@ -29,9 +29,9 @@ pub(crate) struct Session {
     last: u64,
     open: Option<ConnectionId>,
     /// The master of the latest session.
-    holder: Option<HostPort>,
+    last_master: Option<HostPort>,
     /// Whether the agent has reported in this session that it cannot start tasks.
-    told_room: bool,
+    reported_room: bool,
 
     attempt: Option<Attempt>,
     /// Whether the agent may dial: from the end of its recovery until it stops.
@@ -42,7 +42,7 @@ pub(crate) struct Session {
     /// The file reads in progress, which may outlast their session. At most [`limits::READS`].
     reads: usize,
     /// For the jitter of the backoff.
-    dice: Dice,
+    rng: Dice,
 }
 
 #[derive(Clone, Debug)]
@@ -62,21 +62,21 @@ pub(crate) struct SentHello {
 }
 
 impl Session {
-    pub fn new(config: &Config, dice: Dice) -> Session {
+    pub fn new(config: &Config, rng: Dice) -> Session {
         Session {
             masters: Vec::new(),
             next: 0,
             failures: 0,
             last: 0,
             open: None,
-            holder: None,
-            told_room: false,
+            last_master: None,
+            reported_room: false,
             attempt: None,
             is_active: false,
             gone: None,
             reads: 0,
             is_remote: config.info.is_confined(),
-            dice,
+            rng,
         }
     }
 
@@ -94,7 +94,7 @@ impl Session {
         self.gone.as_ref()
     }
     /// The connection of the open session.
-    pub fn open(&self) -> Option<ConnectionId> {
+    pub fn connection(&self) -> Option<ConnectionId> {
         self.open
     }
 
@@ -121,7 +121,7 @@ impl Session {
         let has_left = |at| before.contains(at) && !self.masters.contains(at);
         self.open.is_some()
             && !self.masters.is_empty()
-            && self.holder.as_ref().is_some_and(has_left)
+            && self.last_master.as_ref().is_some_and(has_left)
     }
 
     /// Dials the next master, unless a session is open or being opened.
@@ -134,7 +134,7 @@ impl Session {
         // The master of the lost session may be unreachable, and would cost a timeout. A remote site usually loses
         // its uplink instead, and may have a route to only that master.
         if !self.is_remote {
-            masters.sort_by_key(|at| self.holder.as_ref() == Some(at));
+            masters.sort_by_key(|at| self.last_master.as_ref() == Some(at));
         }
         let Some(&to) = masters.get(self.next % masters.len().max(1)) else {
             return;
@@ -183,7 +183,7 @@ impl Session {
         let wait = (limits::REDIAL_FIRST * 2_u32.pow(doublings)).min(longest);
         // Jitter spreads the reconnects of a failed master's agents.
         let half = u64::try_from(wait.as_nanos() / 2).expect("the wait is bounded");
-        let jitter = Duration::from_nanos(self.dice.below(half + 1));
+        let jitter = Duration::from_nanos(self.rng.below(half + 1));
         io.schedule(Timer::Dial, wait / 2 + jitter);
     }
 
@@ -241,7 +241,7 @@ impl Session {
         let attempt = self.attempt.take().expect("a hello was answered");
         io.timers.stop(&Timer::Attempt);
         self.open = Some(attempt.connection);
-        self.holder = Some(attempt.to.clone());
+        self.last_master = Some(attempt.to.clone());
         (self.next, self.failures) = (0, 0);
         self.keep_alive(io);
         io.counters.sessions += 1;
@@ -257,7 +257,7 @@ impl Session {
     /// Ends the open session, whose connection is closed already.
     pub fn closed(&mut self, io: &mut Io, why: &str) {
         debug_assert!(self.open.is_some());
-        (self.open, self.told_room) = (None, false);
+        (self.open, self.reported_room) = (None, false);
         (self.next, self.failures) = (0, 0);
         io.timers.stop(&Timer::Silence);
         io.emit(Output::Session(SessionChange::Closed { why: why.into() }));
@@ -272,8 +272,8 @@ impl Session {
 
     /// Reports whether the agent can start tasks, unless it always could in this session.
     pub fn report_room(&mut self, io: &mut Io, room: Room) {
-        self.told_room |= self.open.is_some() && room != Room::Free;
-        if self.told_room {
+        self.reported_room |= self.open.is_some() && room != Room::Free;
+        if self.reported_room {
             self.send(io, AgentMessage::Room(room));
         }
     }
@@ -321,7 +321,7 @@ impl Session {
     ) {
         assert!(self.reads > 0, "agent: unrequested file read");
         self.reads -= 1;
-        if self.open() == Some(connection) {
+        if self.connection() == Some(connection) {
             io.send(connection, AgentMessage::FilePiece { request, piece });
         }
     }

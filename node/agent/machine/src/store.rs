@@ -10,7 +10,7 @@ use shoal_api::{
     Fence, FrameworkId, LaunchIndex, Plant, Resources, TaskId, TaskKey, TaskState, Timestamp,
 };
 
-use crate::checkpoint::{Book, BootId, Record, Standing, Ticket};
+use crate::checkpoint::{BootId, Record, StoredState, StoredTask, Ticket};
 use crate::config::Config;
 use crate::io::{Io, Output};
 use crate::limits;
@@ -22,7 +22,7 @@ use crate::limits;
 /// - `written <= last`, and neither decreases.
 #[derive(Debug)]
 pub(crate) struct Store {
-    state: Book,
+    state: StoredState,
     current_boot: BootId,
     last: Ticket,
     written: Ticket,
@@ -31,24 +31,24 @@ pub(crate) struct Store {
 }
 
 impl Deref for Store {
-    type Target = Book;
+    type Target = StoredState;
 
-    fn deref(&self) -> &Book {
+    fn deref(&self) -> &StoredState {
         &self.state
     }
 }
 
 impl Index<&TaskKey> for Store {
-    type Output = Standing;
+    type Output = StoredTask;
 
-    fn index(&self, task: &TaskKey) -> &Standing {
+    fn index(&self, task: &TaskKey) -> &StoredTask {
         &self.state.tasks[task]
     }
 }
 
 impl Store {
     pub fn recovered(config: &Config, records: &[Record]) -> Store {
-        let mut state = Book::replay(records);
+        let mut state = StoredState::replay(records);
         if config.plants.has(Plant::ForgetTimes) {
             state.forget_times();
         }
@@ -105,17 +105,17 @@ impl Store {
         self.written == self.last
     }
 
-    pub fn get(&self, task: &TaskKey) -> Option<&Standing> {
+    pub fn get(&self, task: &TaskKey) -> Option<&StoredTask> {
         self.tasks.get(task)
     }
 
     /// A task that has not ended.
-    pub fn live(&self, task: &TaskKey) -> Option<&Standing> {
+    pub fn live(&self, task: &TaskKey) -> Option<&StoredTask> {
         self.get(task).filter(|it| !it.is_ended())
     }
 
     /// The latest launch of a task id.
-    pub fn latest_launch(&self, framework: &FrameworkId, id: &TaskId) -> Option<&Standing> {
+    pub fn latest_launch(&self, framework: &FrameworkId, id: &TaskId) -> Option<&StoredTask> {
         let key = |launch| TaskKey {
             framework: framework.clone(),
             task: id.clone(),
@@ -136,26 +136,25 @@ impl Store {
 
     /// Whether a task is the pin of a job or of a lane.
     pub fn is_pin(&self, task: &TaskKey) -> bool {
-        let standing = self.get(task);
-        standing.is_some_and(|standing| standing.spec().local_job().is_some())
-            || self.is_lane_pin(task)
+        let stored = self.get(task);
+        stored.is_some_and(|stored| stored.spec().local_job().is_some()) || self.is_lane_pin(task)
     }
 
     pub fn is_lane_pin(&self, task: &TaskKey) -> bool {
-        let standing = self.get(task);
-        standing.is_some_and(|standing| standing.spec().lane_pin().is_some())
+        let stored = self.get(task);
+        stored.is_some_and(|stored| stored.spec().lane_pin().is_some())
     }
 
     /// Whether a task is an executor without a command.
-    pub fn is_stand_in(&self, task: &TaskKey) -> bool {
-        let without = |standing: &Standing| standing.spec().command.is_none();
+    pub fn is_default_executor(&self, task: &TaskKey) -> bool {
+        let without = |stored: &StoredTask| stored.spec().command.is_none();
         task.task.is_executor() && self.get(task).is_some_and(without)
     }
 
     /// The volumes of a task's default executor.
     pub fn host_volumes(&self, task: &TaskKey) -> Resources {
         let host = self[task].assignment.host();
-        let host = host.filter(|host| self.is_stand_in(host));
+        let host = host.filter(|host| self.is_default_executor(host));
         let Some(host) = host.and_then(|host| self.get(&host)) else {
             return Resources::new();
         };
@@ -185,19 +184,19 @@ impl Store {
     /// The policy for an offline restart. `None` if the task has not run, is being killed, or does not survive the
     /// reboot that has just happened.
     pub fn restart_policy(&self, task: &TaskKey) -> Option<RestartPolicy> {
-        let standing = &self[task];
-        let policy = standing.spec().restart_policy()?;
+        let stored = &self[task];
+        let policy = stored.spec().restart_policy()?;
         let holds = match policy.restarts.offline {
             Offline::Wait => false,
             Offline::Keep => !self.is_rebooted(),
             Offline::Restart => true,
         };
-        let is_wanted = standing.kill.is_none() && standing.state() == TaskState::Running;
+        let is_wanted = stored.kill.is_none() && stored.state() == TaskState::Running;
         (holds && is_wanted).then_some(*policy)
     }
 
     /// Whether a task is to run after a reboot, however its last process ended.
-    pub fn outlives_machine(&self, task: &TaskKey) -> bool {
+    pub fn restarts_after_reboot(&self, task: &TaskKey) -> bool {
         let policy = self.restart_policy(task);
         policy.is_some_and(|policy| policy.restarts.finished == Finished::Again)
     }
@@ -208,6 +207,7 @@ impl Store {
         spec.site().and(spec.local_job().cloned())
     }
 
+    /// See [`Record::DoubtedMark`].
     pub fn doubted_mark(&self, job: &LocalJob) -> Option<Timestamp> {
         *self.doubted_marks.get(job.name.as_str())?
     }
@@ -223,10 +223,11 @@ impl Store {
         self.tasks.keys()
     }
 
-    /// Records the wall-clock time once per [`limits::TIME_NOTED`].
-    pub fn note_time(&mut self, io: &mut Io, time: Timestamp) {
+    /// Records the wall-clock time once per [`limits::TIME_CHECKPOINT`].
+    pub fn record_time(&mut self, io: &mut Io, time: Timestamp) {
         let is_recent = |noted: Timestamp| {
-            u128::from(noted.as_nanos().abs_diff(time.as_nanos())) < limits::TIME_NOTED.as_nanos()
+            u128::from(noted.as_nanos().abs_diff(time.as_nanos()))
+                < limits::TIME_CHECKPOINT.as_nanos()
         };
         if !self.time.is_some_and(is_recent) {
             self.record(io, Record::Time(time));

@@ -10,7 +10,7 @@ use shoal_api::{Instant, Reason, Source, TaskKey, TaskState};
 use shoal_site::State;
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, BootId, Standing};
+use crate::checkpoint::{BootId, StoredState, StoredTask};
 use crate::io::{Start, Timer};
 use crate::limits;
 use crate::store::Store;
@@ -26,9 +26,9 @@ pub(crate) struct BootOrder {
 }
 
 impl BootOrder {
-    pub fn recovered(book: &Book, boot: BootId) -> BootOrder {
-        let edges = book.dependencies.edges.iter();
-        let edges = edges.filter(|_| book.boot != Some(boot));
+    pub fn recovered(state: &StoredState, boot: BootId) -> BootOrder {
+        let edges = state.dependencies.edges.iter();
+        let edges = edges.filter(|_| state.boot != Some(boot));
         BootOrder {
             services: edges.map(|it| (it.dependent.clone(), None)).collect(),
             tasks: BTreeMap::new(),
@@ -80,7 +80,7 @@ impl Agent {
         let entry = self.boot_order.tasks.entry(task.clone());
         entry.or_insert((service, start));
         let end = self.draft(TaskState::Failed, Source::Agent);
-        let end = end.saying("the task was waiting for a dependency");
+        let end = end.with_message("the task was waiting for a dependency");
         self.tasks.hold_down(&mut self.io, task, end);
         true
     }
@@ -120,7 +120,7 @@ impl Agent {
             }
             self.boot_order.services.remove(&service);
             self.tasks.release(&mut self.io, &task);
-            self.tasks[&task].stage = Stage::Asked;
+            self.tasks[&task].stage = Stage::Requested;
             self.spawn(&task, start);
         }
         let deadline = deadlines.into_iter().min();
@@ -179,19 +179,21 @@ impl Agent {
         let mut update = self.draft(state, Source::Executor);
         // This reason keeps the instance out of the routes.
         if state == TaskState::Running {
-            update = update.because(Reason::AgentRestarted);
+            update = update.with_reason(Reason::AgentRestarted);
         }
-        self.mint(task, update.saying(message));
+        self.report(task, update.with_message(message));
     }
 }
 
-fn task_progress(standing: &Standing, runtime: &Runtime) -> Option<Progress> {
-    let is_healthy = standing.is_healthy();
+fn task_progress(stored: &StoredTask, runtime: &Runtime) -> Option<Progress> {
+    let is_healthy = stored.is_healthy();
     match runtime.stage {
         Stage::Running if is_healthy && runtime.post_start.is_none() => Some(Progress::Healthy),
         Stage::Running => Some(Progress::Started),
         Stage::Down if runtime.held.as_ref().is_some_and(|it| it.is_done) => None,
-        Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Down => Some(Progress::Expected),
+        Stage::Writing | Stage::Recovered | Stage::Requested | Stage::Down => {
+            Some(Progress::Expected)
+        }
         Stage::Dormant | Stage::Ended => None,
     }
 }

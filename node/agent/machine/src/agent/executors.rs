@@ -16,8 +16,8 @@ use shoal_api::{
 
 use crate::agent::{Agent, Keeper};
 use crate::io::{ExecutorAnswer, ExecutorCall, ExecutorRequest, Output, RequestNumber};
-use crate::status::Minted;
-use crate::tasks::{Saying, Stage};
+use crate::status::Draft;
+use crate::tasks::{Notice, Stage};
 
 impl Agent {
     /// Launches or rejects a task of a custom executor. The fence has been checked.
@@ -25,11 +25,11 @@ impl Agent {
         &mut self,
         fence: Fence,
         assignment: Arc<Assignment>,
-        refusal: Option<Minted>,
+        refusal: Option<Draft>,
     ) {
         let key = assignment.key.clone();
-        if let Some(minted) = refusal {
-            self.turn_away(fence, &key, minted);
+        if let Some(draft) = refusal {
+            self.reject(fence, &key, draft);
             self.end_group(&assignment);
             return;
         }
@@ -43,21 +43,25 @@ impl Agent {
     }
 
     /// Counts a task's arrival. Returns its terminal update if its executor is stopping or its group has failed.
-    pub(crate) fn host_refusal(&mut self, assignment: &Assignment) -> Option<Minted> {
+    pub(crate) fn host_refusal(&mut self, assignment: &Assignment) -> Option<Draft> {
         let host = assignment.host()?;
         let group = assignment.spec.host().and_then(|host| host.group);
-        let standing = self.store.get(&host);
-        if !standing.is_some_and(|host| !host.is_ended() && host.kill.is_none()) {
-            let minted = self.draft(TaskState::Dropped, Source::Agent);
+        let stored = self.store.get(&host);
+        if !stored.is_some_and(|host| !host.is_ended() && host.kill.is_none()) {
+            let draft = self.draft(TaskState::Dropped, Source::Agent);
             let why = "Executor terminated before the task reached it";
-            return Some(minted.because(Reason::ExecutorTerminated).saying(why));
+            return Some(
+                draft
+                    .with_reason(Reason::ExecutorTerminated)
+                    .with_message(why),
+            );
         }
         self.executors
             .arrive(&self.store, &mut self.io, &host, group)
             .then(|| {
                 self.draft(TaskState::Killed, Source::Agent)
-                    .because(Reason::TaskKilledDuringLaunch)
-                    .saying("another task of its group ended before this one started")
+                    .with_reason(Reason::TaskKilledDuringLaunch)
+                    .with_message("another task of its group ended before this one started")
             })
     }
 
@@ -68,17 +72,17 @@ impl Agent {
         let killed = runtime.kill.filter(|it| store.is_written(it.recorded));
         match runtime.stage {
             Stage::Writing if self.store.is_written(runtime.launched) => {
-                runtime.stage = Stage::Asked;
+                runtime.stage = Stage::Requested;
                 self.executors.deliver(store, &mut self.tasks, io, task);
             }
-            Stage::Asked if killed.is_some() => self.end_undelivered(task),
-            Stage::Running if killed.is_some_and(|it| !it.asked) => {
+            Stage::Requested if killed.is_some() => self.end_undelivered(task),
+            Stage::Running if killed.is_some_and(|it| !it.sent_term) => {
                 self.executors
                     .forward_kill(store, &mut self.tasks, io, task);
             }
             Stage::Running
             | Stage::Writing
-            | Stage::Asked
+            | Stage::Requested
             | Stage::Recovered
             | Stage::Down
             | Stage::Dormant
@@ -105,13 +109,13 @@ impl Agent {
     }
 
     /// An executor did not subscribe in time.
-    pub(crate) fn executor_late(&mut self, executor: &TaskKey) {
-        if self.store.is_stand_in(executor) {
+    pub(crate) fn executor_timed_out(&mut self, executor: &TaskKey) {
+        if self.store.is_default_executor(executor) {
             self.executors.abandon_missing(executor);
-            self.settle_stand_in(executor);
+            self.end_if_drained(executor);
         } else if self.executors.time_out(executor) {
             let grace = Some(Duration::ZERO);
-            self.kill(self.store.fence, executor, grace, Saying::Nothing);
+            self.kill(self.store.fence, executor, grace, Notice::Terminal);
         }
     }
 
@@ -129,9 +133,8 @@ impl Agent {
     pub(crate) fn executor_request(&mut self, request: ExecutorRequest) {
         let (number, framework, call) = (request.number, request.framework, request.call);
         let answer = |answer| Output::Answer { number, answer };
-        if self.id().is_none() || self.keeper == Keeper::Unheard {
-            self.io.emit(answer(ExecutorAnswer::Recovering));
-            return;
+        if self.id().is_none() || self.keeper == Keeper::Unlisted {
+            return self.io.emit(answer(ExecutorAnswer::Recovering));
         }
         let found = self.find_executor(&framework, &request.executor);
         let Some(executor) = found.map(|(key, _)| key.clone()) else {
@@ -148,17 +151,15 @@ impl Agent {
             return;
         }
         if self.executors.stream_of(&executor).is_none() {
-            self.io.emit(answer(ExecutorAnswer::NotSubscribed));
-            return;
+            return self.io.emit(answer(ExecutorAnswer::NotSubscribed));
         }
         if matches!(call, ExecutorCall::Update(_)) && !self.executors.admit_update(&executor) {
-            self.io.emit(answer(ExecutorAnswer::Recovering));
-            return;
+            return self.io.emit(answer(ExecutorAnswer::Recovering));
         }
         self.io.emit(answer(ExecutorAnswer::Accepted));
         match call {
             ExecutorCall::Subscribe { .. } | ExecutorCall::Heartbeat => {}
-            ExecutorCall::Update(update) => self.told(&executor, update),
+            ExecutorCall::Update(update) => self.executor_update(&executor, update),
             ExecutorCall::Say(data) => {
                 let words = Words {
                     framework,
@@ -179,19 +180,18 @@ impl Agent {
         known: &BTreeSet<TaskId>,
         updates: Vec<ExecutorUpdate>,
     ) {
-        let standing = &self.store[executor];
-        if !self.executors.subscribe(&mut self.io, standing, stream) {
+        let stored = &self.store[executor];
+        if !self.executors.subscribe(&mut self.io, stored, stream) {
             return;
         }
         for update in updates {
-            self.told(executor, update);
+            self.executor_update(executor, update);
         }
-
         // Partition first, because delivering one task marks its whole group as delivered.
-        let is_new = |task: &TaskKey| self.tasks[task].stage == Stage::Asked;
-        let (new, told): (Vec<TaskKey>, Vec<TaskKey>) =
+        let is_new = |task: &TaskKey| self.tasks[task].stage == Stage::Requested;
+        let (new, delivered): (Vec<TaskKey>, Vec<TaskKey>) =
             self.executors.tasks_of(executor).cloned().partition(is_new);
-        for task in told {
+        for task in delivered {
             self.resume(&task, known);
         }
         for task in new {
@@ -207,44 +207,44 @@ impl Agent {
             Stage::Recovered | Stage::Running => {
                 runtime.stage = Stage::Running;
                 if let Some(kill) = &mut runtime.kill {
-                    kill.asked = false;
+                    kill.sent_term = false;
                 }
                 let silent = self.store[task].state() == TaskState::Staging;
                 if silent && !known.contains(&task.task) {
                     // It may have reached the executor, and must not run twice.
-                    let minted = self
+                    let draft = self
                         .draft(TaskState::Dropped, Source::Agent)
-                        .because(Reason::AgentRestarted)
-                        .saying("Task was lost on its way to the executor");
-                    self.end(task, minted);
+                        .with_reason(Reason::AgentRestarted)
+                        .with_message("Task was lost on its way to the executor");
+                    self.end(task, draft);
                 } else if self.tasks.is_kill_written(&self.store, task) {
                     // This includes a recovered kill.
                     self.executors
                         .forward_kill(&self.store, &mut self.tasks, &mut self.io, task);
                 }
             }
-            Stage::Writing | Stage::Asked | Stage::Down | Stage::Dormant | Stage::Ended => {}
+            Stage::Writing | Stage::Requested | Stage::Down | Stage::Dormant | Stage::Ended => {}
         }
     }
 
     /// Handles an executor's status update. One about a foreign or terminal task is acknowledged and dropped.
-    fn told(&mut self, executor: &TaskKey, update: ExecutorUpdate) {
+    fn executor_update(&mut self, executor: &TaskKey, update: ExecutorUpdate) {
         let found = self.store.latest_launch(&executor.framework, &update.task);
-        let own = found.filter(|standing| {
-            let runs_it = standing.spec().command.is_none();
-            runs_it && standing.assignment.host().as_ref() == Some(executor)
+        let own = found.filter(|stored| {
+            let runs_it = stored.spec().command.is_none();
+            runs_it && stored.assignment.host().as_ref() == Some(executor)
         });
-        let news = own.filter(|task| !task.is_ended() && !task.heard.contains(&update.id));
-        if let Some(task) = &news.map(|it| it.assignment.key.clone()) {
+        let fresh = own.filter(|task| !task.is_ended() && !task.received.contains(&update.id));
+        if let Some(task) = &fresh.map(|it| it.assignment.key.clone()) {
             let at = update.timestamp.unwrap_or_else(|| self.timestamp());
             let source = Source::Told(Arc::clone(&update.told));
-            let minted = Minted::of(update.state, source, at)
-                .saying(&update.message)
-                .known_as(update.id);
+            let draft = Draft::new(update.state, source, at)
+                .with_message(&update.message)
+                .with_id(update.id);
             self.tasks[task].stage = Stage::Running;
             match update.state.is_terminal() {
-                true => self.end(task, minted),
-                false => _ = self.mint(task, minted),
+                true => self.end(task, draft),
+                false => _ = self.report(task, draft),
             }
         } else {
             self.io.counters.ignored += u64::from(own.is_none());
@@ -254,17 +254,17 @@ impl Agent {
     }
 
     /// Ends an executor's tasks before the executor itself, so that a crash cannot orphan them.
-    pub(crate) fn end_tasks_of(&mut self, executor: &TaskKey, end: &Minted) {
+    pub(crate) fn end_tasks_of(&mut self, executor: &TaskKey, end: &Draft) {
         let Some((tasks, fault)) = self.executors.remove(&mut self.io, executor) else {
             return;
         };
-        let minted = end.of_executor(fault, self.timestamp());
+        let draft = end.of_executor(fault, self.timestamp());
         for task in &tasks {
-            let undelivered = self.tasks[task].stage == Stage::Asked;
+            let undelivered = self.tasks[task].stage == Stage::Requested;
             if undelivered && self.store[task].is_killed() {
                 self.end_unlaunched(task);
             } else {
-                self.end(task, minted.clone());
+                self.end(task, draft.clone());
             }
         }
     }
@@ -274,18 +274,17 @@ impl Agent {
         let Some(host) = self.store[task].assignment.host() else {
             return;
         };
-        let Some(needless) = self.executors.remove_task(&host, task) else {
+        let Some(is_unused) = self.executors.remove_task(&host, task) else {
             return;
         };
-        if self.store.is_stand_in(&host) {
-            self.left_stand_in(task, &host);
-            return;
+        if self.store.is_default_executor(&host) {
+            return self.left_default_executor(task, &host);
         }
         self.executors
             .resize(&self.store, &self.tasks, &mut self.io, task);
         // An executor is not needed if all its tasks were killed before it subscribed.
-        if needless && !self.store[&host].is_killed() {
-            self.kill(self.store.fence, &host, None, Saying::Nothing);
+        if is_unused && !self.store[&host].is_killed() {
+            self.kill(self.store.fence, &host, None, Notice::Terminal);
         }
     }
 }

@@ -11,11 +11,11 @@ use shoal_api::{Source, TaskKey, TaskState};
 use crate::agent::Agent;
 use crate::io::Timer;
 use crate::limits;
-use crate::tasks::{Saying, Stage};
+use crate::tasks::{Notice, Stage};
 
 impl Agent {
     /// Kills the rest of a rejected task's group.
-    pub(crate) fn lacks(&mut self, assignment: &Assignment) {
+    pub(crate) fn abort_group(&mut self, assignment: &Assignment) {
         let group = assignment.spec.host().and_then(|host| host.group);
         let Some(host) = assignment.host().filter(|_| group.is_some()) else {
             return;
@@ -23,58 +23,60 @@ impl Agent {
         self.executors
             .arrive(&self.store, &mut self.io, &host, group);
         self.kill_group(&host, group);
-        if self.store.is_stand_in(&host) {
-            self.settle_stand_in(&host);
+        if self.store.is_default_executor(&host) {
+            self.end_if_drained(&host);
         }
     }
 
     /// Starts or recovers a default executor.
-    pub(crate) fn stand_in(&mut self, executor: &TaskKey) {
+    pub(crate) fn start_default_executor(&mut self, executor: &TaskKey) {
         self.tasks[executor].stage = Stage::Running;
-        self.say_running(executor, self.timestamp());
-        self.io
-            .schedule(Timer::Executor(executor.clone()), limits::EXECUTOR_THERE);
+        self.report_running(executor, self.timestamp());
+        self.io.schedule(
+            Timer::Executor(executor.clone()),
+            limits::EXECUTOR_SUBSCRIBE,
+        );
         if self.store[executor].is_killed() {
-            self.end_stand_in(executor);
+            self.kill_default_executor(executor);
         }
     }
 
     /// Kills the tasks of a default executor, each with its own grace period.
-    pub(crate) fn end_stand_in(&mut self, executor: &TaskKey) {
+    pub(crate) fn kill_default_executor(&mut self, executor: &TaskKey) {
         for task in &Vec::from_iter(self.executors.tasks_of(executor).cloned()) {
-            self.kill(self.store.fence, task, None, Saying::Nothing);
+            self.kill(self.store.fence, task, None, Notice::Terminal);
         }
-        self.settle_stand_in(executor);
+        self.end_if_drained(executor);
     }
 
     /// Ends a default executor without tasks. Unless it was killed, it first waits for missing ones.
-    pub(crate) fn settle_stand_in(&mut self, executor: &TaskKey) {
-        let standing = self.store.get(executor);
-        let Some(standing) = standing.filter(|it| self.executors.is_drained(it)) else {
+    pub(crate) fn end_if_drained(&mut self, executor: &TaskKey) {
+        let stored = self.store.get(executor);
+        let Some(stored) = stored.filter(|it| self.executors.is_drained(it)) else {
             return;
         };
-        let state = match standing.is_killed() {
+        let state = match stored.is_killed() {
             true => TaskState::Killed,
             false => TaskState::Finished,
         };
-        let minted = self.draft(state, Source::Executor).exiting(Exit::Code(0));
-        self.end(executor, minted);
+        let draft = self.draft(state, Source::Executor).with_exit(Exit::Code(0));
+        self.end(executor, draft);
     }
 
     /// Handles the end of a default executor's task.
-    pub(crate) fn left_stand_in(&mut self, task: &TaskKey, executor: &TaskKey) {
-        let standing = &self.store[task];
-        let group = standing.spec().host().and_then(|host| host.group);
-        if standing.state() != TaskState::Finished || self.store[task].ends_its_pod() {
+    pub(crate) fn left_default_executor(&mut self, task: &TaskKey, executor: &TaskKey) {
+        let stored = &self.store[task];
+        let group = stored.spec().host().and_then(|host| host.group);
+        if stored.state() != TaskState::Finished || self.store[task].ends_its_pod() {
             self.kill_group(executor, group);
         }
-        self.settle_stand_in(executor);
+        self.end_if_drained(executor);
     }
 
     fn kill_group(&mut self, host: &TaskKey, group: Option<Group>) {
         for task in self.executors.fail_group(host, group) {
             if !self.store[&task].is_killed() {
-                self.kill(self.store.fence, &task, None, Saying::Nothing);
+                self.kill(self.store.fence, &task, None, Notice::Terminal);
             }
         }
     }

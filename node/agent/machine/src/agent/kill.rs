@@ -9,7 +9,7 @@ use shoal_api::{Fence, Reason, Source, TaskKey, TaskState};
 use crate::agent::Agent;
 use crate::checkpoint::Record;
 use crate::io::{Signal, Timer};
-use crate::tasks::{Kill, Saying, Stage};
+use crate::tasks::{Kill, Notice, Stage};
 
 impl Agent {
     /// Records a kill, which proceeds once it is on disk. The fence has been checked.
@@ -18,19 +18,19 @@ impl Agent {
         fence: Fence,
         task: &TaskKey,
         grace: Option<Duration>,
-        saying: Saying,
+        notice: Notice,
     ) {
-        let Some(standing) = self.store.get(task) else {
+        let Some(stored) = self.store.get(task) else {
             self.interim.cancel(task);
-            self.bury(fence, task);
+            self.kill_unknown(fence, task);
             return;
         };
-        if standing.is_ended() {
+        if stored.is_ended() {
             self.record(Record::Fenced(fence));
             return;
         }
-        let given = grace;
-        let grace = self.store[task].grace(given);
+        let requested = grace;
+        let grace = self.store[task].grace(requested);
         let recorded = self.record(Record::Killed {
             fence,
             task: task.clone(),
@@ -45,9 +45,9 @@ impl Agent {
         });
         kill.deadline = kill.deadline.min(deadline);
         // The latest request decides, because a recovered kill has lost these settings.
-        (kill.given, kill.saying) = (given, saying);
+        (kill.requested, kill.notice) = (requested, notice);
         // Every kill is forwarded to a custom executor.
-        kill.asked &= !runtime.hosted;
+        kill.sent_term &= !runtime.hosted;
         if runtime.stage == Stage::Writing && runtime.hosted {
             self.end_undelivered(task);
         } else if runtime.stage == Stage::Writing {
@@ -59,9 +59,9 @@ impl Agent {
 
     /// Kills a task with its own grace period, unless it has ended or is being killed.
     pub(crate) fn kill_once(&mut self, task: &TaskKey) {
-        let standing = &self.store[task];
-        if standing.kill.is_none() && !standing.is_ended() {
-            self.kill(self.store.fence, task, None, Saying::Nothing);
+        let stored = &self.store[task];
+        if stored.kill.is_none() && !stored.is_ended() {
+            self.kill(self.store.fence, task, None, Notice::Terminal);
         }
     }
 
@@ -78,25 +78,23 @@ impl Agent {
         let Some(kill) = self.tasks[task].kill else {
             return;
         };
-        if !self.store.is_written(kill.recorded) || kill.forced {
+        if !self.store.is_written(kill.recorded) || kill.sent_kill {
             return;
         }
-        if self.store.is_stand_in(task) {
-            self.end_stand_in(task);
-            return;
+        if self.store.is_default_executor(task) {
+            return self.kill_default_executor(task);
         }
         if self.store.is_pin(task) {
-            self.end_pin(task);
-            return;
+            return self.end_pin(task);
         }
-        if kill.saying == Saying::Killing && self.store[task].state() == TaskState::Running {
-            self.mint(task, self.draft(TaskState::Killing, Source::Executor));
+        if kill.notice == Notice::Killing && self.store[task].state() == TaskState::Running {
+            self.report(task, self.draft(TaskState::Killing, Source::Executor));
         }
         if !self.tasks.advance_pre_stop(&self.store, &mut self.io, task) || self.awaits_main(task) {
             return;
         }
         let kill = self.tasks.kill_mut(task);
-        let (deadline, asked) = (kill.deadline, std::mem::replace(&mut kill.asked, true));
+        let (deadline, asked) = (kill.deadline, std::mem::replace(&mut kill.sent_term, true));
         if !asked && !self.executors.shut_down(&mut self.io, task) {
             self.io.signal(task, Signal::Term);
         }
@@ -112,19 +110,19 @@ impl Agent {
 
     /// Ends a task that was killed before its process started.
     pub(crate) fn end_unlaunched(&mut self, task: &TaskKey) {
-        let minted = self
+        let draft = self
             .draft(TaskState::Killed, Source::Agent)
-            .because(Reason::TaskKilledDuringLaunch)
-            .saying("the task was killed before its process was started");
-        self.end(task, minted);
+            .with_reason(Reason::TaskKilledDuringLaunch)
+            .with_message("the task was killed before its process was started");
+        self.end(task, draft);
     }
 
     /// Whether TERM for a task must wait for the main process of its pod.
     pub(crate) fn awaits_main(&mut self, task: &TaskKey) -> bool {
         let kill = *self.tasks.kill_mut(task);
         let main = self.executors.stops_after(&self.store, &self.tasks, task);
-        let Some(main) = main.filter(|_| !kill.asked).cloned() else {
-            if self.waiting_sidecars.remove(task) && kill.given.is_none() {
+        let Some(main) = main.filter(|_| !kill.sent_term).cloned() else {
+            if self.waiting_sidecars.remove(task) && kill.requested.is_none() {
                 self.tasks.kill_mut(task).deadline =
                     self.io.now + self.store[task].grace(self.store[task].kill);
             }
@@ -133,7 +131,7 @@ impl Agent {
         let is_killed = self.store[task].is_killed();
         // The sidecar's end would kill the main task anyway.
         if is_killed && !self.store[&main].is_killed() {
-            self.kill(self.store.fence, &main, kill.given, kill.saying);
+            self.kill(self.store.fence, &main, kill.requested, kill.notice);
         }
         let waits = is_killed
             || self.tasks.is_interrupted(&self.store, task)
@@ -141,7 +139,7 @@ impl Agent {
         if waits {
             self.waiting_sidecars.insert(task.clone());
             // An explicit grace period includes the wait.
-            if kill.given.is_some() {
+            if kill.requested.is_some() {
                 self.io.timers.set(Timer::Kill(task.clone()), kill.deadline);
             }
         }

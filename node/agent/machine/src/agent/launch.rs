@@ -9,7 +9,7 @@ use crate::agent::Agent;
 use crate::checkpoint::Ticket;
 use crate::io::{Output, Spawn, Start};
 use crate::limits;
-use crate::status::Minted;
+use crate::status::Draft;
 
 impl Agent {
     /// Launches or rejects a task. The fence has been checked.
@@ -19,22 +19,21 @@ impl Agent {
             self.io.counters.ignored += 1;
             return;
         }
-        if let Some(refusal) = no_room(self.admission(), self.timestamp()) {
-            self.turn_away(fence, &key, refusal);
-            self.lacks(&assignment);
+        if let Some(refusal) = admission_refusal(self.admission(), self.timestamp()) {
+            self.reject(fence, &key, refusal);
+            self.abort_group(&assignment);
             return;
         }
         let refusal = self.host_refusal(&assignment);
         let refusal = refusal.or_else(|| self.refusal(&assignment));
         if assignment.spec.command.is_none() && assignment.spec.host().is_some() {
-            self.launch_hosted(fence, assignment, refusal);
-            return;
+            return self.launch_hosted(fence, assignment, refusal);
         }
         self.tasks
             .insert(&mut self.store, &mut self.io, fence, &assignment);
-        if let Some(minted) = refusal {
+        if let Some(draft) = refusal {
             self.io.counters.refused += 1;
-            return self.end(&key, minted);
+            return self.end(&key, draft);
         }
         self.tasks.allocate(&mut self.io, &assignment.spec);
         self.executors.add(&key, &assignment);
@@ -47,21 +46,22 @@ impl Agent {
             None if !assignment.spec.is_standby() => TaskState::Starting,
             Some(_) | None => TaskState::Staging,
         };
-        let minted = self.draft(state, Source::Executor);
-        self.tasks[&key].launched = self.mint(&key, minted);
+        let draft = self.draft(state, Source::Executor);
+        self.tasks[&key].launched = self.report(&key, draft);
         if self.config.plants.has(Plant::SpawnBeforeCheckpoint) {
             self.tasks[&key].launched = Ticket(0);
             self.advance_process(&key);
-        } else if self.is_expected(&key) {
-            self.io.emit(Output::Expect(self.order(&key, Start::First)));
+        } else if self.prepares_early(&key) {
+            self.io
+                .emit(Output::Expect(self.spawn_request(&key, Start::First)));
         }
     }
 
     /// The terminal update for a task that cannot run here.
-    pub(crate) fn refusal(&self, assignment: &Assignment) -> Option<Minted> {
+    pub(crate) fn refusal(&self, assignment: &Assignment) -> Option<Draft> {
         let reject = |state, reason, message: &str| {
-            let minted = self.draft(state, Source::Agent);
-            Some(minted.because(reason).saying(message))
+            let draft = self.draft(state, Source::Agent);
+            Some(draft.with_reason(reason).with_message(message))
         };
         let fail = |why: &str| {
             let message = format!("this agent cannot run the task: {why}");
@@ -78,7 +78,7 @@ impl Agent {
         let wanted = spec.resources.taken();
         let fits = sum.add(&wanted).is_ok()
             && self.config.info.resources.contains(&sum.lasting())
-            && (wanted.revocable().is_empty() || self.lending.covers(&sum.revocable()));
+            && (wanted.revocable().is_empty() || self.revocable.covers(&sum.revocable()));
         let message = if self.store.tasks.len() >= limits::TASKS {
             format!("the agent has reached its limit of {} tasks", limits::TASKS)
         } else if !fits {
@@ -95,29 +95,29 @@ impl Agent {
             return;
         };
         self.executors.reset(&mut self.tasks, task);
-        if self.store.is_stand_in(task) {
-            self.stand_in(task);
-            return;
+        if self.store.is_default_executor(task) {
+            return self.start_default_executor(task);
         }
         if self.store.is_pin(task) {
-            self.begin_pin(task);
-            return;
+            return self.begin_pin(task);
         }
         if start == Start::Again && self.hold_paused(task) {
             return;
         }
         match start {
             Start::First if self.is_standby(task) => self.prepare_standby(task),
-            _ if self.exclusive.covers(&self.store, &self.site, task) => {
-                let spawn = self.order(task, start);
+            _ if self.exclusive.needs_lease(&self.store, &self.site, task) => {
+                let spawn = self.spawn_request(task, start);
                 self.exclusive.defer(&mut self.io, spawn);
             }
-            Start::First | Start::Again => self.io.emit(Output::Spawn(self.order(task, start))),
+            Start::First | Start::Again => {
+                self.io.emit(Output::Spawn(self.spawn_request(task, start)))
+            }
         }
     }
 
     /// Whether the shell may prepare a task while its launch is being written.
-    pub(crate) fn is_expected(&self, task: &TaskKey) -> bool {
+    pub(crate) fn prepares_early(&self, task: &TaskKey) -> bool {
         let has_image = self.store[task].spec().image().is_some();
         // An executor's resources change meanwhile, with each of its tasks.
         let is_own = !self.tasks[task].hosted && !task.task.is_executor();
@@ -125,16 +125,16 @@ impl Agent {
             && is_own
             && !self.followers.contains(task)
             && !self.is_standby(task)
-            && !self.exclusive.covers(&self.store, &self.site, task)
+            && !self.exclusive.needs_lease(&self.store, &self.site, task)
             && !self.store.is_pin(task)
     }
 
-    pub(crate) fn order(&self, task: &TaskKey, start: Start) -> Spawn {
-        let standing = &self.store[task];
+    pub(crate) fn spawn_request(&self, task: &TaskKey, start: Start) -> Spawn {
+        let stored = &self.store[task];
         Spawn {
             task: task.clone(),
-            container: standing.container,
-            assignment: Arc::clone(&standing.assignment),
+            container: stored.container,
+            assignment: Arc::clone(&stored.assignment),
             holds: self.executors.granted(&self.store, task),
             limits: self.executors.limits(&self.store, task),
             host_volumes: self.store.host_volumes(task),
@@ -144,7 +144,7 @@ impl Agent {
 }
 
 /// The update that rejects a launch, if the agent cannot start tasks.
-fn no_room(room: Room, at: Timestamp) -> Option<Minted> {
+fn admission_refusal(room: Room, at: Timestamp) -> Option<Draft> {
     let why = match room {
         Room::Free => return None,
         Room::ShuttingDown => "the agent's machine is shutting down",
@@ -153,8 +153,8 @@ fn no_room(room: Room, at: Timestamp) -> Option<Minted> {
             "the agent's disk is not writable: it starts no tasks until that is fixed"
         }
     };
-    let minted = Minted::of(TaskState::Dropped, Source::Agent, at)
-        .because(Reason::ContainerLaunchFailed)
-        .saying(why);
-    Some(minted)
+    let draft = Draft::new(TaskState::Dropped, Source::Agent, at)
+        .with_reason(Reason::ContainerLaunchFailed)
+        .with_message(why);
+    Some(draft)
 }

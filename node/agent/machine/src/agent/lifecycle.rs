@@ -6,7 +6,7 @@ use shoal_api::{Fence, Reason, Source, TaskKey, TaskState, Timestamp};
 use crate::agent::Agent;
 use crate::checkpoint::Record;
 use crate::io::{End, Failure, Output, Process, Signal, Start};
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::tasks::{Kill, Stage};
 
 impl Agent {
@@ -16,16 +16,15 @@ impl Agent {
             return;
         };
         if runtime.hosted {
-            self.advance_hosted(task);
-            return;
+            return self.advance_hosted(task);
         }
         match runtime.stage {
             Stage::Writing if self.store.is_written(runtime.launched) => {
-                self.tasks[task].stage = Stage::Asked;
+                self.tasks[task].stage = Stage::Requested;
                 self.spawn(task, Start::First);
             }
             Stage::Running => self.terminate(task),
-            Stage::Asked => self
+            Stage::Requested => self
                 .tasks
                 .cancel_preparation(&self.store, &mut self.io, task),
             Stage::Down => self.end_down(task),
@@ -37,8 +36,7 @@ impl Agent {
     /// Handles the keeper's report about one process.
     pub(crate) fn observe(&mut self, task: &TaskKey, process: Process) {
         let Some(runtime) = self.tasks.get(task) else {
-            self.stray(task, &process);
-            return;
+            return self.stray(task, &process);
         };
         match process {
             // The task has a terminal state, so it must not run.
@@ -71,10 +69,10 @@ impl Agent {
             // The grace period of a recovered kill starts again.
             runtime.kill = grace.map(|grace| Kill::quiet(now + grace));
         }
-        let is_again = (runtime.tries.is_some() || was_parked) && before != Stage::Running;
+        let is_again = (runtime.retries.is_some() || was_parked) && before != Stage::Running;
         if is_again || (before == Stage::Recovered && self.is_reported_down(task)) {
             self.tasks.release(&mut self.io, task);
-            self.say_restarted(task, since);
+            self.report_restart(task, since);
         }
         self.begin_post_start(task, since, before);
         self.executors
@@ -83,14 +81,14 @@ impl Agent {
     }
 
     /// Reports RUNNING, unless the task is RUNNING or KILLING already.
-    pub(crate) fn say_running(&mut self, task: &TaskKey, since: Timestamp) {
+    pub(crate) fn report_running(&mut self, task: &TaskKey, since: Timestamp) {
         let state = self.store[task].state();
         if state != TaskState::Running && state != TaskState::Killing {
             let findings = self.store[task].initial_findings();
             let source = findings
                 .check
                 .map_or(Source::Executor, |_| Source::Checked(findings));
-            self.mint(task, Minted::of(TaskState::Running, source, since));
+            self.report(task, Draft::new(TaskState::Running, source, since));
         }
     }
 
@@ -98,9 +96,9 @@ impl Agent {
         if self.tasks.is_interrupted(&self.store, task) {
             return self.end_interrupted(task, at);
         }
-        self.say_running(task, at);
-        let minted = self.tasks[task].exit_status(&self.store[task], end, at);
-        self.end_or_hold(task, minted);
+        self.report_running(task, at);
+        let draft = self.tasks[task].exit_status(&self.store[task], end, at);
+        self.end_or_hold(task, draft);
     }
 
     fn observe_failure(&mut self, task: &TaskKey, failure: Failure, at: Timestamp) {
@@ -109,41 +107,41 @@ impl Agent {
             Failure::Setup(_) if self.store[task].is_killed() => self.end_unlaunched(task),
             Failure::Setup(_) if self.is_shutting_down() => self.end_interrupted(task, at),
             Failure::Setup(why) => {
-                let minted = Minted::of(TaskState::Failed, Source::Agent, at)
-                    .because(Reason::ContainerLaunchFailed)
-                    .saying(&why);
-                self.end_or_hold(task, minted);
+                let draft = Draft::new(TaskState::Failed, Source::Agent, at)
+                    .with_reason(Reason::ContainerLaunchFailed)
+                    .with_message(&why);
+                self.end_or_hold(task, draft);
             }
         }
     }
 
     /// Reports a task's terminal state, and frees its resources.
-    pub(crate) fn end(&mut self, task: &TaskKey, minted: Minted) {
-        self.end_tasks_of(task, &minted);
-        let is_unborn = matches!(self.tasks[task].stage, Stage::Writing | Stage::Asked);
-        if (is_unborn && self.is_expected(task)) || self.tasks[task].stage == Stage::Dormant {
+    pub(crate) fn end(&mut self, task: &TaskKey, draft: Draft) {
+        self.end_tasks_of(task, &draft);
+        let is_unstarted = matches!(self.tasks[task].stage, Stage::Writing | Stage::Requested);
+        if (is_unstarted && self.prepares_early(task)) || self.tasks[task].stage == Stage::Dormant {
             self.io.cancel(task);
         }
         self.tasks.free(&self.store[task]);
         self.tasks.finish_kill(&mut self.io, task, Stage::Ended);
         self.tasks.release(&mut self.io, task);
         self.checks.stop(&mut self.io, task);
-        self.mint(task, minted);
+        self.report(task, draft);
         self.left_executor(task);
     }
 
     /// Removes a task that has ended. The fence has been checked.
     pub(crate) fn forget(&mut self, fence: Fence, task: &TaskKey) {
         self.status.drop_tombstone(&mut self.io, task);
-        let Some(standing) = self.store.get(task) else {
+        let Some(stored) = self.store.get(task) else {
             return;
         };
-        if !standing.is_ended() {
+        if !stored.is_ended() {
             // Only a kill may end a task.
             self.io.counters.ignored += 1;
             return;
         }
-        self.tasks.archive(standing);
+        self.tasks.archive(stored);
         self.record(Record::Forgotten {
             fence,
             task: task.clone(),

@@ -26,17 +26,17 @@ use shoal_site::Site;
 use crate::agent::boot_order::BootOrder;
 use crate::agent::offline::site::SiteTasks;
 use crate::agent::shutdown::Shutdown;
-use crate::checkpoint::{Excess, Record, Ticket};
+use crate::checkpoint::{Record, Ticket, Violation};
 use crate::checks::Checks;
 use crate::config::{Config, Recovered};
 use crate::executors::Executors;
 use crate::io::{ExecutorAnswer, ExecutorRequest, Input, Io, Output, Timer};
 use crate::limits;
-use crate::offline::clock::{Clock, Company};
+use crate::offline::clock::{Clock, Link};
 use crate::offline::downloads::Downloads;
 use crate::offline::followers::Followers;
 use crate::offline::interim::Interim;
-use crate::offline::jobs::Pins;
+use crate::offline::jobs::LocalJobs;
 use crate::offline::lanes::Lanes;
 use crate::offline::leases::Exclusive;
 use crate::offline::overrides::Commands;
@@ -44,7 +44,7 @@ use crate::offline::plan_feed::PlanFeed;
 use crate::offline::site_jobs::SiteJobs;
 use crate::offline::stop_order::StopOrder;
 use crate::offline::volumes::VolumeGate;
-use crate::oversubscription::Lending;
+use crate::oversubscription::Oversubscription;
 use crate::session::Session;
 use crate::status::StatusUpdates;
 use crate::store::Store;
@@ -75,16 +75,16 @@ pub struct Agent {
     tasks: Tasks,
     executors: Executors,
     checks: Checks,
-    lending: Lending,
+    revocable: Oversubscription,
     /// Sidecars whose TERM waits for their main process. A subset of the stored tasks.
     waiting_sidecars: BTreeSet<TaskKey>,
 
-    pins: Pins,
+    jobs: LocalJobs,
     site_jobs: SiteJobs,
     downloads: Downloads,
     lanes: Lanes,
     /// For the launch numbers of runs and interim tasks.
-    run_dice: Dice,
+    launch_rng: Dice,
 
     site: Site,
     site_tasks: SiteTasks,
@@ -108,14 +108,14 @@ pub struct Agent {
     /// [`Output::Stopped`] was emitted.
     stopped: bool,
     /// [`Output::Fatal`] was emitted because the agent is gone.
-    given_up: bool,
+    has_exited: bool,
 }
 
 /// The state of the connection to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Keeper {
     /// The keeper has not listed its processes since the agent started. The agent contacts no other node until it has.
-    Unheard,
+    Unlisted,
     /// The connection broke, and no new list has arrived.
     Lost,
     /// The keeper has listed its processes, and reports every change.
@@ -123,18 +123,16 @@ pub(crate) enum Keeper {
 }
 
 impl Agent {
-    /// Recovers an agent from its checkpoint log. It dials no master before [`KeeperEvent::Listed`].
+    /// Recovers an agent from its checkpoint log. It dials no master before [`crate::KeeperEvent::Listed`].
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
         let store = Store::recovered(&config, &recovered.records);
-        let dice = Dice::new(config.seed);
-
+        let rng = Dice::new(config.seed);
         Agent {
             io: Io::new(now),
             clock: Clock::new(now, store.last_time()),
-            status: StatusUpdates::new(dice.child("update"), config.plants),
-
-            lanes: Lanes::recovered(now, &store, dice.child("lanes"), config.plants),
-            run_dice: dice.child("run"),
+            status: StatusUpdates::new(rng.child("update"), config.plants),
+            lanes: Lanes::recovered(now, &store, rng.child("lanes"), config.plants),
+            launch_rng: rng.child("run"),
             site: offline::site::recover(now, &config, &store),
             site_tasks: SiteTasks::recovered(&store),
             plan_feed: PlanFeed::recovered(&store),
@@ -148,27 +146,22 @@ impl Agent {
             tasks: Tasks::recovered(&store),
             checks: Checks::default(),
             executors: Executors::recovered(&store),
-            pins: Pins::recovered(&store),
+            jobs: LocalJobs::recovered(&store),
             store,
-
-            session: Session::new(&config, dice.child("dial")),
-            keeper: Keeper::Unheard,
-
+            session: Session::new(&config, rng.child("dial")),
+            keeper: Keeper::Unlisted,
             was_taken_down: false,
             evicted: false,
             shutdown: None,
             room: Room::Free,
-            lending: Lending::default(),
+            revocable: Oversubscription::default(),
             site_jobs: SiteJobs::default(),
             downloads: Downloads::default(),
             paused: Default::default(),
-
             waiting_sidecars: Default::default(),
-
             stopping: false,
             stopped: false,
-            given_up: false,
-
+            has_exited: false,
             config,
         }
     }
@@ -179,7 +172,7 @@ impl Agent {
         self.io.now = now;
         // The clock is updated before timers fire, because it decides whether a job is due.
         if let Input::Calendar(time) = input {
-            self.set_clock(|clock, company| clock.read(now, time, company));
+            self.set_clock(|clock, link| clock.read(now, time, link));
         }
         self.expire();
         self.handle(now, input);
@@ -191,7 +184,7 @@ impl Agent {
         match input {
             Input::Wake | Input::Calendar(_) => {}
             Input::Witness { node, time } => {
-                self.set_clock(|clock, company| clock.hear(now, node, time, company));
+                self.set_clock(|clock, link| clock.add_sample(now, node, time, link));
             }
             Input::Masters(masters) => self.set_masters(masters),
             Input::Connected { connection } => self.connected(connection),
@@ -211,15 +204,16 @@ impl Agent {
             Input::Room(room) => self.room_changed(room),
             Input::Measured(tasks) => self.measured(&tasks),
             Input::DiskExceeded { task, quota, why } => {
-                self.exceeded(&task, Excess::Disk(quota), why);
+                self.exceeded(&task, Violation::Disk(quota), why);
             }
-            Input::PortTaken { task, port, why } => self.exceeded(&task, Excess::Port(port), why),
+            Input::PortTaken { task, port, why } => {
+                self.exceeded(&task, Violation::Port(port), why)
+            }
             Input::Advice { task, text } => self.tasks.update(&task, |it| it.advice = Some(text)),
             Input::Joined { task, networks } => {
                 self.tasks.update(&task, |it| it.networks = networks)
             }
             Input::Used { task, used } => self.tasks.update(&task, |it| it.used = Some(used)),
-
             Input::Probed {
                 task,
                 kind,
@@ -261,13 +255,13 @@ impl Agent {
         self.advance_shutdown();
         self.advance_pause();
         self.stop_waiting_sidecars();
-        self.settle_lanes();
-        self.settle_interim();
+        self.reconcile_lanes();
+        self.reconcile_interim();
         self.report_to_site();
         self.follow_generations();
         self.follow_overrides();
-        self.settle_leases();
-        self.end_if_over();
+        self.reconcile_leases();
+        self.exit_if_done();
     }
 
     fn shut_down(&mut self, restarting: Option<Duration>) {
@@ -281,7 +275,7 @@ impl Agent {
     }
 
     /// Emits [`Output::Stopped`] or [`Output::Fatal`] once the remaining work is done.
-    fn end_if_over(&mut self) {
+    fn exit_if_done(&mut self) {
         let all_written = self.store.is_synced();
         if self.stopping && !self.stopped && all_written {
             self.stopped = true;
@@ -289,12 +283,12 @@ impl Agent {
         }
         if let Some(gone) = self.session.gone()
             && !self.stopping
-            && !self.given_up
+            && !self.has_exited
             && all_written
             && self.tasks.live() == 0
         {
             let gone = gone.clone();
-            self.given_up = true;
+            self.has_exited = true;
             self.io.emit(Output::Fatal(gone));
         }
     }
@@ -312,7 +306,7 @@ impl Agent {
     /// A snapshot that can replace the checkpoint log. Records that have not been polled may follow it, because replay
     /// is idempotent.
     pub fn image(&self) -> Vec<Record> {
-        self.store.image()
+        self.store.snapshot()
     }
 
     /// The wall-clock time of this step.
@@ -321,18 +315,18 @@ impl Agent {
     }
 
     /// Applies a clock sample. Reschedules local jobs if the time jumped or the trust in it changed.
-    fn set_clock(&mut self, learn: impl FnOnce(&mut Clock, Company)) {
-        let company = match self.is_connected() {
-            true => Company::Masters,
-            false => Company::CutOff,
+    fn set_clock(&mut self, learn: impl FnOnce(&mut Clock, Link)) {
+        let link = match self.is_connected() {
+            true => Link::Connected,
+            false => Link::Disconnected,
         };
         let now = self.io.now;
-        let standing = |clock: &Clock| (clock.is_trusted(), clock.is_witnessed());
-        let (time, was) = (self.clock.best(now), standing(&self.clock));
-        learn(&mut self.clock, company);
+        let trust = |clock: &Clock| (clock.is_trusted(), clock.is_witnessed());
+        let (time, was) = (self.clock.best(now), trust(&self.clock));
+        learn(&mut self.clock, link);
         let off = time.as_nanos().abs_diff(self.clock.best(now).as_nanos());
-        if u128::from(off) >= limits::CLOCK_SET.as_nanos() || was != standing(&self.clock) {
-            self.look_at_jobs();
+        if u128::from(off) >= limits::CLOCK_JUMP.as_nanos() || was != trust(&self.clock) {
+            self.evaluate_jobs();
         }
     }
 
@@ -366,8 +360,8 @@ impl Agent {
         self.advance_process(task);
         self.status.flush(&self.store, &mut self.io, task);
         self.status.send_tombstone(&self.store, &mut self.io, task);
-        self.settle_run(task);
-        self.settle_lane_task(task);
+        self.finish_run(task);
+        self.sync_lane_task(task);
     }
 
     fn expire(&mut self) {
@@ -388,10 +382,10 @@ impl Agent {
                 Timer::Check(task, _) if !self.tasks.is_in(&task, Stage::Running) => {}
                 Timer::Check(key, kind) => self.checks.probe(&mut self.io, &self.store[&key], kind),
                 Timer::Completion(task) => self.completion_due(&task),
-                Timer::Executor(executor) => self.executor_late(&executor),
+                Timer::Executor(executor) => self.executor_timed_out(&executor),
                 Timer::JobDownload(pin) => self.download_for_job(&pin),
-                Timer::Job(pin) => self.look_at_job(&pin),
-                Timer::Held(task) => self.held_too_long(&task),
+                Timer::Job(pin) => self.evaluate_job(&pin),
+                Timer::Held(task) => self.hold_expired(&task),
                 Timer::Leases => {
                     let input = shoal_site::lease::Input::Wake;
                     self.exclusive

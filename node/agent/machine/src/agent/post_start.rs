@@ -10,20 +10,20 @@ use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
 use crate::io::Output;
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::tasks::{Kill, PostStart, Stage};
 
 impl Agent {
     /// Runs the hooks of a new process, or else reports that it runs. `before` is the task's previous stage.
     pub(crate) fn begin_post_start(&mut self, task: &TaskKey, since: Timestamp, before: Stage) {
-        let standing = &self.store[task];
-        let assignment = Arc::clone(&standing.assignment);
-        let is_reported = standing.state() == TaskState::Running;
+        let stored = &self.store[task];
+        let assignment = Arc::clone(&stored.assignment);
+        let is_reported = stored.state() == TaskState::Running;
         let runtime = &mut self.tasks[task];
         if runtime.post_start.is_some() {
             return;
         }
-        let is_new = before == Stage::Asked || !is_reported;
+        let is_new = before == Stage::Requested || !is_reported;
         if !is_new || runtime.kill.is_some() || assignment.spec.settings().post_start.is_empty() {
             return self.finish_start(task, since);
         }
@@ -31,15 +31,15 @@ impl Agent {
         self.io.emit(Output::PostStart(assignment, since));
         // A standby that is STARTING counts as idle.
         if is_reported || self.is_standby(task) {
-            return self.say_running(task, since);
+            return self.report_running(task, since);
         }
         // The update has the task's address, at which a hook may need to be reached.
-        let minted = Minted::of(TaskState::Starting, Source::Executor, since);
-        self.mint(task, minted.saying("the post_start hooks are running"));
+        let draft = Draft::new(TaskState::Starting, Source::Executor, since);
+        self.report(task, draft.with_message("the post_start hooks are running"));
     }
 
     fn finish_start(&mut self, task: &TaskKey, since: Timestamp) {
-        self.say_running(task, since);
+        self.report_running(task, since);
         self.pass_absent_checks(task);
         if self.tasks[task].kill.is_none() {
             let ran = self.timestamp().as_nanos().saturating_sub(since.as_nanos());

@@ -9,7 +9,7 @@ use shoal_api::{Reason, Source, TaskKey, TaskState};
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::Record;
 use crate::io::{End, KeeperEvent, KeeperTask, Output, Process, Start};
-use crate::tasks::{Saying, Stage, lost_state};
+use crate::tasks::{Notice, Stage, lost_state};
 
 impl Agent {
     pub(crate) fn keeper_event(&mut self, event: KeeperEvent) {
@@ -20,12 +20,12 @@ impl Agent {
             KeeperEvent::Lost | KeeperEvent::Task(_) if self.keeper != Keeper::Known => {}
             KeeperEvent::Lost => self.keeper = Keeper::Lost,
             KeeperEvent::Listed(tasks) => {
-                let first = self.keeper == Keeper::Unheard;
+                let first = self.keeper == Keeper::Unlisted;
                 self.keeper = Keeper::Known;
                 self.session.activate();
-                self.listed(tasks);
+                self.reconcile_processes(tasks);
                 if first {
-                    self.begin();
+                    self.finish_recovery();
                 }
             }
             KeeperEvent::Task(task) => self.observe(&task.task, task.process),
@@ -33,12 +33,11 @@ impl Agent {
     }
 
     /// Dials a master after recovery, unless the running tasks need more resources than the agent has.
-    fn begin(&mut self) {
+    fn finish_recovery(&mut self) {
         let total = &self.config.info.resources;
         let (held, _) = self.tasks.holdings(&self.store);
         if total.contains(&held) {
-            self.session.dial(&mut self.io);
-            return;
+            return self.session.dial(&mut self.io);
         }
         let why = format!("it has {total}, but its tasks use {held}");
         let refusal = SessionRefusal::ResourcesShrunk(Arc::from(why));
@@ -46,7 +45,7 @@ impl Agent {
     }
 
     /// Reconciles the stored tasks with the keeper's list of processes.
-    pub(crate) fn listed(&mut self, tasks: Vec<KeeperTask>) {
+    pub(crate) fn reconcile_processes(&mut self, tasks: Vec<KeeperTask>) {
         let rebooted = self.store.is_rebooted();
         let mut seen: BTreeMap<TaskKey, Process> =
             tasks.into_iter().map(|t| (t.task, t.process)).collect();
@@ -59,13 +58,15 @@ impl Agent {
                     end: End::Unknown, ..
                 }) if rebooted => self.lost_in_reboot(&key),
                 // A shutdown of the machine signals every process, and some then exit with status 0.
-                Some(Process::Ended { .. }) if rebooted && self.store.outlives_machine(&key) => {
+                Some(Process::Ended { .. })
+                    if rebooted && self.store.restarts_after_reboot(&key) =>
+                {
                     self.lost_in_reboot(&key);
                 }
                 Some(process) => {
                     // Signals that were asked for may have been lost with the connection.
                     if let Some(kill) = &mut self.tasks[&key].kill {
-                        (kill.asked, kill.forced) = (false, false);
+                        (kill.sent_term, kill.sent_kill) = (false, false);
                     }
                     self.observe(&key, process);
                 }
@@ -73,12 +74,12 @@ impl Agent {
                 None if rebooted => self.lost_in_reboot(&key),
                 // A hosted task follows its executor's process.
                 None if self.tasks[&key].hosted => {}
-                None if self.store.is_stand_in(&key) => {
+                None if self.store.is_default_executor(&key) => {
                     if self.tasks[&key].stage == Stage::Recovered {
-                        self.stand_in(&key);
+                        self.start_default_executor(&key);
                     }
                 }
-                None => self.unseen(&key),
+                None => self.process_missing(&key),
             }
         }
         for (key, process) in seen {
@@ -99,23 +100,23 @@ impl Agent {
     }
 
     /// The keeper does not know a task.
-    fn unseen(&mut self, task: &TaskKey) {
+    fn process_missing(&mut self, task: &TaskKey) {
         let state = self.store[task].state();
         let ran = !matches!(state, TaskState::Staging | TaskState::Starting);
         let killed = self.store[task].is_killed();
         let (now, overcommitted) = (self.timestamp(), self.tasks.is_overcommitted(&self.config));
         match self.tasks[task].stage {
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => {}
-            Stage::Recovered | Stage::Asked | Stage::Running if ran => {
+            Stage::Recovered | Stage::Requested | Stage::Running if ran => {
                 let end = End::Unknown;
                 self.observe(task, Process::Ended { end, at: now });
             }
-            Stage::Recovered | Stage::Asked | Stage::Running if killed => {
+            Stage::Recovered | Stage::Requested | Stage::Running if killed => {
                 self.end_unlaunched(task);
             }
             Stage::Recovered if overcommitted => self.shed(task),
-            Stage::Recovered | Stage::Asked | Stage::Running => {
-                self.tasks[task].stage = Stage::Asked;
+            Stage::Recovered | Stage::Requested | Stage::Running => {
+                self.tasks[task].stage = Stage::Requested;
                 self.spawn(task, Start::First);
             }
         }
@@ -133,21 +134,20 @@ impl Agent {
     }
 
     fn lost_in_reboot(&mut self, task: &TaskKey) {
-        let standing = &self.store[task];
-        if standing.is_ended() {
+        let stored = &self.store[task];
+        if stored.is_ended() {
             return;
         }
         // It has no process, and ends with the last of its tasks.
-        if self.store.is_stand_in(task) && self.store.restart_policy(task).is_some() {
-            self.stand_in(task);
-            return;
+        if self.store.is_default_executor(task) && self.store.restart_policy(task).is_some() {
+            return self.start_default_executor(task);
         }
-        let state = lost_state(standing.is_killed());
-        let minted = self
+        let state = lost_state(stored.is_killed());
+        let draft = self
             .draft(state, Source::Agent)
-            .because(Reason::AgentRestarted)
-            .saying("the machine restarted, which ended the task");
-        self.end_or_hold(task, minted);
+            .with_reason(Reason::AgentRestarted)
+            .with_message("the machine restarted, which ended the task");
+        self.end_or_hold(task, draft);
     }
 
     /// Ends a task without a process, together with the tasks that it owns.
@@ -157,15 +157,15 @@ impl Agent {
         }
         if self.store.is_pin(task) {
             // A local job ends only after its last run is recorded.
-            self.kill(self.store.fence, task, None, Saying::Nothing);
+            self.kill(self.store.fence, task, None, Notice::Terminal);
         } else if self.tasks[task].stage == Stage::Down {
             // Releases the update that says how its process ended.
-            self.heard_of(task, u64::MAX);
+            self.confirm_hold(task, u64::MAX);
         } else {
             let end = self
                 .draft(TaskState::Failed, Source::Agent)
-                .because(Reason::AgentRestarted)
-                .saying("the agent restarted with fewer resources");
+                .with_reason(Reason::AgentRestarted)
+                .with_message("the agent restarted with fewer resources");
             self.end(task, end);
         }
     }

@@ -7,21 +7,20 @@ use shoal_api::trash::{Disposal, OwnedVolume};
 use shoal_api::{AgentId, ClusterId, Fence, HostPort, Plant, Room, TaskKey, Terms};
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Record, Standing};
+use crate::checkpoint::{Record, StoredTask};
 use crate::io::{ConnectionId, Output, SessionChange};
 use crate::offline::overrides::report_overrides;
 use crate::offline::volumes::is_claimed;
 use crate::session::SentHello;
-use crate::tasks::Saying;
+use crate::tasks::Notice;
 
 impl Agent {
     pub(crate) fn connected(&mut self, connection: ConnectionId) {
         let ours = self.session.is_opening(connection) && self.session.sent_hello().is_none();
         if !ours || self.stopping {
-            self.io.emit(Output::Close { connection });
-            return;
+            return self.io.emit(Output::Close { connection });
         }
-        if let Some(old) = self.session.open() {
+        if let Some(old) = self.session.connection() {
             self.io.emit(Output::Close { connection: old });
             self.session_closed("the agent is switching to another master");
         }
@@ -46,7 +45,7 @@ impl Agent {
     }
 
     pub(crate) fn disconnected(&mut self, connection: ConnectionId, why: &str) {
-        if self.session.open() == Some(connection) {
+        if self.session.connection() == Some(connection) {
             self.session_closed(why);
             self.session.dial(&mut self.io);
         } else if self.session.is_opening(connection) {
@@ -57,8 +56,8 @@ impl Agent {
     pub(crate) fn room_changed(&mut self, room: Room) {
         if self.room != room {
             self.room = room;
-            self.tell_room();
-            self.look_at_jobs();
+            self.report_room();
+            self.evaluate_jobs();
         }
     }
 
@@ -70,7 +69,7 @@ impl Agent {
         }
     }
 
-    pub(crate) fn tell_room(&mut self) {
+    pub(crate) fn report_room(&mut self) {
         let room = self.admission();
         self.session.report_room(&mut self.io, room);
     }
@@ -83,7 +82,7 @@ impl Agent {
 
     /// Closes the open session, and dials another master.
     pub(crate) fn abandon_session(&mut self, why: &str) {
-        if let Some(connection) = self.session.open() {
+        if let Some(connection) = self.session.connection() {
             self.io.emit(Output::Close { connection });
             self.disconnected(connection, why);
         }
@@ -94,10 +93,9 @@ impl Agent {
             return;
         }
         if self.session.is_opening(connection) {
-            self.answered(connection, message);
-            return;
+            return self.handshake_message(connection, message);
         }
-        if self.session.open() != Some(connection) {
+        if self.session.connection() != Some(connection) {
             self.io.counters.ignored += 1;
             return;
         }
@@ -118,7 +116,7 @@ impl Agent {
             | MasterMessage::Dependencies { fence, .. }
             | MasterMessage::TrashVolume { fence, .. }
             | MasterMessage::TrashDiverged { fence, .. }
-                if !self.obeys(connection, fence) => {}
+                if !self.check_fence(connection, fence) => {}
             MasterMessage::Welcome { .. } | MasterMessage::Refused(_) => {
                 self.io.counters.ignored += 1
             }
@@ -129,18 +127,18 @@ impl Agent {
                 }
             }
             MasterMessage::Kill { fence, task, grace } => {
-                self.kill(fence, &task, grace, Saying::Nothing)
+                self.kill(fence, &task, grace, Notice::Terminal)
             }
             MasterMessage::KillAloud { fence, task, grace } => {
-                self.kill(fence, &task, grace, Saying::Killing)
+                self.kill(fence, &task, grace, Notice::Killing)
             }
             MasterMessage::Forget { fence, task } => self.forget(fence, &task),
             MasterMessage::UpdateDurable { task, sequence } => self.update_durable(&task, sequence),
             MasterMessage::Ping => {
                 self.io.send(connection, AgentMessage::Pong);
                 // A former leader may have lost these reports.
-                self.tell_room();
-                self.lending.report(&self.session, &mut self.io);
+                self.report_room();
+                self.revocable.report(&self.session, &mut self.io);
                 report_overrides(&self.session, &self.site, &mut self.io);
                 self.volumes.report_again();
             }
@@ -170,13 +168,13 @@ impl Agent {
     }
 
     /// Whether a command's fence is current. Answers `Stale` if it is not.
-    fn obeys(&mut self, connection: ConnectionId, fence: Fence) -> bool {
+    fn check_fence(&mut self, connection: ConnectionId, fence: Fence) -> bool {
         let highest = self.store.fence;
         let plants = self.config.plants;
-        let of_life = |fence: Fence| (fence.epoch, fence.index);
+        let position = |fence: Fence| (fence.epoch, fence.index);
         if fence >= highest
             || plants.has(Plant::IgnoreFences)
-            || (plants.has(Plant::IgnoreIncarnations) && of_life(fence) >= of_life(highest))
+            || (plants.has(Plant::IgnoreIncarnations) && position(fence) >= position(highest))
         {
             return true;
         }
@@ -187,14 +185,14 @@ impl Agent {
     }
 
     /// A message on the connection that is being opened.
-    fn answered(&mut self, connection: ConnectionId, message: MasterMessage) {
-        let greeted = self.session.sent_hello().is_some();
+    fn handshake_message(&mut self, connection: ConnectionId, message: MasterMessage) {
+        let sent_hello = self.session.sent_hello().is_some();
         match message {
             MasterMessage::Welcome {
                 cluster,
                 agent,
                 fence,
-            } if greeted => self.welcomed(connection, cluster, agent, fence),
+            } if sent_hello => self.welcomed(connection, cluster, agent, fence),
             MasterMessage::Refused(refusal) => self.refused(connection, refusal),
             MasterMessage::Ping => self.io.send(connection, AgentMessage::Pong),
             MasterMessage::Welcome { .. }
@@ -227,18 +225,17 @@ impl Agent {
         fence: Fence,
     ) {
         let foreign = self.store.bound.is_some_and(|(ours, _)| ours != cluster);
-        if foreign || !self.obeys(connection, fence) {
+        if foreign || !self.check_fence(connection, fence) {
             return self.session.abort_attempt(&mut self.io);
         }
-
         if self.store.bound != Some((cluster, agent)) {
             self.record(Record::Bound { cluster, agent });
         }
         self.record(Record::Fenced(fence));
         self.was_taken_down = false;
         let reported = self.session.opened(&mut self.io, cluster, agent).updates;
-        self.tell_room();
-        self.lending.report(&self.session, &mut self.io);
+        self.report_room();
+        self.revocable.report(&self.session, &mut self.io);
         report_overrides(&self.session, &self.site, &mut self.io);
         self.plan_feed
             .subscribe(&self.config, &mut self.io, connection);
@@ -268,11 +265,11 @@ impl Agent {
             | SessionRefusal::Invalid(_) => self.io.emit(Output::Fatal(refusal)),
             SessionRefusal::Gone(_) => {
                 self.session.mark_gone(refusal.clone());
-                self.end_all(refusal);
+                self.kill_all(refusal);
             }
             SessionRefusal::MachineDown => {
                 self.was_taken_down = true;
-                self.end_all(refusal);
+                self.kill_all(refusal);
             }
         }
         self.session.attempt_failed(&mut self.io);
@@ -280,21 +277,21 @@ impl Agent {
 
     /// Treats an eviction like being marked gone, once the keeper has reported which tasks run.
     pub(crate) fn leave_if_evicted(&mut self) {
-        if self.evicted && self.session.gone().is_none() && self.keeper != Keeper::Unheard {
+        if self.evicted && self.session.gone().is_none() && self.keeper != Keeper::Unlisted {
             let refusal = SessionRefusal::Invalid(Arc::from("its node was evicted"));
             self.session.mark_gone(refusal.clone());
-            self.end_all(refusal);
+            self.kill_all(refusal);
         }
     }
 
     /// Reports a refusal, and kills every task with its own grace period.
-    fn end_all(&mut self, refusal: SessionRefusal) {
+    fn kill_all(&mut self, refusal: SessionRefusal) {
         self.io
             .emit(Output::Session(SessionChange::Refused(refusal)));
         let running = self.store.tasks.iter().filter(|(_, task)| !task.is_ended());
         let running: Vec<TaskKey> = running.map(|(key, _)| key.clone()).collect();
         for task in running {
-            self.kill(self.store.fence, &task, None, Saying::Nothing);
+            self.kill(self.store.fence, &task, None, Notice::Terminal);
         }
     }
 
@@ -303,7 +300,7 @@ impl Agent {
         let Some(gone) = terms.volume() else {
             return false;
         };
-        let uses = |task: &Standing| {
+        let uses = |task: &StoredTask| {
             task.spec().volume_terms().any(|terms| {
                 let volume = terms.volume();
                 volume.is_some_and(|v| (&v.id, v.created) == (&gone.id, gone.created))

@@ -16,7 +16,7 @@ use crate::checkpoint::Record;
 use crate::io::Timer;
 use crate::limits;
 use crate::offline::stop_order::StopOrder;
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::tasks::{Kill, Stage, lost_state};
 
 /// The phase of a shutdown.
@@ -67,7 +67,7 @@ impl Agent {
             .saturating_add(limits::SHUTDOWN_SLACK);
         self.io
             .schedule(Timer::Shutdown, wait.min(limits::MACHINE_SHUTDOWN));
-        self.tell_room();
+        self.report_room();
     }
 
     /// Stores the dependencies from a master. During a shutdown they lack the stopped services, which the boot needs.
@@ -100,7 +100,6 @@ impl Agent {
             self.shutdown = Some(Shutdown::Reporting);
             self.io.schedule(Timer::Shutdown, limits::SHUTDOWN_REPORT);
         }
-
         if self.shutdown == Some(Shutdown::Reporting)
             && self.store.is_synced()
             && !self.status.has_unconfirmed()
@@ -119,11 +118,11 @@ impl Agent {
             Stage::Writing => {
                 let dropped = self
                     .draft(TaskState::Dropped, Source::Agent)
-                    .because(Reason::TaskKilledDuringLaunch)
-                    .saying("the machine shut down before the task started");
+                    .with_reason(Reason::TaskKilledDuringLaunch)
+                    .with_message("the machine shut down before the task started");
                 self.end(task, dropped);
             }
-            Stage::Asked => {
+            Stage::Requested => {
                 if let Some(Shutdown::Stopping { cancelled }) = &mut self.shutdown
                     && cancelled.insert(task.clone())
                 {
@@ -137,9 +136,9 @@ impl Agent {
                 self.checks.stop(&mut self.io, task);
                 let mark = self
                     .draft(TaskState::Running, Source::Executor)
-                    .because(Reason::AgentRestarted)
-                    .saying("the machine is shutting down");
-                let ticket = self.mint(task, mark);
+                    .with_reason(Reason::AgentRestarted)
+                    .with_message("the machine is shutting down");
+                let ticket = self.report(task, mark);
                 let mut kill = Kill::quiet(self.io.now + self.store[task].grace(None));
                 // A full disk must not prevent the graceful stop.
                 if self.room == Room::Free {
@@ -155,9 +154,9 @@ impl Agent {
     /// The process of an interrupted task has exited, or will not start.
     pub(crate) fn end_interrupted(&mut self, task: &TaskKey, at: Timestamp) {
         let state = lost_state(self.store[task].is_killed());
-        let end = Minted::of(state, Source::Agent, at)
-            .because(Reason::AgentRestarted)
-            .saying("the machine shut down, which stopped the task");
+        let end = Draft::new(state, Source::Agent, at)
+            .with_reason(Reason::AgentRestarted)
+            .with_message("the machine shut down, which stopped the task");
         let policy = self.store.restart_policy(task);
         match policy.map(|it| it.restarts.offline) {
             _ if !self.is_shutting_down() || self.is_standby(task) => self.end_or_hold(task, end),

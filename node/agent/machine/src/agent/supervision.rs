@@ -7,10 +7,10 @@ use shoal_api::check::{CheckKind, Found};
 use shoal_api::{Reason, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
-use crate::checkpoint::{Excess, Record};
+use crate::checkpoint::{Record, Violation};
 use crate::io::Use;
 use crate::limits;
-use crate::tasks::{Saying, Stage};
+use crate::tasks::{Notice, Stage};
 
 impl Agent {
     /// Kills a task at its maximum run time. A job's run gets its grace period. As in Mesos, other tasks get none.
@@ -19,7 +19,7 @@ impl Agent {
             self.record(Record::Overdue { task: task.clone() });
             let is_job = task.framework.as_str() == shoal_api::job::FRAMEWORK_ID;
             let grace = (!is_job).then_some(Duration::ZERO);
-            self.kill(self.store.fence, task, grace, Saying::Nothing);
+            self.kill(self.store.fence, task, grace, Notice::Terminal);
         }
     }
 
@@ -27,8 +27,8 @@ impl Agent {
         if !self.tasks.is_in(task, Stage::Running) {
             return;
         }
-        let (io, standing) = (&mut self.io, &self.store[task]);
-        let Some(verdict) = self.checks.evaluate(io, standing, kind, found, why) else {
+        let (io, stored) = (&mut self.io, &self.store[task]);
+        let Some(verdict) = self.checks.evaluate(io, stored, kind, found, why) else {
             return;
         };
         let reason = match kind {
@@ -36,22 +36,25 @@ impl Agent {
             CheckKind::Health(_) => Reason::HealthCheckStatusUpdated,
         };
         let source = Source::Checked(verdict.findings);
-        let minted = self.draft(TaskState::Running, source);
-        self.mint(task, minted.because(reason).saying(&verdict.message));
+        let draft = self.draft(TaskState::Running, source);
+        self.report(
+            task,
+            draft.with_reason(reason).with_message(&verdict.message),
+        );
         if verdict.is_fatal {
             self.kill_or_hold(task);
         }
     }
 
     /// Kills a task that exceeds its allocation. It gets no grace period, during which the violation would continue.
-    pub(crate) fn exceeded(&mut self, task: &TaskKey, excess: Excess, why: Arc<str>) {
+    pub(crate) fn exceeded(&mut self, task: &TaskKey, excess: Violation, why: Arc<str>) {
         // It may have ended since, or is about to.
         if !self.tasks.is_up(task) {
             return;
         }
         self.record(excess.record(task.clone(), why));
         let grace = Some(Duration::ZERO);
-        self.kill(self.store.fence, task, grace, Saying::Nothing);
+        self.kill(self.store.fence, task, grace, Notice::Terminal);
     }
 
     /// Preempts revocable tasks if a usage sample requires it.
@@ -60,7 +63,7 @@ impl Agent {
             return;
         }
         let (now, config) = (self.io.now, &self.config);
-        let (victims, has_changed) = self.lending.sample(now, config, &self.store, tasks);
+        let (victims, has_changed) = self.revocable.sample(now, config, &self.store, tasks);
         for task in victims {
             // A task that has not started is preempted after a later sample.
             if !self.tasks.is_up(&task) {
@@ -72,10 +75,10 @@ impl Agent {
             let host = self.store[&task].assignment.host();
             let task = host.filter(|_| self.tasks[&task].hosted).unwrap_or(task);
             self.record(Record::Preempted { task: task.clone() });
-            self.kill(self.store.fence, &task, Some(grace), Saying::Nothing);
+            self.kill(self.store.fence, &task, Some(grace), Notice::Terminal);
         }
         if has_changed {
-            self.lending.report(&self.session, &mut self.io);
+            self.revocable.report(&self.session, &mut self.io);
         }
     }
 }

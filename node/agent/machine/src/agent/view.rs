@@ -32,7 +32,7 @@ impl Agent {
             agent: self.id(),
             at_rest: self.paused.iter().filter(is_at_rest).cloned().collect(),
             tasks: self.tasks.views(&self.store),
-            lent: self.lending.lent().clone(),
+            lent: self.revocable.estimate().clone(),
         }
     }
 
@@ -55,8 +55,8 @@ impl Agent {
 
     /// Whether a task has revocable CPUs.
     pub fn borrows_cpus(&self, task: &TaskKey) -> bool {
-        self.store.get(task).is_some_and(|standing| {
-            let resources = &standing.spec().resources;
+        self.store.get(task).is_some_and(|stored| {
+            let resources = &stored.spec().resources;
             resources.named("cpus").any(Resource::is_revocable)
         })
     }
@@ -73,19 +73,19 @@ impl Agent {
 
     /// Whether a session is open.
     pub fn is_connected(&self) -> bool {
-        self.session.open().is_some()
+        self.session.connection().is_some()
     }
 
     /// Every task that is not forgotten, with its latest state and its sandbox, in order of key.
     pub fn tasks(&self) -> impl ExactSizeIterator<Item = (&TaskKey, TaskState, ContainerId)> {
         let all = self.store.tasks.iter();
-        all.map(|(key, standing)| (key, standing.state(), standing.container))
+        all.map(|(key, stored)| (key, stored.state(), stored.container))
     }
 
     /// A task that is not forgotten, and its sandbox.
     pub fn find_task(&self, task: &TaskKey) -> Option<(&Arc<Assignment>, ContainerId)> {
-        let standing = self.store.get(task)?;
-        Some((&standing.assignment, standing.container))
+        let stored = self.store.get(task)?;
+        Some((&stored.assignment, stored.container))
     }
 
     /// The message of a task's latest status update.
@@ -95,9 +95,9 @@ impl Agent {
 
     /// The sandbox of a task that is not forgotten, if it has an image.
     pub fn find_with_image(&self, task: &TaskKey) -> Option<ContainerId> {
-        let standing = self.store.get(task)?;
-        let has_image = standing.spec().image().is_some();
-        has_image.then_some(standing.container)
+        let stored = self.store.get(task)?;
+        let has_image = stored.spec().image().is_some();
+        has_image.then_some(stored.container)
     }
 
     /// The live tasks with a sandbox of their own, in order of key. The third item is as in
@@ -109,7 +109,7 @@ impl Agent {
         let all = all.filter(|(_, task)| !task.is_ended() && !task.is_hosted());
         let all = all.filter(|(key, _)| !self.store.is_pin(key));
         all.map(|(key, task)| {
-            let holds = match self.store.is_stand_in(key) {
+            let holds = match self.store.is_default_executor(key) {
                 true => None,
                 false => self.executors.granted(&self.store, key),
             };

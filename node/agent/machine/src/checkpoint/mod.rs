@@ -5,4 +5,4 @@ mod record;
 mod state;
 
 pub use record::{BootId, Record, RecordError, Ticket};
-pub(crate) use state::{Book, Excess, Standing};
+pub(crate) use state::{StoredState, StoredTask, Violation};

@@ -1,6 +1,6 @@
 //! The state that the checkpoint log describes.
 //!
-//! Recovery and normal operation both go through [`Book::apply`], so the recovered state equals the one before a crash.
+//! Recovery and normal operation both go through [`StoredState::apply`], so they cannot disagree.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -28,13 +28,13 @@ use crate::limits;
 /// - `fence` never falls;
 /// - a task's updates have rising sequences, and none follows a terminal one.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Book {
+pub(crate) struct StoredState {
     pub boot: Option<BootId>,
     pub bound: Option<(ClusterId, AgentId)>,
     pub fence: Fence,
     /// See [`Record::Time`].
     pub time: Option<Timestamp>,
-    pub tasks: BTreeMap<TaskKey, Standing>,
+    pub tasks: BTreeMap<TaskKey, StoredTask>,
     /// The encoded plan of the agent's site.
     pub site_plan: Option<Bytes>,
     /// The newest time of each site job that another member, or an earlier pin, took.
@@ -55,7 +55,7 @@ pub(crate) struct Book {
 
 /// The checkpointed state of a task, from its launch until it is forgotten.
 #[derive(Clone, Debug)]
-pub(crate) struct Standing {
+pub(crate) struct StoredTask {
     pub assignment: Arc<Assignment>,
     pub container: ContainerId,
     /// The shortest grace period of its kills, if there were any.
@@ -65,22 +65,22 @@ pub(crate) struct Standing {
     /// See [`Record::Preempted`].
     pub preempted: bool,
     /// The violation for which it is being killed, with the message.
-    pub exceeded: Option<(Excess, Arc<str>)>,
+    pub exceeded: Option<(Violation, Arc<str>)>,
     /// The latest update that the ledger has.
     pub durable: Option<StatusUpdate>,
     /// Those that it lacks, in order.
     pub pending: VecDeque<StatusUpdate>,
-    /// The newest updates of its executor; at most [`limits::HEARD`].
-    pub heard: Vec<UpdateId>,
+    /// The newest updates of its executor; at most [`limits::DEDUPLICATED_UPDATES`].
+    pub received: Vec<UpdateId>,
     /// What masters launched. `assignment` is the same `Arc`, unless the task is rolled back.
     pub launched: Arc<Assignment>,
     /// The last local restart that it has carried out.
     pub restart: i64,
 }
 
-impl Standing {
-    fn new(assignment: &Arc<Assignment>, container: ContainerId) -> Standing {
-        Standing {
+impl StoredTask {
+    fn new(assignment: &Arc<Assignment>, container: ContainerId) -> StoredTask {
+        StoredTask {
             assignment: Arc::clone(assignment),
             launched: Arc::clone(assignment),
             restart: 0,
@@ -91,7 +91,7 @@ impl Standing {
             exceeded: None,
             durable: None,
             pending: VecDeque::new(),
-            heard: Vec::new(),
+            received: Vec::new(),
         }
     }
 
@@ -101,12 +101,12 @@ impl Standing {
         spec.command.is_none() && spec.host().is_some()
     }
 
-    fn hear(&mut self, update: UpdateId) {
-        if !self.heard.contains(&update) {
-            if self.heard.len() >= limits::HEARD {
-                self.heard.remove(0);
+    fn note_received(&mut self, update: UpdateId) {
+        if !self.received.contains(&update) {
+            if self.received.len() >= limits::DEDUPLICATED_UPDATES {
+                self.received.remove(0);
             }
-            self.heard.push(update);
+            self.received.push(update);
         }
     }
 
@@ -118,7 +118,7 @@ impl Standing {
     pub fn progress(&self) -> Option<Progress> {
         let job = self.assignment.spec.local_job()?;
         let mut updates = self.pending.iter().rev().chain(&self.durable);
-        let told = updates.find_map(|update| match &update.source {
+        let reported = updates.find_map(|update| match &update.source {
             Source::Ran(report) => Some(report.progress),
             Source::Master
             | Source::Agent
@@ -129,7 +129,7 @@ impl Standing {
             | Source::Measured(_)
             | Source::Process(_) => None,
         });
-        Some(told.unwrap_or(job.progress))
+        Some(reported.unwrap_or(job.progress))
     }
 
     pub fn state(&self) -> TaskState {
@@ -156,13 +156,13 @@ impl Standing {
             update.state
         );
         if let Source::Told(_) = update.source {
-            self.hear(update.id);
+            self.note_received(update.id);
         }
-        let most = match self.assignment.spec.local_job() {
+        let limit = match self.assignment.spec.local_job() {
             Some(_) => limits::TOLD_PER_JOB,
             None => limits::UPDATES_PER_TASK,
         };
-        if self.pending.len() >= most {
+        if self.pending.len() >= limit {
             // This spares the head, which may be in flight, and a terminal update, which is always last.
             self.pending.remove(1);
         }
@@ -249,17 +249,18 @@ impl Standing {
     }
 }
 
-impl Book {
-    pub fn replay(records: &[Record]) -> Book {
-        let mut book = Book::default();
+impl StoredState {
+    pub fn replay(records: &[Record]) -> StoredState {
+        let mut state = StoredState::default();
         for record in records {
-            book.apply(record);
+            state.apply(record);
         }
         // An update follows each launch of a process. If a crash lost it, the task was neither started nor reported,
         // and the master repeats the launch.
-        book.tasks
-            .retain(|_, standing| standing.latest().is_some() || standing.is_hosted());
-        book
+        state
+            .tasks
+            .retain(|_, stored| stored.latest().is_some() || stored.is_hosted());
+        state
     }
 
     /// Applies one record. It is idempotent.
@@ -285,8 +286,8 @@ impl Book {
             } => self.add_task(*fence, assignment, *container),
             Record::Killed { fence, task, grace } => {
                 self.raise(*fence);
-                if let Some(standing) = self.tasks.get_mut(task) {
-                    standing.kill = Some(standing.kill.map_or(*grace, |old| old.min(*grace)));
+                if let Some(stored) = self.tasks.get_mut(task) {
+                    stored.kill = Some(stored.kill.map_or(*grace, |old| old.min(*grace)));
                 }
             }
             Record::Updated(update) => {
@@ -301,12 +302,14 @@ impl Book {
             Record::Overdue { task } => self.change(task, |task| task.overdue = true),
             Record::Preempted { task } => self.change(task, |task| task.preempted = true),
             Record::Heard { task, updates } => {
-                self.change(task, |task| updates.iter().for_each(|id| task.hear(*id)));
+                self.change(task, |task| {
+                    updates.iter().for_each(|id| task.note_received(*id))
+                });
             }
             Record::DiskExceeded { task, quota, why } => {
-                self.exceed(task, Excess::Disk(*quota), why);
+                self.exceed(task, Violation::Disk(*quota), why);
             }
-            Record::PortTaken { task, port, why } => self.exceed(task, Excess::Port(*port), why),
+            Record::PortTaken { task, port, why } => self.exceed(task, Violation::Port(*port), why),
             Record::Durable { task, sequence } => {
                 self.change(task, |task| task.made_durable(*sequence));
             }
@@ -320,42 +323,42 @@ impl Book {
                 kill,
                 durable,
             } => {
-                let standing = Standing {
+                let stored = StoredTask {
                     kill: *kill,
                     durable: durable.clone(),
-                    ..Standing::new(assignment, *container)
+                    ..StoredTask::new(assignment, *container)
                 };
-                self.tasks.insert(assignment.key.clone(), standing);
+                self.tasks.insert(assignment.key.clone(), stored);
             }
         }
     }
 
     /// The latest recorded wall-clock time or claimed time of a job.
     pub fn last_time(&self) -> Timestamp {
-        let taken = self.tasks.values().filter_map(|standing| {
-            let run = standing.assignment.spec.local_run();
-            run.map(|run| run.progress).or(standing.progress())?.taken
+        let taken = self.tasks.values().filter_map(|stored| {
+            let run = stored.assignment.spec.local_run();
+            run.map(|run| run.progress).or(stored.progress())?.taken
         });
         taken.chain(self.time).max().unwrap_or_default()
     }
 
     /// An injected bug: loses the progress of local jobs.
     pub fn forget_times(&mut self) {
-        for standing in self.tasks.values_mut() {
-            let known = standing.pending.iter_mut().chain(&mut standing.durable);
+        for stored in self.tasks.values_mut() {
+            let known = stored.pending.iter_mut().chain(&mut stored.durable);
             for update in known.filter(|update| matches!(update.source, Source::Ran(_))) {
                 update.source = Source::Agent;
             }
         }
     }
 
-    fn change(&mut self, task: &TaskKey, change: impl FnOnce(&mut Standing)) {
-        if let Some(standing) = self.tasks.get_mut(task) {
-            change(standing);
+    fn change(&mut self, task: &TaskKey, change: impl FnOnce(&mut StoredTask)) {
+        if let Some(stored) = self.tasks.get_mut(task) {
+            change(stored);
         }
     }
 
-    fn exceed(&mut self, task: &TaskKey, excess: Excess, why: &Arc<str>) {
+    fn exceed(&mut self, task: &TaskKey, excess: Violation, why: &Arc<str>) {
         self.change(task, |task| task.exceeded = Some((excess, Arc::clone(why))));
     }
 
@@ -377,9 +380,9 @@ impl Book {
     fn add_task(&mut self, fence: Fence, assignment: &Arc<Assignment>, container: ContainerId) {
         self.raise(fence);
         let known = self.tasks.get(&assignment.key);
-        if known.is_none_or(|standing| standing.latest().is_none()) {
-            let standing = Standing::new(assignment, container);
-            self.tasks.insert(assignment.key.clone(), standing);
+        if known.is_none_or(|stored| stored.latest().is_none()) {
+            let stored = StoredTask::new(assignment, container);
+            self.tasks.insert(assignment.key.clone(), stored);
         }
     }
 
@@ -411,59 +414,59 @@ impl Book {
     }
 
     /// The records that reproduce this state.
-    pub fn image(&self) -> Vec<Record> {
-        let mut image = Vec::with_capacity(3 + self.tasks.len());
-        image.extend(self.boot.map(Record::Booted));
-        image.extend(
+    pub fn snapshot(&self) -> Vec<Record> {
+        let mut records = Vec::with_capacity(3 + self.tasks.len());
+        records.extend(self.boot.map(Record::Booted));
+        records.extend(
             self.bound
                 .map(|(cluster, agent)| Record::Bound { cluster, agent }),
         );
-        image.push(Record::Fenced(self.fence));
-        image.extend(self.time.map(Record::Time));
+        records.push(Record::Fenced(self.fence));
+        records.extend(self.time.map(Record::Time));
         let (fence, plan) = (self.fence, self.site_plan.clone());
-        image.extend(plan.map(|plan| Record::SitePlan { fence, plan }));
+        records.extend(plan.map(|plan| Record::SitePlan { fence, plan }));
         let marks = self.site_marks.clone().into_iter();
-        image.extend(marks.map(|(job, taken)| Record::SiteMark { job, taken }));
+        records.extend(marks.map(|(job, taken)| Record::SiteMark { job, taken }));
         let leases = self.leases.clone().into_iter();
-        image.extend(leases.map(|(service, state)| Record::Lease { service, state }));
+        records.extend(leases.map(|(service, state)| Record::Lease { service, state }));
         let doubted = self.doubted_marks.clone().into_iter();
-        image.extend(doubted.map(|(job, mark)| Record::DoubtedMark { job, mark }));
-        for standing in self.tasks.values() {
-            image.push(Record::Standing {
-                assignment: Arc::clone(&standing.launched),
-                container: standing.container,
-                kill: standing.kill,
-                durable: standing.durable.clone(),
+        records.extend(doubted.map(|(job, mark)| Record::DoubtedMark { job, mark }));
+        for stored in self.tasks.values() {
+            records.push(Record::Standing {
+                assignment: Arc::clone(&stored.launched),
+                container: stored.container,
+                kill: stored.kill,
+                durable: stored.durable.clone(),
             });
-            let task = standing.assignment.key.clone();
-            if !standing.heard.is_empty() {
-                let (task, updates) = (task.clone(), standing.heard.clone());
-                image.push(Record::Heard { task, updates });
+            let task = stored.assignment.key.clone();
+            if !stored.received.is_empty() {
+                let (task, updates) = (task.clone(), stored.received.clone());
+                records.push(Record::Heard { task, updates });
             }
-            if standing.preempted {
+            if stored.preempted {
                 let task = task.clone();
-                image.push(Record::Preempted { task });
+                records.push(Record::Preempted { task });
             }
-            if let Some((excess, why)) = standing.exceeded.clone() {
-                image.push(excess.record(task.clone(), why));
+            if let Some((excess, why)) = stored.exceeded.clone() {
+                records.push(excess.record(task.clone(), why));
             }
-            image.extend(standing.overdue.then_some(Record::Overdue { task }));
-            image.extend(standing.pending.iter().cloned().map(Record::Updated));
+            records.extend(stored.overdue.then_some(Record::Overdue { task }));
+            records.extend(stored.pending.iter().cloned().map(Record::Updated));
         }
-        image.extend(self.override_records());
+        records.extend(self.override_records());
         let definitions = self.definitions.clone().into_iter();
-        image.extend(definitions.map(|(name, tasks)| Record::Definition(name, tasks)));
-        image.extend(self.generations.clone().map(Record::Generations));
+        records.extend(definitions.map(|(name, tasks)| Record::Definition(name, tasks)));
+        records.extend(self.generations.clone().map(Record::Generations));
         let graph = Some(self.encoded_dependencies()).filter(|it| !it.is_empty());
-        image.extend(graph.map(Record::Dependencies));
-        image
+        records.extend(graph.map(Record::Dependencies));
+        records
     }
 
     /// The resources of the tasks that have not ended, in the form of the agent's configuration.
     pub fn allocated(&self) -> Resources {
         let mut sum = Resources::new();
-        for standing in self.tasks.values().filter(|s| !s.is_ended()) {
-            sum.add(&standing.assignment.spec.resources.taken())
+        for stored in self.tasks.values().filter(|s| !s.is_ended()) {
+            sum.add(&stored.assignment.spec.resources.taken())
                 .expect("launched tasks do not overlap");
         }
         sum
@@ -477,12 +480,12 @@ impl Book {
 
     /// Applies [`Record::Followed`].
     fn set_followed(&mut self, task: &TaskKey, restart: i64, is_rolled_back: bool) {
-        let Some(standing) = self.tasks.get_mut(task) else {
+        let Some(stored) = self.tasks.get_mut(task) else {
             return;
         };
-        let previous = standing.previous().filter(|_| is_rolled_back);
-        standing.assignment = previous.unwrap_or_else(|| Arc::clone(&standing.launched));
-        standing.restart = restart;
+        let previous = stored.previous().filter(|_| is_rolled_back);
+        stored.assignment = previous.unwrap_or_else(|| Arc::clone(&stored.launched));
+        stored.restart = restart;
     }
 
     /// The records of overrides in a snapshot. They follow those of the tasks.
@@ -501,25 +504,25 @@ impl Book {
 
 /// A use of resources beyond a task's allocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Excess {
+pub(crate) enum Violation {
     /// It exceeded this disk quota.
     Disk(Amount),
     /// It listens on this port.
     Port(u16),
 }
 
-impl Excess {
+impl Violation {
     pub fn record(self, task: TaskKey, why: Arc<str>) -> Record {
         match self {
-            Excess::Disk(quota) => Record::DiskExceeded { task, quota, why },
-            Excess::Port(port) => Record::PortTaken { task, port, why },
+            Violation::Disk(quota) => Record::DiskExceeded { task, quota, why },
+            Violation::Port(port) => Record::PortTaken { task, port, why },
         }
     }
 
     pub fn reason(self) -> Reason {
         match self {
-            Excess::Disk(quota) => Reason::ContainerLimitationDisk(quota),
-            Excess::Port(port) => Reason::ContainerLimitationPort(port),
+            Violation::Disk(quota) => Reason::ContainerLimitationDisk(quota),
+            Violation::Port(port) => Reason::ContainerLimitationPort(port),
         }
     }
 }

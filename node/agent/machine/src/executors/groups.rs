@@ -8,7 +8,7 @@ use shoal_api::standing::{RestartPolicy, Restarts};
 use shoal_api::task::Assignment;
 use shoal_api::{LaunchIndex, TaskKey, TaskState};
 
-use crate::checkpoint::Standing;
+use crate::checkpoint::StoredTask;
 use crate::executors::Executors;
 use crate::io::{Io, Timer};
 use crate::limits;
@@ -32,7 +32,7 @@ impl Executors {
     }
 
     /// Whether a live executor has no tasks, and either awaits none or was killed.
-    pub fn is_drained(&self, executor: &Standing) -> bool {
+    pub fn is_drained(&self, executor: &StoredTask) -> bool {
         let own = self.all.get(&executor.assignment.key);
         own.is_some_and(|it| it.tasks.is_empty() && (executor.is_killed() || it.missing.is_empty()))
     }
@@ -56,8 +56,8 @@ impl Executors {
         let Missing { count, broken } = *missing;
         if count == 0 {
             own.missing.remove(&group.first);
-        } else if store.is_stand_in(host) {
-            io.schedule(Timer::Executor(host.clone()), limits::EXECUTOR_THERE);
+        } else if store.is_default_executor(host) {
+            io.schedule(Timer::Executor(host.clone()), limits::EXECUTOR_SUBSCRIBE);
         }
         broken
     }
@@ -115,10 +115,10 @@ impl Executors {
 
     /// The policy of a sidecar that restarts whether or not a master is reachable.
     pub fn sidecar_policy(&self, store: &Store, task: &TaskKey) -> Option<RestartPolicy> {
-        let standing = &store[task];
-        let backoff = standing.spec().supervision().restart_sidecars?;
-        let is_wanted = standing.kill.is_none()
-            && standing.state() == TaskState::Running
+        let stored = &store[task];
+        let backoff = stored.spec().supervision().restart_sidecars?;
+        let is_wanted = stored.kill.is_none()
+            && stored.state() == TaskState::Running
             && self.main_of(store, task).is_some()
             && !store.is_rebooted();
         let restarts = Restarts::default();
@@ -134,11 +134,11 @@ impl Executors {
 
     /// The longest time that a graceful stop of a task takes.
     pub fn stop_time(&self, store: &Store, tasks: &Tasks, task: &TaskKey) -> Duration {
-        let standing = &store[task];
-        let steps = standing.spec().lifecycle();
+        let stored = &store[task];
+        let steps = stored.spec().lifecycle();
         let steps = steps.map(|own| own.shutdown_delay.saturating_add(own.pre_stop_timeout));
         store[task]
-            .grace(standing.kill)
+            .grace(stored.kill)
             .saturating_add(steps.unwrap_or_default())
             .saturating_add(
                 self.stops_after(store, tasks, task)

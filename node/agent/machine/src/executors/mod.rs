@@ -10,7 +10,7 @@ use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::Assignment;
 use shoal_api::{LaunchIndex, Reason, Resources, TaskId, TaskKey, UpdateId};
 
-use crate::checkpoint::{Book, Standing, Ticket};
+use crate::checkpoint::{StoredState, StoredTask, Ticket};
 use crate::executors::groups::Missing;
 use crate::io::{ExecutorEvent, Io, Output, RequestNumber, Timer};
 use crate::limits;
@@ -25,7 +25,7 @@ use crate::tasks::{Stage, Tasks};
 pub(crate) struct Executors {
     all: BTreeMap<TaskKey, Executor>,
     /// In order of ticket.
-    receipts: VecDeque<Receipt>,
+    receipts: VecDeque<Acknowledgement>,
     /// The executors whose update was refused. They resend it only when they resubscribe.
     refused: BTreeSet<TaskKey>,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Executors {
 struct Executor {
     stream: Option<RequestNumber>,
     /// Whether it has subscribed since the agent started.
-    was_here: bool,
+    has_subscribed: bool,
     /// Whether a previous generation of the agent started it.
     inherited: bool,
     /// Its tasks that have not ended, in the order of their launches.
@@ -48,7 +48,7 @@ struct Executor {
 
 /// An acknowledgement that waits for its update to be on disk.
 #[derive(Clone, Debug)]
-struct Receipt {
+struct Acknowledgement {
     ticket: Ticket,
     executor: TaskKey,
     task: TaskId,
@@ -61,11 +61,11 @@ impl Executors {
         !self.receipts.is_empty()
     }
 
-    pub fn recovered(book: &Book) -> Executors {
+    pub fn recovered(state: &StoredState) -> Executors {
         let mut executors = Executors::default();
-        let live = book.tasks.iter().filter(|(_, task)| !task.is_ended());
-        for (key, standing) in live {
-            executors.add(key, &standing.assignment);
+        let live = state.tasks.iter().filter(|(_, task)| !task.is_ended());
+        for (key, stored) in live {
+            executors.add(key, &stored.assignment);
         }
         for executor in executors.all.values_mut() {
             executor.inherited = true;
@@ -108,18 +108,18 @@ impl Executors {
     pub fn remove_task(&mut self, executor: &TaskKey, task: &TaskKey) -> Option<bool> {
         let own = self.all.get_mut(executor)?;
         own.tasks.remove(&task.launch);
-        Some(own.tasks.is_empty() && !own.was_here && !own.inherited)
+        Some(own.tasks.is_empty() && !own.has_subscribed && !own.inherited)
     }
 
     /// Accepts a subscription. If the executor is stopping, answers with SHUTDOWN and returns `false`.
-    pub fn subscribe(&mut self, io: &mut Io, executor: &Standing, stream: RequestNumber) -> bool {
+    pub fn subscribe(&mut self, io: &mut Io, executor: &StoredTask, stream: RequestNumber) -> bool {
         let key = &executor.assignment.key;
         let Some(own) = self.all.get_mut(key).filter(|_| !executor.is_killed()) else {
             io.notify(stream, ExecutorEvent::Shutdown);
             io.emit(Output::HangUp { stream });
             return false;
         };
-        own.was_here = true;
+        own.has_subscribed = true;
         io.timers.stop(&Timer::Executor(key.clone()));
         if let Some(stream) = own.stream.replace(stream) {
             io.emit(Output::HangUp { stream });
@@ -144,7 +144,7 @@ impl Executors {
 
     /// Whether there is room for another unacknowledged update. If not, the executor is later made to resubscribe.
     pub fn admit_update(&mut self, executor: &TaskKey) -> bool {
-        let is_full = self.receipts.len() >= limits::RECEIPTS;
+        let is_full = self.receipts.len() >= limits::PENDING_ACKNOWLEDGEMENTS;
         self.refused.extend(is_full.then(|| executor.clone()));
         !is_full
     }
@@ -153,7 +153,7 @@ impl Executors {
     pub fn add_receipt(&mut self, store: &Store, executor: &TaskKey, update: ExecutorUpdate) {
         let ticket = store.last_ticket();
         debug_assert!(self.receipts.back().is_none_or(|it| it.ticket <= ticket));
-        self.receipts.push_back(Receipt {
+        self.receipts.push_back(Acknowledgement {
             ticket,
             executor: executor.clone(),
             task: update.task,
@@ -179,7 +179,7 @@ impl Executors {
         ResourceLimits::together(std::iter::once(task).chain(hosted).map(spec))
     }
 
-    /// See [`Spawn::holds`].
+    /// See [`crate::Spawn::holds`].
     pub fn granted(&self, store: &Store, task: &TaskKey) -> Option<Resources> {
         if let Some(run) = store[task].spec().local_run() {
             let pin = store.get(&run.pin)?;
@@ -214,7 +214,7 @@ impl Executors {
         for task in own.tasks.values() {
             let runtime = &mut tasks[task];
             if runtime.hosted && runtime.stage == Stage::Recovered {
-                runtime.stage = Stage::Asked;
+                runtime.stage = Stage::Requested;
             }
         }
     }
@@ -232,8 +232,8 @@ impl Executors {
             return;
         }
         let wait = match before {
-            Stage::Recovered => limits::EXECUTOR_BACK,
-            Stage::Writing | Stage::Asked => limits::EXECUTOR_THERE,
+            Stage::Recovered => limits::EXECUTOR_RESUBSCRIBE,
+            Stage::Writing | Stage::Requested => limits::EXECUTOR_SUBSCRIBE,
             Stage::Running | Stage::Down | Stage::Dormant | Stage::Ended => return,
         };
         // More tasks may have arrived while it started.
@@ -256,7 +256,7 @@ impl Executors {
             return;
         };
         let members = self.members(&host, Some(group));
-        let waits = |task: &TaskKey| tasks[task].stage == Stage::Asked;
+        let waits = |task: &TaskKey| tasks[task].stage == Stage::Requested;
         if members.len() == group.tasks as usize && members.iter().all(waits) {
             for task in &members {
                 tasks[task].stage = Stage::Running;
@@ -278,9 +278,12 @@ impl Executors {
         };
         let runtime = &mut tasks[task];
         if let Some(kill) = &mut runtime.kill {
-            kill.asked = true;
+            kill.sent_term = true;
         }
-        let (grace, task) = (tasks[task].kill.and_then(|it| it.given), task.task.clone());
+        let (grace, task) = (
+            tasks[task].kill.and_then(|it| it.requested),
+            task.task.clone(),
+        );
         io.notify(stream, ExecutorEvent::Kill { task, grace });
     }
 
@@ -311,12 +314,12 @@ impl Executors {
     /// Acknowledges the updates that are on disk. Once none is left, disconnects the refused executors so that they
     /// resend.
     pub fn acknowledge(&mut self, store: &Store, io: &mut Io) {
-        let is_written = |it: &Receipt| store.is_written(it.ticket);
+        let is_written = |it: &Acknowledgement| store.is_written(it.ticket);
         while self.receipts.front().is_some_and(is_written)
             && let Some(receipt) = self.receipts.pop_front()
         {
             if let Some(stream) = self.stream_of(&receipt.executor) {
-                let Receipt { task, update, .. } = receipt;
+                let Acknowledgement { task, update, .. } = receipt;
                 io.notify(stream, ExecutorEvent::Acknowledged { task, update });
             }
         }

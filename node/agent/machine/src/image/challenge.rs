@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn registries_are_understood() {
+    fn parses_basic_and_bearer_challenges() {
         let header = "Bearer realm=\"https://a.example/token\",service=\"a b\", scope=\"repository:x:pull,push\"";
         let expected = Challenge::Bearer {
             realm: "https://a.example/token".to_owned(),

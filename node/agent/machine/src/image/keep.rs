@@ -32,8 +32,8 @@ pub fn unneeded(
     kept: &BTreeSet<String>,
     age: Duration,
 ) -> Unneeded {
-    let goes = |image: &&Known| image.idle >= age && !kept.contains(&image.name);
-    let (old, young): (Vec<&Known>, Vec<&Known>) = images.iter().partition(goes);
+    let is_expired = |image: &&Known| image.idle >= age && !kept.contains(&image.name);
+    let (old, young): (Vec<&Known>, Vec<&Known>) = images.iter().partition(is_expired);
     let needed: BTreeSet<&String> = young.iter().flat_map(|image| &image.layers).collect();
     let mut rest = layers;
     rest.retain(|layer| !used.contains(layer) && !needed.contains(layer));
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_layer_goes_with_the_last_that_needs_it() {
+    fn a_layer_is_collected_with_its_last_user() {
         let image = |name: &str, layers: &[&str], days: u64| Known {
             name: name.to_owned(),
             layers: layers.iter().map(ToString::to_string).collect(),

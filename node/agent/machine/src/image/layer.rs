@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whiteouts_are_told_from_files() {
+    fn recognizes_whiteouts() {
         for (name, expected) in [
             (&b"a"[..], Mark::Plain),
             (b".whatever", Mark::Plain),

@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_gets_what_is_for_it() {
+    fn selects_the_manifest_of_the_platform() {
         let list = vec![
             one('a', Some("unknown/unknown"), None),
             one('b', Some("linux/arm/v6"), None),
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_had_is_said() {
+    fn unsupported_manifests_are_rejected() {
         let layer = |kind: &str| Descriptor {
             media_type: Some(kind.to_owned()),
             ..one('a', None, None)

@@ -122,19 +122,19 @@ impl ImageName {
             Some((host, path)) if is_host(host) => (Some(host), path),
             Some(_) | None => (None, rest),
         };
-        if host.is_some_and(|host| !is_good_host(host)) {
+        if host.is_some_and(|host| !is_valid_host(host)) {
             return Err(wrong("the registry must be HOST or HOST:PORT"));
         }
         let (repository, tag) = match path.rsplit_once(':') {
             Some((repository, tag)) => (repository, tag),
             None => (path, "latest"),
         };
-        if !is_good_tag(tag) {
+        if !is_valid_tag(tag) {
             return Err(wrong(
                 "a tag has at most 128 letters, digits, '_', '.' and '-'",
             ));
         }
-        if !repository.split('/').all(is_good_part) {
+        if !repository.split('/').all(is_valid_component) {
             return Err(wrong(
                 "a repository has lower-case letters and digits, separated by '.', '_', '-' or '/'",
             ));
@@ -259,7 +259,7 @@ impl fmt::Display for ImageName {
     }
 }
 
-fn is_good_host(host: &str) -> bool {
+fn is_valid_host(host: &str) -> bool {
     let (name, port) = match host.rsplit_once(':') {
         // The last group of an IPv6 address is not a port.
         Some((name, port)) if !port.ends_with(']') => (name, Some(port)),
@@ -276,14 +276,14 @@ fn is_good_host(host: &str) -> bool {
     (is_name || is_address) && port.is_none_or(|port| port.parse::<u16>().is_ok())
 }
 
-fn is_good_tag(tag: &str) -> bool {
+fn is_valid_tag(tag: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     (1..=TAG_CHARACTERS).contains(&tag.len())
         && !tag.starts_with(['.', '-'])
         && tag.chars().all(plain)
 }
 
-fn is_good_part(part: &str) -> bool {
+fn is_valid_component(part: &str) -> bool {
     let is_word = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     part.starts_with(is_word)
         && part.ends_with(is_word)
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_is_a_name() {
+    fn invalid_names_are_rejected() {
         for text in [
             "",
             "../etc",

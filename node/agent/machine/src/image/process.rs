@@ -46,8 +46,8 @@ impl Process {
         };
         let nothing = || "the image has no default command: specify one".to_owned();
         // An empty name counts as no program.
-        let is_something = words.first().is_some_and(|program| !program.is_empty());
-        match (is_something, rules, self.has_program()) {
+        let has_name = words.first().is_some_and(|program| !program.is_empty());
+        match (has_name, rules, self.has_program()) {
             (true, Rules::Docker, _) | (true, Rules::Mesos, true) => Ok(words),
             (_, _, _) => Err(nothing()),
         }
@@ -112,7 +112,7 @@ mod tests {
 
     /// Source: the table in the documentation of Mesos' isolator `docker/runtime`, rows 1 and 2.
     #[test]
-    fn mesos_has_a_table_for_it() {
+    fn arguments_follow_the_table_of_mesos() {
         for (entrypoint, cmd, arguments, expected) in [
             ("", "", "", "nothing"),
             ("", "c d", "", "c d"),

@@ -27,9 +27,9 @@ impl Reading {
 
 /// Whether the agent has a session. With one, the cluster's time overrides the last known time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Company {
-    Masters,
-    CutOff,
+pub(crate) enum Link {
+    Connected,
+    Disconnected,
 }
 
 /// The machine's wall clock, and samples of other members' clocks.
@@ -50,7 +50,7 @@ pub(crate) struct Clock {
 }
 
 fn is_near(one: Timestamp, other: Timestamp) -> bool {
-    u128::from(one.as_nanos().abs_diff(other.as_nanos())) <= limits::CLOCK_APART.as_nanos()
+    u128::from(one.as_nanos().abs_diff(other.as_nanos())) <= limits::CLOCK_SKEW.as_nanos()
 }
 
 impl Clock {
@@ -103,23 +103,23 @@ impl Clock {
     }
 
     /// Takes a reading of the machine's clock.
-    pub fn read(&mut self, now: Instant, time: Timestamp, company: Company) {
+    pub fn read(&mut self, now: Instant, time: Timestamp, link: Link) {
         self.own = Reading { at: now, time };
-        self.judge(now, company);
+        self.vote(now, link);
     }
 
     /// Takes a sample of another member's clock.
-    pub fn hear(&mut self, now: Instant, node: NodeId, time: Timestamp, company: Company) {
+    pub fn add_sample(&mut self, now: Instant, node: NodeId, time: Timestamp, link: Link) {
         self.witnesses.retain(|(other, _)| *other != node);
         if self.witnesses.len() >= limits::WITNESSES {
             self.witnesses.pop_front();
         }
         self.witnesses.push_back((node, Reading { at: now, time }));
-        self.judge(now, company);
+        self.vote(now, link);
     }
 
     /// Raises the lower bound to the time that jobs are using, once witnesses have had time to contradict it.
-    pub fn rely(&mut self, now: Instant) {
+    pub fn raise_floor(&mut self, now: Instant) {
         if now.since(self.began) >= limits::WITNESS_WAIT {
             let time = self.best(now).max(self.floor.by(now));
             self.floor = Reading { at: now, time };
@@ -127,46 +127,46 @@ impl Clock {
     }
 
     /// A session counts only after a clock sample has had time to arrive.
-    fn settled(&mut self, now: Instant, company: Company) -> Company {
-        self.joined = (company == Company::Masters).then(|| self.joined.unwrap_or(now));
+    fn stable_link(&mut self, now: Instant, link: Link) -> Link {
+        self.joined = (link == Link::Connected).then(|| self.joined.unwrap_or(now));
         match self.joined {
-            Some(joined) if now.since(joined) >= limits::WITNESS_WAIT => Company::Masters,
-            Some(_) | None => Company::CutOff,
+            Some(joined) if now.since(joined) >= limits::WITNESS_WAIT => Link::Connected,
+            Some(_) | None => Link::Disconnected,
         }
     }
 
-    fn judge(&mut self, now: Instant, company: Company) {
-        let company = self.settled(now, company);
+    fn vote(&mut self, now: Instant, link: Link) {
+        let link = self.stable_link(now, link);
         self.witnesses
             .retain(|(_, reading)| now.since(reading.at) <= limits::WITNESS_AGE);
         let (own, floor) = (self.own(now), self.floor.by(now));
         let is_possible =
-            |time: &Timestamp| company == Company::Masters || *time + limits::CLOCK_APART >= floor;
+            |time: &Timestamp| link == Link::Connected || *time + limits::CLOCK_SKEW >= floor;
         let others = self.witnesses.iter().map(|(_, reading)| reading.by(now));
-        let remembered = self.witnessed.filter(|_| company == Company::CutOff);
+        let remembered = self.witnessed.filter(|_| link == Link::Disconnected);
         let others = others
             .filter(is_possible)
             .chain(remembered.map(|known| known.by(now)));
         let all = std::iter::once(own)
             .filter(is_possible)
             .chain(others.clone());
-        let side = |one: &Timestamp| all.clone().filter(|other| is_near(*one, *other)).count();
+        let votes = |one: &Timestamp| all.clone().filter(|other| is_near(*one, *other)).count();
         // The earliest time wins a tie, because a claimed time never repeats. With a session, the agent's own clock
         // loses it.
-        let yields = |one: &Timestamp| company == Company::Masters && *one == own;
+        let yields = |one: &Timestamp| link == Link::Connected && *one == own;
         let winner = all
             .clone()
-            .max_by_key(|one| (side(one), !yields(one), Reverse(*one)));
+            .max_by_key(|one| (votes(one), !yields(one), Reverse(*one)));
         let is_witnessed = others.clone().next().is_some();
         self.is_trusted = winner.is_some_and(|winner| is_near(winner, own));
         if let Some(time) = winner.filter(|_| is_witnessed) {
-            let is_confirmed = side(&time) > 1 || company == Company::Masters;
+            let is_confirmed = votes(&time) > 1 || link == Link::Connected;
             let reading = Reading { at: now, time };
             if is_confirmed {
                 self.floor = reading;
             }
             self.witnessed = (is_confirmed || !self.is_trusted).then_some(reading);
-        } else if company == Company::Masters {
+        } else if link == Link::Connected {
             // It is the only node: its master has the same clock.
             (self.floor, self.witnessed, self.is_trusted) = (self.own, None, true);
         }
@@ -187,7 +187,7 @@ impl Clock {
 
 #[cfg(test)]
 mod tests {
-    use super::Company::{CutOff, Masters};
+    use super::Link::{Connected, Disconnected};
     use super::*;
 
     const KNOWN: i64 = 1_000_000;
@@ -197,51 +197,51 @@ mod tests {
     }
 
     /// Returns the trust and the best estimate after these readings.
-    fn judged(own: i64, others: &[i64], company: Company) -> (bool, Timestamp) {
+    fn estimate(own: i64, others: &[i64], link: Link) -> (bool, Timestamp) {
         let now = Instant::ZERO + limits::WITNESS_WAIT;
         let mut clock = Clock::new(now, time(KNOWN));
         clock.joined = Some(Instant::ZERO);
-        clock.read(now, time(own), company);
+        clock.read(now, time(own), link);
         for (node, other) in (1..).zip(others) {
-            clock.hear(now, NodeId(node), time(*other), company);
+            clock.add_sample(now, NodeId(node), time(*other), link);
         }
         (clock.is_trusted(), clock.best(now))
     }
 
     #[test]
-    fn a_clock_is_believed_unless_something_speaks_against_it() {
+    fn a_clock_is_trusted_unless_contradicted() {
         let (later, far) = (KNOWN + 500, KNOWN + 9_000_000);
-        for (own, others, company, trusted, best) in [
-            (later, &[][..], CutOff, true, later),
-            (0, &[], CutOff, false, KNOWN),
+        for (own, others, link, trusted, best) in [
+            (later, &[][..], Disconnected, true, later),
+            (0, &[], Disconnected, false, KNOWN),
             // A whole site started in the past, or all but one.
-            (0, &[0, 0], CutOff, false, KNOWN),
-            (0, &[0, 0, later], CutOff, false, later),
-            (later, &[0, 0], CutOff, true, later),
-            (far, &[later], CutOff, false, later),
+            (0, &[0, 0], Disconnected, false, KNOWN),
+            (0, &[0, 0, later], Disconnected, false, later),
+            (later, &[0, 0], Disconnected, true, later),
+            (far, &[later], Disconnected, false, later),
             // One witness is not enough to claim times that may be in the future.
-            (later, &[far], CutOff, true, later),
-            (later, &[far, later, later], CutOff, true, later),
-            (later, &[far, far], CutOff, false, far),
-            (later, &[far], Masters, false, far),
-            (later, &[later + 9, far], CutOff, true, later),
+            (later, &[far], Disconnected, true, later),
+            (later, &[far, later, later], Disconnected, true, later),
+            (later, &[far, far], Disconnected, false, far),
+            (later, &[far], Connected, false, far),
+            (later, &[later + 9, far], Disconnected, true, later),
             // The recorded time was wrong.
-            (7, &[8], Masters, true, 7),
-            (7, &[], Masters, true, 7),
-            (later, &[7, 7], Masters, false, 7),
+            (7, &[8], Connected, true, 7),
+            (7, &[], Connected, true, 7),
+            (later, &[7, 7], Connected, false, 7),
         ] {
-            let found = judged(own, others, company);
+            let found = estimate(own, others, link);
             assert_eq!(found, (trusted, time(best)), "{own} beside {others:?}");
         }
     }
 
     #[test]
-    fn a_clock_that_jobs_went_by_does_not_go_back() {
+    fn the_time_that_jobs_used_is_a_lower_bound() {
         let now = Instant::ZERO + limits::WITNESS_WAIT;
         let mut clock = Clock::new(Instant::ZERO, time(KNOWN));
-        clock.read(now, time(KNOWN + 9_000), CutOff);
-        clock.rely(now);
-        clock.read(now, time(KNOWN + 5_000), CutOff);
+        clock.read(now, time(KNOWN + 9_000), Disconnected);
+        clock.raise_floor(now);
+        clock.read(now, time(KNOWN + 5_000), Disconnected);
         assert_eq!(
             (clock.is_trusted(), clock.best(now)),
             (false, time(KNOWN + 9_000))
@@ -249,15 +249,15 @@ mod tests {
     }
 
     #[test]
-    fn what_was_witnessed_counts_when_nobody_is_left() {
+    fn the_agreed_time_outlasts_its_witnesses() {
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let mut clock = Clock::new(at(0), time(KNOWN));
-        clock.read(at(0), time(KNOWN), Masters);
-        clock.hear(at(0), NodeId(1), time(KNOWN), Masters);
+        clock.read(at(0), time(KNOWN), Connected);
+        clock.add_sample(at(0), NodeId(1), time(KNOWN), Connected);
         // The only neighbour's clock leaps, later its own.
-        clock.hear(at(100), NodeId(2), time(KNOWN * 9), CutOff);
+        clock.add_sample(at(100), NodeId(2), time(KNOWN * 9), Disconnected);
         assert!(clock.is_trusted());
-        clock.read(at(200), time(KNOWN * 5), CutOff);
+        clock.read(at(200), time(KNOWN * 5), Disconnected);
         assert_eq!(
             (clock.is_trusted(), clock.best(at(200))),
             (false, time(KNOWN + 200))
@@ -267,9 +267,9 @@ mod tests {
             time(KNOWN + 199)
         );
         // A session opens before its master's clock sample arrives.
-        clock.read(at(250), time(KNOWN * 5), Masters);
+        clock.read(at(250), time(KNOWN * 5), Connected);
         assert!(!clock.is_trusted());
-        clock.read(at(300), time(KNOWN + 301), CutOff);
+        clock.read(at(300), time(KNOWN + 301), Disconnected);
         assert!(clock.is_trusted());
     }
 }

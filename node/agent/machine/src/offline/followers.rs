@@ -10,7 +10,7 @@ use shoal_api::{Instant, TaskKey, TaskSpec};
 use shoal_site::Site;
 use shoal_site::overrides::Followed;
 
-use crate::checkpoint::{Book, Ticket};
+use crate::checkpoint::{StoredState, Ticket};
 use crate::limits;
 use crate::store::Store;
 use crate::tasks::{Stage, Tasks};
@@ -29,7 +29,7 @@ struct Follower {
     phase: Phase,
     /// The end of the backoff that masters have delegated.
     not_before: Instant,
-    /// Its last [`Record::Followed`].
+    /// Its last [`crate::Record::Followed`].
     recorded: Ticket,
     /// When to prefetch the previous release. `None` during an attempt and after a success.
     prefetch_at: Option<Instant>,
@@ -71,8 +71,8 @@ impl Follower {
 }
 
 impl Followers {
-    pub fn recovered(book: &Book) -> Followers {
-        let all = book.tasks.iter();
+    pub fn recovered(state: &StoredState) -> Followers {
+        let all = state.tasks.iter();
         let all = all.filter_map(|(key, it)| Some((key.clone(), Follower::of(&it.launched.spec)?)));
         Followers { all: all.collect() }
     }
@@ -107,12 +107,12 @@ impl Followers {
 
     /// How far a task has followed, without the facts about its pod.
     pub fn progress(&self, store: &Store, task: &TaskKey) -> Option<Followed> {
-        let (fallback, standing) = (&self.all.get(task)?.fallback, &store[task]);
+        let (fallback, stored) = (&self.all.get(task)?.fallback, &store[task]);
         let at_launch = fallback.known.as_ref().map_or(0, |it| it.restart);
         Some(Followed {
             release: fallback.release,
-            restart: standing.restart.max(at_launch),
-            is_rolled_back: !Arc::ptr_eq(&standing.assignment, &standing.launched),
+            restart: stored.restart.max(at_launch),
+            is_rolled_back: !Arc::ptr_eq(&stored.assignment, &stored.launched),
             has_previous: !fallback.previous.is_empty(),
             ..Followed::default()
         })

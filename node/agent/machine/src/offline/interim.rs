@@ -12,7 +12,7 @@ use shoal_api::{Fence, InstanceId, Instant, NodeId, TaskKey, TaskState};
 use shoal_site::Site;
 use shoal_site::volumes::Access;
 
-use crate::checkpoint::{Book, Standing};
+use crate::checkpoint::{StoredState, StoredTask};
 use crate::config::Config;
 use crate::limits;
 use crate::offline::volumes::copies;
@@ -34,8 +34,8 @@ pub(crate) struct Interim {
 }
 
 impl Interim {
-    pub fn recovered(now: Instant, book: &Book) -> Interim {
-        let tasks = book.tasks.keys().filter(|it| it.is_interim());
+    pub fn recovered(now: Instant, state: &StoredState) -> Interim {
+        let tasks = state.tasks.keys().filter(|it| it.is_interim());
         Interim {
             tasks: tasks.cloned().collect(),
             deferred: Vec::new(),
@@ -212,7 +212,7 @@ pub(crate) fn copies_in(definition: &Definition) -> BTreeSet<(&str, u64)> {
 }
 
 /// Whether a task ended by itself in a way after which its service may want no successor.
-fn has_concluded(task: &Standing) -> bool {
+fn has_concluded(task: &StoredTask) -> bool {
     let rules = task.spec().restart_policy().map(|it| it.restarts);
     let is_done = |finished| finished == Finished::Done && task.state() == TaskState::Finished;
     task.is_ended()

@@ -7,7 +7,7 @@ use shoal_api::local::{LocalRun, Progress};
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{Dice, LaunchIndex, Resources, TaskKey, TaskSpec, Timestamp};
 
-use crate::checkpoint::{Book, Standing};
+use crate::checkpoint::{StoredState, StoredTask};
 use crate::store::Store;
 
 /// Marks the launch numbers that the agent generates. The ledger's never reach this bit.
@@ -18,22 +18,22 @@ const OWN_LAUNCH: u64 = 1 << 63;
 /// # Invariants
 /// - A job has at most one run, which stays in the store until it is reported.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pins {
+pub(crate) struct LocalJobs {
     /// The run of each pin that has one.
     runs: BTreeMap<TaskKey, TaskKey>,
     /// The pins that an untrusted clock has paused, until the times that they missed are claimed.
-    held: BTreeSet<TaskKey>,
+    paused: BTreeSet<TaskKey>,
 }
 
-impl Pins {
-    pub fn recovered(book: &Book) -> Pins {
-        let runs = book.tasks.iter().filter_map(|(key, standing)| {
-            let run = standing.spec().local_run()?;
+impl LocalJobs {
+    pub fn recovered(state: &StoredState) -> LocalJobs {
+        let runs = state.tasks.iter().filter_map(|(key, stored)| {
+            let run = stored.spec().local_run()?;
             Some((run.pin.clone(), key.clone()))
         });
-        Pins {
+        LocalJobs {
             runs: runs.collect(),
-            ..Pins::default()
+            ..LocalJobs::default()
         }
     }
 
@@ -52,35 +52,35 @@ impl Pins {
 
     /// Notes that a job waits for a trusted clock.
     pub fn pause(&mut self, pin: &TaskKey) {
-        self.held.insert(pin.clone());
+        self.paused.insert(pin.clone());
     }
 
     /// Returns whether the job was paused.
     pub fn resume(&mut self, pin: &TaskKey) -> bool {
-        self.held.remove(pin)
+        self.paused.remove(pin)
     }
 
     /// A job's progress in its newest record.
     pub fn stored_progress(&self, store: &Store, pin: &TaskKey) -> Progress {
-        let told = store[pin].progress().unwrap_or_default();
+        let reported = store[pin].progress().unwrap_or_default();
         let run = self.run_of(pin);
         let run = run.and_then(|run| store[run].spec().local_run());
         match run {
             // Times that were skipped during a run are later than that run's.
-            Some(run) if run.progress.taken >= told.taken => run.progress,
-            Some(_) | None => told,
+            Some(run) if run.progress.taken >= reported.taken => run.progress,
+            Some(_) | None => reported,
         }
     }
 }
 
 /// A run's assignment: the pin's, with its own id and without resources, which the pin holds.
 pub(crate) fn assign_run(
-    pin: &Standing,
+    pin: &StoredTask,
     (due, attempt): (Timestamp, u32),
     progress: Progress,
-    dice: &mut Dice,
+    rng: &mut Dice,
 ) -> Assignment {
-    let launch = LaunchIndex(OWN_LAUNCH | (dice.next_u64() >> 1));
+    let launch = LaunchIndex(OWN_LAUNCH | (rng.next_u64() >> 1));
     let (of, pin) = (&pin.assignment, &pin.assignment.key);
     let job = of.spec.local_job().expect("the task is a pin");
     let id = job.pin.task_id(&job.name, due, attempt);
@@ -96,7 +96,6 @@ pub(crate) fn assign_run(
     ]);
     spec.id = id.clone();
     spec.resources = Resources::new();
-
     spec.demands
         .retain(|demand| !matches!(demand, Demand::Pin(_)));
     spec.demands.push(Demand::Run(Arc::new(LocalRun {

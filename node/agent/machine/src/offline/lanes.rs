@@ -8,7 +8,7 @@ use shoal_api::{Dice, Instant, Plants, Reason, TaskKey, TaskState};
 use shoal_lanes::message::{Fate, Outcome};
 use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
 
-use crate::checkpoint::{Book, Standing};
+use crate::checkpoint::{StoredState, StoredTask};
 use crate::io::{Io, Output, Timer};
 use crate::store::Store;
 
@@ -24,13 +24,13 @@ pub(crate) struct Lanes {
 
 impl Lanes {
     /// Recovers the lane tasks. Pins follow when the keeper has reported.
-    pub fn recovered(now: Instant, book: &Book, dice: Dice, plants: Plants) -> Lanes {
-        let mut worker = Worker::new(now, dice, plants);
-        for (task, standing) in book.tasks.iter().filter(|(task, _)| is_lane_task(task)) {
-            worker.adopt(&standing.assignment);
-            match outcome(standing) {
+    pub fn recovered(now: Instant, state: &StoredState, rng: Dice, plants: Plants) -> Lanes {
+        let mut worker = Worker::new(now, rng, plants);
+        for (task, stored) in state.tasks.iter().filter(|(task, _)| is_lane_task(task)) {
+            worker.adopt(&stored.assignment);
+            match outcome(stored) {
                 Some(outcome) => worker.ended(now, task, outcome),
-                None if standing.state() == TaskState::Running => worker.started(task),
+                None if stored.state() == TaskState::Running => worker.started(task),
                 None => {}
             }
         }
@@ -47,12 +47,12 @@ impl Lanes {
 
     /// Serves a pin that is on disk, or retires it if it has been killed.
     pub fn sync_pin(&mut self, store: &Store, pin: &TaskKey) {
-        let standing = &store[pin];
-        if standing.is_ended() {
+        let stored = &store[pin];
+        if stored.is_ended() {
             return;
         }
-        self.worker.add_pin(Arc::clone(&standing.assignment));
-        if standing.kill.is_some() {
+        self.worker.add_pin(Arc::clone(&stored.assignment));
+        if stored.kill.is_some() {
             self.worker.retire_pin(pin);
         }
     }
@@ -67,10 +67,10 @@ impl Lanes {
     }
 
     /// Reports a task's state to the worker. `is_written` says whether it is on disk. Returns whether to forget the task.
-    pub fn observe(&mut self, now: Instant, standing: &Standing, is_written: bool) -> bool {
-        let task = &standing.assignment.key;
-        let Some(outcome) = outcome(standing) else {
-            if standing.state() == TaskState::Running {
+    pub fn observe(&mut self, now: Instant, stored: &StoredTask, is_written: bool) -> bool {
+        let task = &stored.assignment.key;
+        let Some(outcome) = outcome(stored) else {
+            if stored.state() == TaskState::Running {
                 self.worker.started(task);
             }
             return false;
@@ -100,8 +100,8 @@ impl Lanes {
 }
 
 /// The result of a lane task that has ended.
-fn outcome(standing: &Standing) -> Option<Outcome> {
-    let end = standing.latest().filter(|end| end.state.is_terminal())?;
+fn outcome(stored: &StoredTask) -> Option<Outcome> {
+    let end = stored.latest().filter(|end| end.state.is_terminal())?;
     let is_out_of_memory = matches!(end.reason, Some(Reason::ContainerLimitationMemory(_)));
     let exit = end.exit.or(is_out_of_memory.then_some(Exit::Signal(9)));
     let never_ran = [
@@ -114,8 +114,8 @@ fn outcome(standing: &Standing) -> Option<Outcome> {
         None if end.reason.is_some_and(|why| never_ran.contains(&why)) => Fate::NotStarted,
         None => Fate::Unknown,
     };
-    let message = match standing.spec().completion_time() {
-        Some(timeout) if standing.overdue => format!("the task timed out after {timeout:?}"),
+    let message = match stored.spec().completion_time() {
+        Some(timeout) if stored.overdue => format!("the task timed out after {timeout:?}"),
         Some(_) | None if exit.is_none() || end.reason.is_some() => end.message.to_string(),
         Some(_) | None if end.state == TaskState::Killed => "the task was killed".to_owned(),
         Some(_) | None => String::new(),
@@ -126,7 +126,7 @@ fn outcome(standing: &Standing) -> Option<Outcome> {
         Some(Exit::Signal(signal)) => outcome.signal = Some(signal.into()),
         None => return Some(outcome),
     }
-    if let Some(start) = standing.started() {
+    if let Some(start) = stored.started() {
         let nanos = (end.timestamp.as_nanos()).saturating_sub(start.as_nanos());
         outcome.duration_us = u64::try_from(nanos / 1_000).unwrap_or(0);
     }

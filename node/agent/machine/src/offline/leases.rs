@@ -10,10 +10,10 @@ use shoal_site::lease::{self, Leases, Wait, Want};
 use shoal_site::limits::{LEASE_ANSWER, LEASE_GRACE, LEASE_MEMBERS};
 use shoal_site::{MemberState, Plan, ProcessView, Site, State};
 
-use crate::checkpoint::{Book, Record, Standing, Ticket};
+use crate::checkpoint::{Record, StoredState, StoredTask, Ticket};
 use crate::config::Config;
 use crate::io::{Io, Output, Spawn, Start, Timer};
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::store::Store;
 use crate::tasks::{Stage, Tasks};
 
@@ -44,10 +44,10 @@ struct Waiting {
 }
 
 impl Exclusive {
-    pub fn recovered(now: Instant, config: &Config, book: &Book) -> Exclusive {
+    pub fn recovered(now: Instant, config: &Config, state: &StoredState) -> Exclusive {
         let own = config.for_site();
         Exclusive {
-            leases: Leases::new(now, own, book.site_plan.as_ref().map(|_| &book.leases)),
+            leases: Leases::new(now, own, state.site_plan.as_ref().map(|_| &state.leases)),
             reported: None,
             waiting: BTreeMap::new(),
             deadlines: BTreeMap::new(),
@@ -57,7 +57,7 @@ impl Exclusive {
     }
 
     /// The plan also binds the tasks of versions without `exclusive`.
-    pub fn covers(&self, store: &Store, site: &Site, task: &TaskKey) -> bool {
+    pub fn needs_lease(&self, store: &Store, site: &Site, task: &TaskKey) -> bool {
         let (spec, plan) = (store[task].spec(), site.plan());
         spec.site_task().is_some_and(|own| {
             spec.supervision().is_exclusive
@@ -66,9 +66,9 @@ impl Exclusive {
         })
     }
 
-    /// Whether a task is in [`Stage::Asked`] although the keeper has not been asked.
+    /// Whether a task is in [`Stage::Requested`] although the keeper has not been asked.
     pub fn is_waiting(&self, tasks: &Tasks, task: &TaskKey) -> bool {
-        self.waiting.contains_key(task) && tasks[task].stage == Stage::Asked
+        self.waiting.contains_key(task) && tasks[task].stage == Stage::Requested
     }
 
     /// Why a task waits for its lease. `None` if it does not.
@@ -77,13 +77,13 @@ impl Exclusive {
     }
 
     /// Turns the end of a process whose lease had expired into a failure that says so.
-    pub fn explain_exit(&mut self, io: &mut Io, task: &TaskKey, end: Minted) -> Minted {
+    pub fn explain_exit(&mut self, io: &mut Io, task: &TaskKey, end: Draft) -> Draft {
         let deadline = self.deadlines.remove(task);
         if deadline.is_none_or(|it| io.now + LEASE_GRACE < it) || end.state() != TaskState::Failed {
             return end;
         }
         io.counters.leases_expired += 1;
-        end.saying(
+        end.with_message(
             "the exclusive lease expired, because the agent did not reach a majority of its site",
         )
     }
@@ -170,9 +170,10 @@ impl Exclusive {
 
     /// Drops the waits and deadlines of tasks that have left the stage for them.
     pub fn prune(&mut self, tasks: &Tasks) {
-        self.waiting.retain(|it, _| tasks.is_in(it, Stage::Asked));
+        self.waiting
+            .retain(|it, _| tasks.is_in(it, Stage::Requested));
         self.deadlines
-            .retain(|it, _| tasks.is_in(it, Stage::Asked) || tasks.is_in(it, Stage::Running));
+            .retain(|it, _| tasks.is_in(it, Stage::Requested) || tasks.is_in(it, Stage::Running));
     }
 
     /// Whether the lease machine has been given a plan.
@@ -258,8 +259,8 @@ fn describe(wait: &Wait, plan: &Plan) -> Option<String> {
 }
 
 /// The processes of a task's service on members that are up, except those that keep failing.
-fn sound_processes<'a>(site: &'a Site, standing: &Standing) -> Vec<&'a ProcessView> {
-    let own = standing.spec().site_task();
+fn sound_processes<'a>(site: &'a Site, stored: &StoredTask) -> Vec<&'a ProcessView> {
+    let own = stored.spec().site_task();
     let Some((own, view)) = own.zip(site.view()) else {
         return Vec::new();
     };
@@ -274,7 +275,7 @@ fn sound_processes<'a>(site: &'a Site, standing: &Standing) -> Vec<&'a ProcessVi
 }
 
 /// Whether a pod's main process keeps failing while a sound one waits for the lease.
-pub(crate) fn is_failing(site: &Site, main: &Standing) -> bool {
+pub(crate) fn is_failing(site: &Site, main: &StoredTask) -> bool {
     let (sound, id) = (sound_processes(site, main), &main.assignment.key.task);
     sound.iter().all(|it| it.task != id.as_str())
         && sound.iter().any(|it| !it.lease_wait.is_empty())

@@ -42,7 +42,7 @@ impl Commands {
 
 /// Sends the overrides that the last plan lacks. Plans thus serve as acknowledgements, and restored masters catch up.
 pub(crate) fn report_overrides(session: &Session, site: &Site, io: &mut Io) {
-    let Some((connection, plan)) = session.open().zip(site.plan().cloned()) else {
+    let Some((connection, plan)) = session.connection().zip(site.plan().cloned()) else {
         return;
     };
     for service in plan.services.iter().filter(|it| it.release != 0) {

@@ -10,7 +10,7 @@ use shoal_feed::{Table, Update, Version};
 use shoal_site::Plan;
 use shoal_site::plan::FEED_LEVEL;
 
-use crate::checkpoint::Book;
+use crate::checkpoint::StoredState;
 use crate::config::Config;
 use crate::io::{ConnectionId, Io};
 
@@ -30,8 +30,8 @@ impl PlanFeed {
         self.stored.is_some()
     }
 
-    pub fn recovered(book: &Book) -> PlanFeed {
-        let plan = book.site_plan.as_deref().and_then(Plan::parse);
+    pub fn recovered(state: &StoredState) -> PlanFeed {
+        let plan = state.site_plan.as_deref().and_then(Plan::parse);
         PlanFeed {
             table: Table::of(&Plan {
                 index: 0,
@@ -84,10 +84,10 @@ pub(crate) fn own_plan(config: &Config, bytes: &[u8]) -> Option<Arc<Plan>> {
 
 /// The plan on disk. A task starts after the plan with its names, and a plan with new names is always stored. This one
 /// therefore admits every task that has run, even if it lists a predecessor.
-pub(crate) fn stored_plan(config: &Config, book: &Book) -> Option<Arc<Plan>> {
-    let mut plan = own_plan(config, book.site_plan.as_deref()?)?;
+pub(crate) fn stored_plan(config: &Config, state: &StoredState) -> Option<Arc<Plan>> {
+    let mut plan = own_plan(config, state.site_plan.as_deref()?)?;
     if let Some(table) = &mut Arc::make_mut(&mut plan).network {
-        let started = book.tasks.iter().filter(|(key, task)| {
+        let started = state.tasks.iter().filter(|(key, task)| {
             let spec = task.spec();
             task.state() == TaskState::Running
                 && !key.is_interim()

@@ -11,7 +11,7 @@ use crate::checkpoint::Record;
 use crate::io::Io;
 use crate::limits::{JOB_LISTEN, JOB_MARK_AHEAD, JOB_STALL};
 use crate::offline::clock::Clock;
-use crate::offline::jobs::Pins;
+use crate::offline::jobs::LocalJobs;
 use crate::offline::turn::{Grant, Holders, Timetable, Turn};
 use crate::store::Store;
 
@@ -62,14 +62,13 @@ impl SiteJobs {
             listens_until: clock.began() + JOB_LISTEN,
             announces_until: now,
         });
-
         if holding.wake + JOB_STALL < now {
             holding.listens_until = now + JOB_LISTEN;
         }
         let mut holders = holders(site, times.job.name.as_str()).unwrap_or_default();
         holders.is_informed &= holders.count == 1 || holding.listens_until <= now;
         let before = holding.turn.mark(stored);
-        let grant = (holding.turn).look(times, stored, holders, clock.best(now));
+        let grant = (holding.turn).evaluate(times, stored, holders, clock.best(now));
         if holding.turn.mark(stored) != before {
             holding.announces_until = now + JOB_LISTEN;
         }
@@ -78,15 +77,15 @@ impl SiteJobs {
     }
 
     /// How far this agent is with a job, including the times that other holders took.
-    pub fn progress(&self, store: &Store, pins: &Pins, pin: &TaskKey) -> Progress {
-        let (stored, holding) = (pins.stored_progress(store, pin), self.holdings.get(pin));
+    pub fn progress(&self, store: &Store, jobs: &LocalJobs, pin: &TaskKey) -> Progress {
+        let (stored, holding) = (jobs.stored_progress(store, pin), self.holdings.get(pin));
         holding.map_or(stored, |holding| holding.turn.progress(stored))
     }
 
     /// The newest time of a job that this agent reports to its site as taken.
-    pub fn mark(&self, store: &Store, pins: &Pins, pin: &TaskKey) -> Option<Mark> {
+    pub fn mark(&self, store: &Store, jobs: &LocalJobs, pin: &TaskKey) -> Option<Mark> {
         let job = store[pin].spec().local_job()?.name.to_string();
-        let (stored, holding) = (pins.stored_progress(store, pin), self.holdings.get(pin));
+        let (stored, holding) = (jobs.stored_progress(store, pin), self.holdings.get(pin));
         let taken = holding.map_or(stored.taken, |it| it.turn.mark(stored))?;
         let taken = taken.as_nanos();
         Some(Mark { job, taken })

@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::Instant;
 use shoal_api::dependencies::Dependencies;
 
-use crate::checkpoint::Standing;
+use crate::checkpoint::StoredTask;
 use crate::limits::{MACHINE_SHUTDOWN, SHUTDOWN_HEAD_START, SHUTDOWN_SLACK};
 
 /// The services that wait for their dependents. Each wait has a deadline, so even a cycle ends.
@@ -54,7 +54,7 @@ impl StopOrder {
     }
 
     /// Whether a task keeps running because the dependents of its service have not stopped.
-    pub fn is_waiting(&self, task: &Standing) -> bool {
+    pub fn is_waiting(&self, task: &StoredTask) -> bool {
         (task.service_name()).is_some_and(|it| self.waiting.contains_key(&it))
     }
 

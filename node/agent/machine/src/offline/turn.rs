@@ -13,7 +13,7 @@ use shoal_api::Timestamp;
 use shoal_api::local::{Calendar, Coming, LocalJob, Progress, Times};
 use shoal_site::limits::JOB_STAGGER;
 
-use crate::limits::{CLOCK_LOOK, JOB_POLL, JOB_WINDOW};
+use crate::limits::{CLOCK_POLL, JOB_POLL, JOB_WINDOW};
 
 const _: () = assert!(2 * JOB_WINDOW.as_millis() <= JOB_STAGGER.as_millis());
 
@@ -34,7 +34,7 @@ pub(crate) struct Holders {
     pub is_followed: bool,
 }
 
-/// The outcome of [`Turn::look`].
+/// The outcome of [`Turn::evaluate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Grant {
     /// The moment for which to ask the calendar. Every untaken time up to it belongs to this holder.
@@ -70,7 +70,7 @@ impl Turn {
     }
 
     /// Passes over what others took, and claims what is due in this holder's window.
-    pub fn look(
+    pub fn evaluate(
         &mut self,
         times: Timetable<'_>,
         stored: Progress,
@@ -107,7 +107,7 @@ impl Turn {
             horizon: unowned.map_or(delayed, |at| {
                 delayed.min(earlier(at, Duration::from_nanos(1)))
             }),
-            wake: wakes.fold(now + CLOCK_LOOK, Timestamp::min),
+            wake: wakes.fold(now + CLOCK_POLL, Timestamp::min),
         }
     }
 
@@ -304,7 +304,7 @@ mod tests {
                     is_preceded: up[..rank].contains(&true),
                     is_followed: up[rank + 1..].contains(&true),
                 };
-                let grant = turn.look(times, *stored, holders, at(tenth));
+                let grant = turn.evaluate(times, *stored, holders, at(tenth));
                 assert!(grant.wake > at(tenth));
                 *stored = turn.progress(*stored);
                 let due = coming(job, stored, grant.horizon);

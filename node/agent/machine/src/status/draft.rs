@@ -11,7 +11,7 @@ use crate::status::exit_message;
 
 /// A status update that has no sequence number yet.
 #[derive(Clone, Debug)]
-pub(crate) struct Minted {
+pub(crate) struct Draft {
     state: TaskState,
     pub source: Source,
     at: Timestamp,
@@ -21,9 +21,9 @@ pub(crate) struct Minted {
     id: Option<UpdateId>,
 }
 
-impl Minted {
-    pub fn of(state: TaskState, source: Source, at: Timestamp) -> Minted {
-        Minted {
+impl Draft {
+    pub fn new(state: TaskState, source: Source, at: Timestamp) -> Draft {
+        Draft {
             state,
             source,
             at,
@@ -35,15 +35,15 @@ impl Minted {
     }
 
     /// The terminal update for the tasks of an executor that ended with `self`. `fault` is why the agent killed it.
-    pub fn of_executor(&self, fault: Option<Reason>, at: Timestamp) -> Minted {
-        let minted = |state, reason| Minted::of(state, Source::Agent, at).because(reason);
+    pub fn of_executor(&self, fault: Option<Reason>, at: Timestamp) -> Draft {
+        let draft = |state, reason| Draft::new(state, Source::Agent, at).with_reason(reason);
         match (fault, self.reason) {
             (Some(fault @ Reason::ExecutorReregistrationTimeout), _) => {
-                minted(TaskState::Gone, fault)
-                    .saying("Executor did not subscribe again after the agent had restarted")
+                draft(TaskState::Gone, fault)
+                    .with_message("Executor did not subscribe again after the agent had restarted")
             }
             (Some(fault), _) => {
-                minted(TaskState::Failed, fault).saying("Executor did not subscribe in time")
+                draft(TaskState::Failed, fault).with_message("Executor did not subscribe in time")
             }
             (
                 None,
@@ -55,20 +55,20 @@ impl Minted {
                     | Reason::ContainerPreempted
                     | Reason::AgentRestarted),
                 ),
-            ) => minted(self.state, reason).saying(&self.message),
+            ) => draft(self.state, reason).with_message(&self.message),
             (None, _) => {
                 let how = self.exit.map(exit_message::describe).unwrap_or_default();
                 let how = match how.as_str() {
                     "" => "Executor terminated".to_owned(),
                     how => format!("Executor terminated: {how}"),
                 };
-                minted(TaskState::Failed, Reason::ExecutorTerminated).saying(&how)
+                draft(TaskState::Failed, Reason::ExecutorTerminated).with_message(&how)
             }
         }
     }
 
     /// Keeps the id that the task's executor chose.
-    pub fn known_as(mut self, id: UpdateId) -> Minted {
+    pub fn with_id(mut self, id: UpdateId) -> Draft {
         self.id = Some(id);
         self
     }
@@ -86,23 +86,23 @@ impl Minted {
         &self.message
     }
 
-    pub fn killed(mut self) -> Minted {
+    pub fn killed(mut self) -> Draft {
         self.state = TaskState::Killed;
         self
     }
 
-    pub fn because(mut self, reason: Reason) -> Minted {
+    pub fn with_reason(mut self, reason: Reason) -> Draft {
         self.reason = Some(reason);
         self
     }
 
-    pub fn saying(mut self, message: &str) -> Minted {
+    pub fn with_message(mut self, message: &str) -> Draft {
         let end = message.floor_char_boundary(words::STATUS_MESSAGE_BYTES);
         self.message = message[..end].to_owned();
         self
     }
 
-    pub fn exiting(mut self, exit: Exit) -> Minted {
+    pub fn with_exit(mut self, exit: Exit) -> Draft {
         self.exit = Some(exit);
         self
     }

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_is_told_in_megabytes() {
+    fn memory_is_reported_in_megabytes() {
         assert_eq!(
             out_of_memory(33_554_432, 33_030_144),
             "Memory limit exceeded: Requested: 32MB Maximum Used: 31.5MB"
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn says_what_mesos_says() {
+    fn messages_match_mesos() {
         assert_eq!(describe(Exit::Code(3)), "Command exited with status 3");
         assert_eq!(
             describe(Exit::Signal(15)),

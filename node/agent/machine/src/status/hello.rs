@@ -22,10 +22,10 @@ impl StatusUpdates {
         let mut tasks = Vec::with_capacity(store.tasks.len());
         let mut reported = Vec::new();
         let mut raw_bytes = 0;
-        for (key, standing) in store.tasks.iter().filter(|(_, it)| !it.is_local()) {
+        for (key, stored) in store.tasks.iter().filter(|(_, it)| !it.is_local()) {
             let written = self.written_sequence(store, key);
             let mut updates = Vec::new();
-            for update in standing.pending.iter().filter(|u| u.sequence <= written) {
+            for update in stored.pending.iter().filter(|u| u.sequence <= written) {
                 // Updates from executors can be large. The rest are sent individually after the welcome.
                 if let Source::Told(told) = &update.source {
                     raw_bytes += told.raw.len();
@@ -42,25 +42,25 @@ impl StatusUpdates {
             // A launch that is not on disk yet runs once it is, so the hello must include it.
             let latest = match was_taken_down {
                 // Masters refuse the session until every task has ended, and that update may not fit into a hello.
-                true => (standing.pending.iter()).rfind(|update| update.sequence <= written),
+                true => (stored.pending.iter()).rfind(|update| update.sequence <= written),
                 false => updates.last(),
             };
-            let latest = latest.or(standing.durable.as_ref());
+            let latest = latest.or(stored.durable.as_ref());
             let state = latest.map_or(TaskState::Staging, |latest| latest.state);
             if let Some(last) = updates.last() {
                 reported.push((key.clone(), last.sequence));
             } else {
                 // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
                 let is_overridden = is_overridden(key);
-                let last = standing.durable.iter();
+                let last = stored.durable.iter();
                 let last = last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)));
                 updates.extend(last.cloned());
             }
-            raw_bytes += standing.spec().raw.len();
+            raw_bytes += stored.spec().raw.len();
             let assignment = if raw_bytes <= limits::HELLO_RAW_BYTES {
-                Arc::clone(&standing.launched)
+                Arc::clone(&stored.launched)
             } else {
-                without_raw(&standing.launched)
+                without_raw(&stored.launched)
             };
             tasks.push(TaskReport {
                 assignment,

@@ -19,7 +19,7 @@ use crate::io::{ConnectionId, Io, Timer};
 use crate::limits;
 use crate::store::Store;
 
-pub(crate) use draft::Minted;
+pub(crate) use draft::Draft;
 
 /// The delivery state of all tasks' updates.
 ///
@@ -34,7 +34,7 @@ pub(crate) struct StatusUpdates {
     /// At most [`limits::TOMBSTONES`].
     tombstones: BTreeMap<TaskKey, Tombstone>,
     /// For update ids.
-    dice: Dice,
+    rng: Dice,
     plants: Plants,
 }
 
@@ -92,12 +92,12 @@ fn may_hold(first: &StatusUpdate) -> bool {
 }
 
 impl StatusUpdates {
-    pub fn new(dice: Dice, plants: Plants) -> StatusUpdates {
+    pub fn new(rng: Dice, plants: Plants) -> StatusUpdates {
         StatusUpdates {
             connection: None,
             streams: BTreeMap::new(),
             tombstones: BTreeMap::new(),
-            dice,
+            rng,
             plants,
         }
     }
@@ -108,10 +108,10 @@ impl StatusUpdates {
         store: &mut Store,
         io: &mut Io,
         task: &TaskKey,
-        minted: Minted,
+        draft: Draft,
     ) -> Ticket {
-        let (sequence, id) = (store[task].next_sequence(), UpdateId(self.dice.next_u128()));
-        let ticket = store.record(io, Record::Updated(minted.numbered(task, sequence, id)));
+        let (sequence, id) = (store[task].next_sequence(), UpdateId(self.rng.next_u128()));
+        let ticket = store.record(io, Record::Updated(draft.numbered(task, sequence, id)));
         let unwritten = &mut self.streams.entry(task.clone()).or_default().unwritten;
         unwritten.retain(|(_, ticket)| !store.is_written(*ticket));
         unwritten.push((sequence, ticket));
@@ -200,12 +200,12 @@ impl StatusUpdates {
     }
 
     /// Queues the terminal update of a task that is not in the store. It may be sent once `fenced` is on disk.
-    pub fn add_tombstone(&mut self, task: &TaskKey, minted: Minted, fenced: Ticket) {
-        debug_assert!(minted.state().is_terminal() && !self.has_tombstone(task));
+    pub fn add_tombstone(&mut self, task: &TaskKey, draft: Draft, fenced: Ticket) {
+        debug_assert!(draft.state().is_terminal() && !self.has_tombstone(task));
         if self.tombstones.len() >= limits::TOMBSTONES {
             self.tombstones.pop_first();
         }
-        let update = minted.numbered(task, 1, UpdateId(self.dice.next_u128()));
+        let update = draft.numbered(task, 1, UpdateId(self.rng.next_u128()));
         self.tombstones.insert(
             task.clone(),
             Tombstone {
@@ -243,17 +243,17 @@ impl StatusUpdates {
     }
 
     fn send_updates(&mut self, store: &Store, io: &mut Io, task: &TaskKey, hold: Hold) {
-        let (Some(connection), Some(standing)) = (self.connection, store.get(task)) else {
+        let (Some(connection), Some(stored)) = (self.connection, store.get(task)) else {
             return;
         };
-        if standing.is_local() {
+        if stored.is_local() {
             return;
         }
         let written = match self.plants.has(Plant::ReportBeforeCheckpoint) {
             true => u64::MAX,
             false => self.written_sequence(store, task),
         };
-        let Some(head) = standing.pending.front().filter(|u| u.sequence <= written) else {
+        let Some(head) = stored.pending.front().filter(|u| u.sequence <= written) else {
             return;
         };
         let stream = self.streams.entry(task.clone()).or_default();
@@ -261,9 +261,9 @@ impl StatusUpdates {
             return;
         }
         // The updates of executors and of pins can be long and many.
-        let goes_alone = standing.is_hosted() || standing.spec().local_job().is_some();
+        let goes_alone = stored.is_hosted() || stored.spec().local_job().is_some();
         let limit = if goes_alone { 1 } else { usize::MAX };
-        let pending = standing.pending.iter().take(limit);
+        let pending = stored.pending.iter().take(limit);
         let mut ready = Vec::from_iter(pending.take_while(|u| u.sequence <= written).cloned());
         let sequence = ready.last().map_or(head.sequence, |last| last.sequence);
         if hold == Hold::Allowed && sequence == 1 && !goes_alone && may_hold(head) {
@@ -301,7 +301,6 @@ impl StatusUpdates {
         // The unanswered message may have carried more than the head. A retry carries only the head.
         flight.sequence = update.sequence;
         flight.wait = (flight.wait * 2).min(limits::RESEND_MAX);
-
         let message = AgentMessage::Update(update.clone());
         io.schedule(Timer::Resend(task.clone()), flight.wait);
         io.counters.updates_sent += 1;

@@ -3,37 +3,37 @@
 use shoal_api::task::Exit;
 use shoal_api::{Reason, Source, TaskState, Timestamp};
 
-use crate::checkpoint::Standing;
+use crate::checkpoint::StoredTask;
 use crate::io::End;
-use crate::status::{Minted, exit_message};
+use crate::status::{Draft, exit_message};
 use crate::tasks::Runtime;
 
 impl Runtime {
     /// The terminal update for an exit. The agent's own reason for a kill takes precedence over the exit status.
-    pub fn exit_status(&self, standing: &Standing, end: &End, at: Timestamp) -> Minted {
-        let killed = standing.is_killed() || self.kill.is_some();
+    pub fn exit_status(&self, stored: &StoredTask, end: &End, at: Timestamp) -> Draft {
+        let killed = stored.is_killed() || self.kill.is_some();
         let by_agent = |state, reason, message: &str| {
-            let minted = Minted::of(state, Source::Agent, at).because(reason);
+            let draft = Draft::new(state, Source::Agent, at).with_reason(reason);
             match end {
-                End::Exit(exit) | End::OutOfProcesses { exit, .. } => minted.exiting(*exit),
-                End::OutOfMemory { .. } | End::Unknown => minted,
+                End::Exit(exit) | End::OutOfProcesses { exit, .. } => draft.with_exit(*exit),
+                End::OutOfMemory { .. } | End::Unknown => draft,
             }
-            .saying(message)
+            .with_message(message)
         };
         let exited = |state, exit| {
-            let minted = Minted::of(state, Source::Executor, at).exiting(exit);
-            minted.saying(&exit_message::describe(exit))
+            let draft = Draft::new(state, Source::Executor, at).with_exit(exit);
+            draft.with_message(&exit_message::describe(exit))
         };
-        if standing.preempted {
+        if stored.preempted {
             let why = "the agent reclaimed the task's revocable resources";
             return by_agent(TaskState::Gone, Reason::ContainerPreempted, why);
         }
-        if let Some((excess, why)) = &standing.exceeded {
+        if let Some((excess, why)) = &stored.exceeded {
             return by_agent(TaskState::Failed, excess.reason(), why);
         }
         match *end {
-            End::Exit(exit) | End::OutOfProcesses { exit, .. } if standing.overdue => {
-                exited(TaskState::Failed, exit).because(Reason::MaxCompletionTimeReached)
+            End::Exit(exit) | End::OutOfProcesses { exit, .. } if stored.overdue => {
+                exited(TaskState::Failed, exit).with_reason(Reason::MaxCompletionTimeReached)
             }
             // A task with a pending kill ends as KILLED, whatever stopped its process.
             End::Exit(exit) | End::OutOfProcesses { exit, .. } if killed => {
@@ -45,14 +45,13 @@ impl Runtime {
                 let failed = exited(TaskState::Failed, exit);
                 match (exit, &self.advice) {
                     (Exit::Code(_), Some(advice)) => {
-                        failed.saying(&format!("{}; {advice}", exit_message::describe(exit)))
+                        failed.with_message(&format!("{}; {advice}", exit_message::describe(exit)))
                     }
                     (Exit::Code(_) | Exit::Signal(_), _) => failed,
                 }
             }
-            End::OutOfProcesses { limit, exit } => {
-                exited(TaskState::Failed, exit).saying(&exit_message::out_of_processes(limit, exit))
-            }
+            End::OutOfProcesses { limit, exit } => exited(TaskState::Failed, exit)
+                .with_message(&exit_message::out_of_processes(limit, exit)),
             End::OutOfMemory { limit, used } => by_agent(
                 TaskState::Failed,
                 Reason::ContainerLimitationMemory(exit_message::megabytes(used)),

@@ -7,7 +7,7 @@ use shoal_api::{Instant, TaskKey};
 
 use crate::io::{Io, Timer};
 use crate::limits;
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::store::Store;
 use crate::tasks::{Stage, Tasks};
 
@@ -17,14 +17,14 @@ pub(crate) struct Held {
     /// The sequence number of that update.
     pub sequence: u64,
     /// `None` if the process still runs and is to be killed.
-    end: Option<Minted>,
+    end: Option<Draft>,
     /// It is a standby's sidecar that has finished. It runs again in the next takeover.
     pub is_done: bool,
 }
 
 /// A task's restart backoff and failure count since the agent started.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Tries {
+pub(crate) struct Retries {
     /// The latest backoff, which ends at `until`.
     pub wait: Duration,
     pub until: Instant,
@@ -33,9 +33,13 @@ pub(crate) struct Tries {
     since: Instant,
 }
 
-impl Tries {
+impl Retries {
     /// Counts a failure. Returns `None` if it reaches the policy's limit.
-    pub fn and_one(last: Option<Tries>, policy: &RestartPolicy, now: Instant) -> Option<Tries> {
+    pub fn after_failure(
+        last: Option<Retries>,
+        policy: &RestartPolicy,
+        now: Instant,
+    ) -> Option<Retries> {
         let RestartPolicy { restarts, backoff } = policy;
         // A long time without failures resets the backoff, as it does in the service scheduler.
         let recent = last.filter(|last| now < last.until + backoff.most);
@@ -43,20 +47,20 @@ impl Tries {
         let within = restarts.limit.map(|limit| limit.within).unwrap_or_default();
         let counted = last.filter(|last| now < last.since + within);
         let (failures, since) = counted.map_or((1, now), |last| (last.failures + 1, last.since));
-        let tries = Tries {
+        let retries = Retries {
             wait,
-            until: now + wait.max(limits::HELD),
+            until: now + wait.max(limits::RESTART_HOLD),
             failures,
             since,
         };
         let may = restarts.limit.is_none_or(|limit| failures < limit.failures);
-        may.then_some(tries)
+        may.then_some(retries)
     }
 }
 
 impl Tasks {
     /// Keeps a task without a process, whatever masters confirm. Only a kill ends it.
-    pub fn hold_down(&mut self, io: &mut Io, task: &TaskKey, end: Minted) {
+    pub fn hold_down(&mut self, io: &mut Io, task: &TaskKey, end: Draft) {
         self.finish_kill(io, task, Stage::Down);
         self[task].held = Some(Box::new(Held {
             sequence: u64::MAX,
@@ -65,12 +69,13 @@ impl Tasks {
         }));
     }
 
+    /// Withholds `end`, or else a kill, until the ledger has the latest update. The agent acts alone at `until`.
     pub fn hold_until(
         &mut self,
         store: &Store,
         io: &mut Io,
         task: &TaskKey,
-        end: Option<Minted>,
+        end: Option<Draft>,
         until: Option<Instant>,
     ) {
         let sequence = store[task].next_sequence() - 1;
@@ -83,7 +88,7 @@ impl Tasks {
     }
 
     /// Removes a task's hold and its timer. Returns the withheld terminal update, if there is one.
-    pub fn release(&mut self, io: &mut Io, task: &TaskKey) -> Option<Minted> {
+    pub fn release(&mut self, io: &mut Io, task: &TaskKey) -> Option<Draft> {
         let held = self.all.get_mut(task)?.held.take()?;
         io.timers.stop(&Timer::Held(task.clone()));
         held.end

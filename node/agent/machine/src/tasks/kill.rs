@@ -18,17 +18,17 @@ use crate::tasks::{Stage, Tasks};
 pub(crate) struct Kill {
     /// The record that must be on disk before the first signal.
     pub recorded: Ticket,
-    pub saying: Saying,
+    pub notice: Notice,
     /// The request's explicit grace period. It is not checkpointed.
-    pub given: Option<Duration>,
+    pub requested: Option<Duration>,
     /// When KILL follows.
     pub deadline: Instant,
     /// The steps before TERM.
     pub pre_stop: PreStop,
     /// TERM was sent.
-    pub asked: bool,
+    pub sent_term: bool,
     /// KILL was sent.
-    pub forced: bool,
+    pub sent_kill: bool,
 }
 
 impl Kill {
@@ -36,21 +36,21 @@ impl Kill {
     pub fn quiet(deadline: Instant) -> Kill {
         Kill {
             recorded: Ticket(0),
-            saying: Saying::Nothing,
-            given: None,
+            notice: Notice::Terminal,
+            requested: None,
             deadline,
             pre_stop: PreStop::Pending,
-            asked: false,
-            forced: false,
+            sent_term: false,
+            sent_kill: false,
         }
     }
 }
 
 /// The updates that a framework gets for a kill.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Saying {
+pub(crate) enum Notice {
     /// Only the terminal one.
-    Nothing,
+    Terminal,
     /// TASK_KILLING, too.
     Killing,
 }
@@ -81,9 +81,9 @@ impl Tasks {
         if self.is_in(task, Stage::Running)
             && let Some(kill) = &mut self[task].kill
         {
-            kill.forced = true;
+            kill.sent_kill = true;
             io.signal(task, Signal::Kill);
-            io.schedule(Timer::Kill(task.clone()), limits::KILL_AGAIN);
+            io.schedule(Timer::Kill(task.clone()), limits::KILL_RETRY);
         }
     }
 
@@ -97,9 +97,9 @@ impl Tasks {
 
     /// Takes the steps that are due for a running task whose kill is on disk. Returns whether TERM may follow.
     pub fn advance_pre_stop(&mut self, store: &Store, io: &mut Io, task: &TaskKey) -> bool {
-        let standing = &store[task];
-        let (assignment, container) = (Arc::clone(&standing.assignment), standing.container);
-        let grace = standing.kill.unwrap_or_else(|| store[task].grace(None));
+        let stored = &store[task];
+        let (assignment, container) = (Arc::clone(&stored.assignment), stored.container);
+        let grace = stored.kill.unwrap_or_else(|| store[task].grace(None));
         let Some(lifecycle) = assignment.spec.lifecycle() else {
             return true;
         };
@@ -107,7 +107,7 @@ impl Tasks {
         let after = |wait: Duration| now + wait.min(limits::KILL_GRACE_MAX);
         let mut kill = *self.kill_mut(task);
         // A kill with an explicit grace period is urgent: that period also bounds these steps.
-        let cutoff = kill.given.map(|_| kill.deadline);
+        let cutoff = kill.requested.map(|_| kill.deadline);
         let bounded = |at: Instant| cutoff.map_or(at, |cutoff| at.min(cutoff));
         let is_done = loop {
             kill.pre_stop = match kill.pre_stop {

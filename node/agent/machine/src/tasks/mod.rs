@@ -14,13 +14,13 @@ use std::sync::Arc;
 use shoal_api::task::Assignment;
 use shoal_api::{Fence, Reason, Resources, TaskKey, TaskSpec};
 
-use crate::checkpoint::{Book, Record, Standing};
+use crate::checkpoint::{Record, StoredState, StoredTask};
 use crate::io::Io;
 use crate::store::Store;
 
 pub(crate) use exit::lost_state;
-pub(crate) use hold::{Held, Tries};
-pub(crate) use kill::{Kill, Saying};
+pub(crate) use hold::{Held, Retries};
+pub(crate) use kill::{Kill, Notice};
 pub(crate) use runtime::{PostStart, Runtime, Stage};
 pub use view::TaskView;
 
@@ -52,14 +52,14 @@ impl IndexMut<&TaskKey> for Tasks {
 }
 
 impl Tasks {
-    pub fn recovered(book: &Book) -> Tasks {
-        let all = book.tasks.iter();
+    pub fn recovered(state: &StoredState) -> Tasks {
+        let all = state.tasks.iter();
         let all = all.map(|(key, it)| (key.clone(), Runtime::recovered(it)));
         Tasks {
             all: all.collect(),
             completed: VecDeque::new(),
-            allocated: book.allocated(),
-            live: book.tasks.values().filter(|it| !it.is_ended()).count(),
+            allocated: state.allocated(),
+            live: state.tasks.values().filter(|it| !it.is_ended()).count(),
         }
     }
 
@@ -87,7 +87,7 @@ impl Tasks {
     }
 
     /// Frees the resources of a task that is about to end. A rejected launch, which has no update yet, holds none.
-    pub fn free(&mut self, task: &Standing) {
+    pub fn free(&mut self, task: &StoredTask) {
         if task.latest().is_some() || task.is_hosted() {
             self.live -= 1;
             let resources = task.spec().resources.taken();
@@ -129,8 +129,8 @@ impl Tasks {
     /// The tasks that have a process of their own, or are about to get one.
     pub fn with_process(&self, store: &Store) -> impl Iterator<Item = &TaskKey> {
         let live = self.all.iter().filter(|(task, own)| match own.stage {
-            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Running => {
-                !own.hosted && !store.is_pin(task) && !store.is_stand_in(task)
+            Stage::Writing | Stage::Recovered | Stage::Requested | Stage::Running => {
+                !own.hosted && !store.is_pin(task) && !store.is_default_executor(task)
             }
             Stage::Down | Stage::Dormant | Stage::Ended => false,
         });
@@ -141,13 +141,13 @@ impl Tasks {
     pub fn is_interrupted(&self, store: &Store, task: &TaskKey) -> bool {
         let latest = store[task].latest();
         // While the keeper starts a new process, the update still describes the previous one.
-        self[task].stage != Stage::Asked
+        self[task].stage != Stage::Requested
             && latest.is_some_and(|update| update.reason == Some(Reason::AgentRestarted))
     }
 
     pub fn lacks_process(&self, store: &Store, task: &TaskKey) -> bool {
         matches!(self[task].stage, Stage::Down | Stage::Dormant)
             || store.is_pin(task)
-            || store.is_stand_in(task)
+            || store.is_default_executor(task)
     }
 }

@@ -7,11 +7,11 @@ use shoal_api::network::{Attached, Joined};
 use shoal_api::usage::{Measured, Used};
 use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
-use crate::checkpoint::{Standing, Ticket};
+use crate::checkpoint::{StoredTask, Ticket};
 use crate::io::Io;
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::store::Store;
-use crate::tasks::{Held, Kill, Tasks, Tries};
+use crate::tasks::{Held, Kill, Retries, Tasks};
 
 /// The state of a task that is not checkpointed.
 #[derive(Debug, Default)]
@@ -21,7 +21,6 @@ pub(crate) struct Runtime {
     pub launched: Ticket,
     pub kill: Option<Kill>,
     pub post_start: Option<PostStart>,
-
     /// See [`StoredTask::is_hosted`].
     pub hosted: bool,
     /// The container networks that it has joined.
@@ -32,12 +31,12 @@ pub(crate) struct Runtime {
     pub used: Option<Box<Used>>,
     pub held: Option<Box<Held>>,
     /// Set by the first exit that leads to a restart.
-    pub tries: Option<Box<Tries>>,
+    pub retries: Option<Box<Retries>>,
     /// It is a standby that becomes idle when its process has stopped.
     pub is_standing_down: bool,
 }
 
-/// The state of a task's process. A hosted task is `Asked` until it is delivered to its executor.
+/// The state of a task's process. A hosted task is `Requested` until it is delivered to its executor.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Its launch is not on disk.
@@ -46,7 +45,7 @@ pub(crate) enum Stage {
     /// It was recovered from the log, and the keeper has not reported it yet.
     Recovered,
     /// The keeper was asked to start it.
-    Asked,
+    Requested,
     Running,
     /// The task is held without a process, and may get another.
     Down,
@@ -66,21 +65,21 @@ pub(crate) enum PostStart {
 }
 
 impl Runtime {
-    pub fn recovered(standing: &Standing) -> Runtime {
-        let stage = match standing.is_ended() {
+    pub fn recovered(stored: &StoredTask) -> Runtime {
+        let stage = match stored.is_ended() {
             true => Stage::Ended,
             false => Stage::Recovered,
         };
         Runtime {
-            hosted: standing.is_hosted(),
+            hosted: stored.is_hosted(),
             stage,
             ..Runtime::default()
         }
     }
 
     /// Its container networks. Only the latest update has them if it joined before the agent restarted.
-    pub fn addresses<'a>(&'a self, standing: &'a Standing) -> &'a [Joined] {
-        match standing.latest() {
+    pub fn addresses<'a>(&'a self, stored: &'a StoredTask) -> &'a [Joined] {
+        match stored.latest() {
             Some(latest) if self.networks.is_empty() => latest.source.networks(),
             Some(_) | None => &self.networks,
         }
@@ -141,7 +140,7 @@ impl Tasks {
         io: &mut Io,
         task: &TaskKey,
         at: Timestamp,
-    ) -> Option<Minted> {
+    ) -> Option<Draft> {
         match self[task].post_start.take()? {
             PostStart::Running(_) => {
                 io.cancel(task);
@@ -149,7 +148,7 @@ impl Tasks {
             }
             PostStart::Failed(_) if store[task].is_killed() => None,
             PostStart::Failed(why) => {
-                Some(Minted::of(TaskState::Failed, Source::Executor, at).saying(&why))
+                Some(Draft::new(TaskState::Failed, Source::Executor, at).with_message(&why))
             }
         }
     }
@@ -158,7 +157,7 @@ impl Tasks {
 impl Stage {
     pub fn may_have_process(self) -> bool {
         match self {
-            Stage::Recovered | Stage::Asked | Stage::Running => true,
+            Stage::Recovered | Stage::Requested | Stage::Running => true,
             Stage::Writing | Stage::Down | Stage::Dormant | Stage::Ended => false,
         }
     }

@@ -36,13 +36,13 @@ impl Tasks {
     pub fn holdings(&self, store: &Store) -> (Resources, BTreeMap<TaskKey, Resources>) {
         let owners = self.live_owners(store);
         let (mut live, mut dormant) = (Resources::new(), BTreeMap::new());
-        for (task, standing) in store.tasks.iter().filter(|(_, one)| !one.is_ended()) {
+        for (task, stored) in store.tasks.iter().filter(|(_, one)| !one.is_ended()) {
             let owner = store.owner(task);
             let sum = match owners.contains(&owner) {
                 true => &mut live,
                 false => dormant.entry(owner).or_default(),
             };
-            sum.add(&standing.spec().resources.taken().lasting())
+            sum.add(&stored.spec().resources.taken().lasting())
                 .expect("launched tasks do not overlap");
         }
         (live, dormant)
@@ -62,8 +62,8 @@ impl Tasks {
         let tasks = self.all.iter().filter(|(task, runtime)| {
             matches!(
                 runtime.stage,
-                Stage::Writing | Stage::Asked | Stage::Running
-            ) && !store.is_stand_in(task)
+                Stage::Writing | Stage::Requested | Stage::Running
+            ) && !store.is_default_executor(task)
                 && !store.is_pin(task)
         });
         tasks.map(|(task, _)| store.owner(task)).collect()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::task::Assignment;
 use shoal_api::{ContainerId, StatusUpdate, TaskState};
 
-use crate::checkpoint::Standing;
+use crate::checkpoint::StoredTask;
 use crate::limits;
 use crate::store::Store;
 use crate::tasks::Tasks;
@@ -25,12 +25,12 @@ pub struct TaskView {
 }
 
 impl TaskView {
-    fn of(standing: &Standing, forgotten: bool) -> TaskView {
-        let updates = standing.durable.iter().chain(&standing.pending);
+    fn of(stored: &StoredTask, forgotten: bool) -> TaskView {
+        let updates = stored.durable.iter().chain(&stored.pending);
         TaskView {
-            assignment: Arc::clone(&standing.assignment),
-            container: standing.container,
-            state: standing.state(),
+            assignment: Arc::clone(&stored.assignment),
+            container: stored.container,
+            state: stored.state(),
             updates: updates.cloned().collect(),
             forgotten,
         }
@@ -45,9 +45,9 @@ impl Tasks {
     }
 
     /// Keeps a task that is about to be forgotten. At the limit, the oldest is evicted.
-    pub fn archive(&mut self, task: &Standing) {
+    pub fn archive(&mut self, task: &StoredTask) {
         debug_assert!(task.is_ended());
-        if self.completed.len() >= limits::FORGOTTEN {
+        if self.completed.len() >= limits::COMPLETED_TASKS {
             self.completed.pop_front();
         }
         self.completed.push_back(TaskView::of(task, true));

@@ -5,17 +5,17 @@ use crate::script::Script;
 /// Runs commands, and compares the starts and the TERM signals. Returns all outputs.
 #[track_caller]
 fn expect(script: &mut Script, commands: &str, expected: &[&str]) -> String {
-    let mut said = String::new();
+    let mut transcript = String::new();
     for command in commands.split("; ") {
-        script.run(&command.replace('@', ".instance-0@"), &mut said);
-        script.run("written", &mut said);
+        script.run(&command.replace('@', ".instance-0@"), &mut transcript);
+        script.run("written", &mut transcript);
     }
-    let said = said.replace(".instance-0", "");
-    let acts = said
+    let transcript = transcript.replace(".instance-0", "");
+    let acts = transcript
         .lines()
         .filter(|it| it.starts_with("spawn") || it.ends_with(" TERM"));
-    assert_eq!(Vec::from_iter(acts), expected, "{said}");
-    said
+    assert_eq!(Vec::from_iter(acts), expected, "{transcript}");
+    transcript
 }
 
 /// Both services run before the agent learns of the dependency, as after an upgrade.
@@ -62,12 +62,15 @@ fn a_boot_without_a_master_waits_for_health_until_the_deadline() {
         ("wait 295s", "starting without /db"),
     ] {
         let script = &mut running("offline=restart");
-        let said = expect(
+        let transcript = expect(
             script,
             "start boot=2; listed; wait 5s",
             &["spawn db@1 again"],
         );
-        assert!(said.contains("for /db to become healthy"), "{said}");
+        assert!(
+            transcript.contains("for /db to become healthy"),
+            "{transcript}"
+        );
         expect(script, "process db@1=running; wait 5s", &[]);
         assert!(expect(script, last, &["spawn app@2 again"]).contains(message));
     }

@@ -65,7 +65,7 @@ fn calendar(_: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     }
 }
 
-fn machine(now: Instant, life: u64, boot: u128, records: Vec<Record>) -> Agent {
+fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> Agent {
     let config = Config {
         info: AgentInfo {
             node: NodeId(5),
@@ -75,9 +75,9 @@ fn machine(now: Instant, life: u64, boot: u128, records: Vec<Record>) -> Agent {
             attributes: vec![site::attribute()],
             version: Arc::from("0.1.0"),
         },
-        generation: Generation(life),
+        generation: Generation(generation),
         boot: BootId(boot),
-        seed: life,
+        seed: generation,
         lends: None,
         plants: Plants::NONE,
         calendar,
@@ -181,21 +181,21 @@ struct World {
     now: Instant,
     /// Seconds that the clock was set ahead.
     ahead: i64,
-    life: u64,
+    generation: u64,
     boot: u128,
     disk: Vec<Record>,
     writing: Vec<(Ticket, Record)>,
     /// Whether writes are stalled.
     is_stuck: bool,
     keeper: BTreeMap<TaskKey, Process>,
-    news: Vec<KeeperTask>,
+    events: Vec<KeeperTask>,
     connection: ConnectionId,
     epoch: u64,
     sent: Vec<AgentMessage>,
     /// The sequence number of the newest update in the ledger.
     confirmed: u64,
     /// Runs whose processes were started, by the seconds at which they were due and their attempts.
-    begun: Vec<(i64, u32)>,
+    started: Vec<(i64, u32)>,
     signals: Vec<Signal>,
 }
 
@@ -205,21 +205,21 @@ impl World {
             agent: machine(Instant::ZERO, 1, 1, Vec::new()),
             now: Instant::ZERO,
             ahead: 0,
-            life: 1,
+            generation: 1,
             boot: 1,
             disk: Vec::new(),
             writing: Vec::new(),
             is_stuck: false,
             keeper: BTreeMap::new(),
-            news: Vec::new(),
+            events: Vec::new(),
             connection: ConnectionId(0),
             epoch: 0,
             sent: Vec::new(),
             confirmed: 0,
-            begun: Vec::new(),
+            started: Vec::new(),
             signals: Vec::new(),
         };
-        world.listen();
+        world.recover();
         world
     }
 
@@ -227,11 +227,11 @@ impl World {
     fn with(spec: JobSpec) -> World {
         let mut world = World::new();
         world.connect();
-        world.say(|fence| MasterMessage::Launch {
+        world.command(|fence| MasterMessage::Launch {
             fence,
             assignment: Arc::new(assignment(spec)),
         });
-        world.hear();
+        world.confirm_updates();
         let (connection, why) = (world.connection, Arc::from("it broke"));
         world.step(Input::Disconnected { connection, why });
         world
@@ -239,11 +239,11 @@ impl World {
 
     /// Restarts the agent from its disk, and loses pending writes.
     fn crash(&mut self) {
-        (self.writing, self.news) = (Vec::new(), Vec::new());
+        (self.writing, self.events) = (Vec::new(), Vec::new());
         self.is_stuck = false;
-        self.life += 1;
-        self.agent = machine(self.now, self.life, self.boot, self.disk.clone());
-        self.listen();
+        self.generation += 1;
+        self.agent = machine(self.now, self.generation, self.boot, self.disk.clone());
+        self.recover();
     }
 
     fn reboot(&mut self) {
@@ -252,7 +252,7 @@ impl World {
         self.crash();
     }
 
-    fn listen(&mut self) {
+    fn recover(&mut self) {
         self.step(Input::Calendar(self.wall()));
         let tasks = self.keeper.iter().map(|(task, process)| KeeperTask {
             task: task.clone(),
@@ -260,7 +260,7 @@ impl World {
         });
         let tasks: Vec<KeeperTask> = tasks.collect();
         self.step(Input::Keeper(KeeperEvent::Listed(tasks)));
-        self.settle();
+        self.run_until_idle();
     }
 
     fn wall(&self) -> Timestamp {
@@ -284,9 +284,9 @@ impl World {
     }
 
     fn spawn(&mut self, spawn: &Spawn) {
-        let run: &LocalRun = spawn.assignment.spec.local_run().expect("pins have none");
+        let run: &LocalRun = spawn.assignment.spec.local_run().expect("only runs spawn");
         assert_eq!(spawn.holds, Some(Resources::parse("cpus:1").unwrap()));
-        self.begun.push((seconds(run.due), run.attempt));
+        self.started.push((seconds(run.due), run.attempt));
         let since = self.wall();
         self.process(&spawn.task, Process::Running { since });
     }
@@ -294,14 +294,14 @@ impl World {
     fn process(&mut self, task: &TaskKey, process: Process) {
         self.keeper.insert(task.clone(), process.clone());
         let task = task.clone();
-        self.news.push(KeeperTask { task, process });
+        self.events.push(KeeperTask { task, process });
     }
 
     /// Runs until the agent is idle, without advancing time.
-    fn settle(&mut self) {
+    fn run_until_idle(&mut self) {
         loop {
             let due = self.agent.next_deadline();
-            if let Some(task) = self.news.pop() {
+            if let Some(task) = self.events.pop() {
                 self.step(Input::Keeper(KeeperEvent::Task(task)));
             } else if let Some((ticket, _)) = self.writing.last().filter(|_| !self.is_stuck) {
                 let ticket = *ticket;
@@ -321,7 +321,7 @@ impl World {
             self.now = self.now + Duration::from_secs(1);
             self.step(Input::Calendar(self.wall()));
             self.step(Input::Wake);
-            self.settle();
+            self.run_until_idle();
         }
     }
 
@@ -332,7 +332,7 @@ impl World {
             node: NodeId(9),
             time,
         });
-        self.settle();
+        self.run_until_idle();
     }
 
     /// All processes end.
@@ -343,7 +343,7 @@ impl World {
             let end = end.clone();
             self.process(&task, Process::Ended { end, at });
         }
-        self.settle();
+        self.run_until_idle();
     }
 
     /// Opens a session, whatever the agent's backoff.
@@ -353,14 +353,14 @@ impl World {
         self.step(Input::Masters(vec![HostPort::new(&host, 7947)]));
         let connection = self.connection;
         self.step(Input::Connected { connection });
-        self.say(|fence| MasterMessage::Welcome {
+        self.command(|fence| MasterMessage::Welcome {
             cluster: ClusterId(1),
             agent: AGENT,
             fence,
         });
     }
 
-    fn say(&mut self, message: impl FnOnce(Fence) -> MasterMessage) {
+    fn command(&mut self, message: impl FnOnce(Fence) -> MasterMessage) {
         let message = message(Fence {
             incarnation: Incarnation(1),
             epoch: Epoch(self.epoch),
@@ -371,12 +371,12 @@ impl World {
             connection,
             message,
         });
-        self.settle();
+        self.run_until_idle();
     }
 
     /// Confirms all updates, and returns the result of each scheduled time.
-    fn hear(&mut self) -> Vec<(i64, LocalResult)> {
-        let mut told: Vec<Arc<LocalReport>> = Vec::new();
+    fn confirm_updates(&mut self) -> Vec<(i64, LocalResult)> {
+        let mut reports: Vec<Arc<LocalReport>> = Vec::new();
         while !self.sent.is_empty() {
             for message in std::mem::take(&mut self.sent) {
                 let updates: Vec<StatusUpdate> = match message {
@@ -395,14 +395,14 @@ impl World {
                     if let Source::Ran(report) = update.source
                         && sequence > self.confirmed
                     {
-                        told.push(report);
+                        reports.push(report);
                     }
                     self.confirmed = self.confirmed.max(sequence);
-                    self.say(|_| MasterMessage::UpdateDurable { task, sequence });
+                    self.command(|_| MasterMessage::UpdateDurable { task, sequence });
                 }
             }
         }
-        let times = told.iter();
+        let times = reports.iter();
         times
             .map(|report| (seconds(report.times.first), report.result))
             .collect()
@@ -428,7 +428,7 @@ fn each_time_has_one_run_without_masters_and_through_crashes() {
     // The launch of the next one is not on disk when the process dies.
     world.is_stuck = true;
     world.pass(10);
-    assert_eq!(world.begun, [(10, 0), (20, 0)]);
+    assert_eq!(world.started, [(10, 0), (20, 0)]);
     world.crash();
     world.end(DONE);
     // The crash loses only the run's terminal update.
@@ -436,21 +436,24 @@ fn each_time_has_one_run_without_masters_and_through_crashes() {
     world.is_stuck = true;
     world.end(DONE);
     world.crash();
-    assert_eq!(world.begun, [(10, 0), (20, 0), (30, 0), (40, 0)]);
+    assert_eq!(world.started, [(10, 0), (20, 0), (30, 0), (40, 0)]);
 
     world.connect();
     let all = [10, 20, 30, 40].map(|due| (due, LocalResult::Succeeded));
-    assert_eq!(world.hear(), all);
+    assert_eq!(world.confirm_updates(), all);
     world.crash();
     world.connect();
-    assert!(world.hear().is_empty(), "it was taken in");
+    assert!(
+        world.confirm_updates().is_empty(),
+        "all reports were confirmed"
+    );
     assert_eq!(world.state(), TaskState::Running);
 
     // A restored ledger learns the job's progress from the last report, which is the only one that the agent repeats.
     world.confirmed = 0;
     world.crash();
     world.connect();
-    assert_eq!(world.hear(), [(40, LocalResult::Succeeded)]);
+    assert_eq!(world.confirm_updates(), [(40, LocalResult::Succeeded)]);
 }
 
 #[test]
@@ -467,14 +470,14 @@ fn after_maintenance_the_hello_reports_the_end_of_a_pin_with_many_runs() {
         let Some(AgentMessage::Hello(hello)) = world.sent.pop() else {
             panic!("the agent sent no hello");
         };
-        world.say(|_| MasterMessage::Refused(SessionRefusal::MachineDown));
+        world.command(|_| MasterMessage::Refused(SessionRefusal::MachineDown));
         hello.tasks[0].state
     });
     assert_eq!(states, [TaskState::Running, TaskState::Killed]);
 }
 
 #[test]
-fn a_reboot_ends_a_run_and_no_job() {
+fn a_reboot_ends_the_run_but_not_the_job() {
     let mut world = World::with(job(1));
     world.pass(10);
     world.reboot();
@@ -485,19 +488,19 @@ fn a_reboot_ends_a_run_and_no_job() {
     world.now = world.now + Duration::from_secs(30);
     world.reboot();
     world.end(DONE);
-    assert_eq!(world.begun, [(10, 0), (10, 1), (40, 0)]);
+    assert_eq!(world.started, [(10, 0), (10, 1), (40, 0)]);
     world.connect();
-    let told = [
+    let reports = [
         (10, LocalResult::Failed),
         (10, LocalResult::Succeeded),
         (20, LocalResult::Missed),
         (40, LocalResult::Succeeded),
     ];
-    assert_eq!(world.hear(), told);
+    assert_eq!(world.confirm_updates(), reports);
 }
 
 #[test]
-fn times_during_a_run_are_left_out() {
+fn times_during_a_run_are_skipped() {
     let mut world = World::with(job(0));
     world.pass(35);
     world.end(DONE);
@@ -506,9 +509,9 @@ fn times_during_a_run_are_left_out() {
     world.now = world.now + Duration::from_secs(30);
     world.crash();
     world.end(DONE);
-    assert_eq!(world.begun, [(10, 0), (40, 0)]);
+    assert_eq!(world.started, [(10, 0), (40, 0)]);
     world.connect();
-    let told = [
+    let reports = [
         (20, LocalResult::Skipped),
         (30, LocalResult::Skipped),
         (10, LocalResult::Succeeded),
@@ -516,29 +519,29 @@ fn times_during_a_run_are_left_out() {
         (70, LocalResult::Skipped),
         (40, LocalResult::Succeeded),
     ];
-    assert_eq!(world.hear(), told);
+    assert_eq!(world.confirm_updates(), reports);
 }
 
 #[test]
-fn times_are_those_of_the_clock_as_it_is_set() {
+fn the_schedule_follows_clock_changes() {
     let mut world = World::with(job(0));
     world.pass(9);
     world.ahead = -5;
     world.pass(5);
-    assert!(world.begun.is_empty(), "it is not due by that clock");
+    assert!(world.started.is_empty(), "it is not due by that clock");
     world.pass(1);
-    assert_eq!(world.begun, [(10, 0)]);
+    assert_eq!(world.started, [(10, 0)]);
     world.end(DONE);
     world.ahead = 20;
     world.pass(1);
-    assert_eq!(world.begun, [(10, 0), (30, 0)], "the last of two");
+    assert_eq!(world.started, [(10, 0), (30, 0)], "the last of two");
     world.end(DONE);
 
     // No event announces a clock change, so an idle agent must poll.
     world.step(Input::Masters(Vec::new()));
     world.ahead = -100;
     world.pass(20);
-    let look = world.now + limits::CLOCK_LOOK;
+    let look = world.now + limits::CLOCK_POLL;
     let deadline = world.agent.next_deadline();
     assert!(
         deadline.is_some_and(|deadline| deadline <= look),
@@ -570,11 +573,11 @@ fn a_job_runs_by_the_best_time_that_is_known() {
     world.ahead = 0;
     world.pass(10);
     assert!(world.agent.trusts_clock());
-    assert_eq!(world.begun, [(10, 0), (20, 0), (30, 0), (40, 0)]);
+    assert_eq!(world.started, [(10, 0), (20, 0), (30, 0), (40, 0)]);
 }
 
 #[test]
-fn a_job_that_says_so_is_held_until_the_clock_is_trusted() {
+fn a_job_can_wait_for_a_trusted_clock() {
     let mut world = World::with(JobSpec {
         untrusted_clock: UntrustedClock::Hold,
         ..job(0)
@@ -584,21 +587,21 @@ fn a_job_that_says_so_is_held_until_the_clock_is_trusted() {
     world.end(DONE);
     world.ahead = YEAR;
     world.pass(25);
-    assert_eq!(world.begun, [(10, 0)]);
+    assert_eq!(world.started, [(10, 0)]);
     world.ahead = 0;
     world.pass(1);
     world.end(DONE);
     world.connect();
-    let told = [
+    let reports = [
         (10, LocalResult::Succeeded),
         (20, LocalResult::Missed),
         (30, LocalResult::Succeeded),
     ];
-    assert_eq!(world.hear(), told);
+    assert_eq!(world.confirm_updates(), reports);
 }
 
 #[test]
-fn a_job_that_is_given_up_lets_its_run_end() {
+fn a_killed_pin_gives_its_run_the_grace_period() {
     let kill = |seconds| {
         move |fence| MasterMessage::Kill {
             fence,
@@ -609,7 +612,7 @@ fn a_job_that_is_given_up_lets_its_run_end() {
     let mut world = World::with(job(0));
     world.pass(10);
     world.connect();
-    world.say(kill(60));
+    world.command(kill(60));
     world.pass(20);
     assert_eq!(
         (world.signals.len(), world.state()),
@@ -618,16 +621,16 @@ fn a_job_that_is_given_up_lets_its_run_end() {
     world.end(DONE);
     assert_eq!(world.state(), TaskState::Killed);
     world.pass(20);
-    assert_eq!(world.begun, [(10, 0)]);
+    assert_eq!(world.started, [(10, 0)]);
 
     let mut world = World::with(job(0));
     world.pass(10);
     world.connect();
-    world.say(kill(0));
+    world.command(kill(0));
     assert_eq!(world.signals, [Signal::Term]);
     world.end(Exit::Signal(15));
     assert_eq!(world.state(), TaskState::Killed);
-    assert_eq!(world.hear(), [(10, LocalResult::Killed)]);
+    assert_eq!(world.confirm_updates(), [(10, LocalResult::Killed)]);
 }
 
 #[test]
@@ -636,13 +639,13 @@ fn a_manual_run_neither_overlaps_nor_takes_a_scheduled_time() {
     for _ in 0..2 {
         world.pass(3);
         world.step(Input::Manual(shoal_agent::Manual::RunJob(pin())));
-        world.settle();
+        world.run_until_idle();
     }
     world.crash();
     world.end(DONE);
     world.pass(5);
     // A manual run is due in the millisecond before its start.
-    assert_eq!(world.begun, [(2, 0), (10, 0)]);
+    assert_eq!(world.started, [(2, 0), (10, 0)]);
     world.connect();
-    assert_eq!(world.hear(), [(2, LocalResult::Succeeded)]);
+    assert_eq!(world.confirm_updates(), [(2, LocalResult::Succeeded)]);
 }

@@ -12,11 +12,11 @@ use crate::script::Script;
 #[test]
 #[expect(
     clippy::disallowed_methods,
-    reason = "who runs the test says whether it writes"
+    reason = "the environment selects whether transcripts are rewritten"
 )]
-fn transcripts_are_as_they_were() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts");
-    let mut paths: Vec<_> = fs::read_dir(folder)
+fn transcripts_match() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("testscripts");
+    let mut paths: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .collect();
@@ -53,14 +53,14 @@ fn run(text: &str) -> String {
             continue;
         }
         actual.push_str("\n---");
-        let mut said = String::new();
+        let mut transcript = String::new();
         for command in commands.lines().filter(|line| !line.starts_with('#')) {
-            script.run(command, &mut said);
+            script.run(command, &mut transcript);
         }
-        if said.is_empty() {
-            said.push_str("nothing\n");
+        if transcript.is_empty() {
+            transcript.push_str("nothing\n");
         }
-        write!(actual, "\n{}", said.trim_end()).unwrap();
+        write!(actual, "\n{}", transcript.trim_end()).unwrap();
     }
     actual.push('\n');
     actual

@@ -15,7 +15,7 @@ use crate::checkpoint::Record;
 use crate::io::{Output, OverrideOutput, Spawn, Start, Timer};
 use crate::limits;
 use crate::offline::followers::Phase;
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::tasks::Stage;
 
 impl Agent {
@@ -87,10 +87,10 @@ impl Agent {
                 self.begin_stop(task);
                 self.advance_process(task);
             }
-            Stage::Asked if must_stop && self.exclusive.is_waiting(&self.tasks, task) => {
+            Stage::Requested if must_stop && self.exclusive.is_waiting(&self.tasks, task) => {
                 self.park(task)
             }
-            Stage::Asked if must_stop && !self.followers.is_parking(task) => {
+            Stage::Requested if must_stop && !self.followers.is_parking(task) => {
                 self.followers.set_phase(task, Phase::Stopping);
                 self.io.cancel(task);
             }
@@ -109,7 +109,7 @@ impl Agent {
             }
             Stage::Writing
             | Stage::Recovered
-            | Stage::Asked
+            | Stage::Requested
             | Stage::Running
             | Stage::Down
             | Stage::Dormant
@@ -142,7 +142,7 @@ impl Agent {
         {
             // It may have to start during a cut.
             if start == Start::First && !self.followers.is_behind(&self.store, &self.site, task) {
-                let prefetch = OverrideOutput::Prefetch(self.order(task, start));
+                let prefetch = OverrideOutput::Prefetch(self.spawn_request(task, start));
                 self.io.emit(Output::Override(prefetch));
             }
             self.park(task);
@@ -175,14 +175,14 @@ impl Agent {
 
     /// Ends a task that is not restarted. If a failed one can be rolled back, it stays until the ledger confirms the
     /// failure.
-    pub(crate) fn end_or_keep_for_rollback(&mut self, task: &TaskKey, end: Minted) {
+    pub(crate) fn end_or_keep_for_rollback(&mut self, task: &TaskKey, end: Draft) {
         let followed = self.followers.progress(&self.store, task);
         let has_previous = followed.is_some_and(|it| it.has_previous);
-        let standing = &self.store[task];
-        if !has_previous || standing.kill.is_some() || end.state() == TaskState::Finished {
+        let stored = &self.store[task];
+        if !has_previous || stored.kill.is_some() || end.state() == TaskState::Finished {
             return self.end(task, end);
         }
-        let has_run = standing.state() == TaskState::Running;
+        let has_run = stored.state() == TaskState::Running;
         self.report_down(task, end.message());
         self.tasks.hold_down(&mut self.io, task, end.clone());
         let until = Some(self.io.now + limits::PREFETCH_RETRY);
@@ -195,9 +195,9 @@ impl Agent {
 
     /// Masters expect the checks of the launched release. Those that the previous release lacks count as passed.
     pub(crate) fn pass_absent_checks(&mut self, task: &TaskKey) {
-        let (standing, mut findings) = (&self.store[task], self.store[task].findings());
-        let (launched, own) = (&standing.launched.spec, &standing.assignment.spec);
-        if Arc::ptr_eq(launched, own) || standing.state() != TaskState::Running {
+        let (stored, mut findings) = (&self.store[task], self.store[task].findings());
+        let (launched, own) = (&stored.launched.spec, &stored.assignment.spec);
+        if Arc::ptr_eq(launched, own) || stored.state() != TaskState::Running {
             return;
         }
         if launched.health_checks().next().is_some() && own.health_checks().next().is_none() {
@@ -210,7 +210,7 @@ impl Agent {
             findings.check = ready.map(|status| Found::Http(Some(*status)));
         }
         if findings != self.store[task].findings() {
-            self.mint(
+            self.report(
                 task,
                 self.draft(TaskState::Running, Source::Checked(findings)),
             );
@@ -232,7 +232,9 @@ impl Agent {
         };
         self.tasks.release(&mut self.io, task);
         self.report_down(task, &why);
-        let end = self.draft(TaskState::Failed, Source::Agent).saying(&why);
+        let end = self
+            .draft(TaskState::Failed, Source::Agent)
+            .with_message(&why);
         self.tasks.hold_down(&mut self.io, task, end);
         self.followers.set_phase(task, Phase::Parked);
     }
@@ -247,7 +249,7 @@ impl Agent {
             }),
             false => Source::Executor,
         };
-        self.mint(task, self.draft(state, source).saying(why));
+        self.report(task, self.draft(state, source).with_message(why));
     }
 
     fn prefetch_previous(&mut self, task: &TaskKey) {
@@ -256,7 +258,7 @@ impl Agent {
         {
             let spawn = Spawn {
                 assignment,
-                ..self.order(task, Start::Again)
+                ..self.spawn_request(task, Start::Again)
             };
             self.io
                 .emit(Output::Override(OverrideOutput::Prefetch(spawn)));
@@ -288,7 +290,7 @@ impl Agent {
     /// Changes the definition of a task without a process.
     fn switch(&mut self, task: &TaskKey, record: Option<Record>) {
         let Some(record) = record else { return };
-        self.tasks[task].tries = None;
+        self.tasks[task].retries = None;
         let ticket = self.record(record);
         self.followers.switched(task, ticket);
     }

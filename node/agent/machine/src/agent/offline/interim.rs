@@ -63,7 +63,7 @@ impl Agent {
     }
 
     /// Keeps the definitions current, and starts, stops and forgets interim tasks. Runs at the end of each step.
-    pub(crate) fn settle_interim(&mut self) {
+    pub(crate) fn reconcile_interim(&mut self) {
         let has_volumes = self.site.plan().is_some_and(|it| !it.volumes.is_empty());
         let has_work =
             has_volumes || !self.store.definitions.is_empty() || !self.interim.tasks().is_empty();
@@ -82,12 +82,12 @@ impl Agent {
         self.interim
             .track_moves(self.io.now, &self.config, &self.store, &self.site);
         for task in self.interim.tasks().clone() {
-            let mut stored = self.store.definitions.values().flatten();
-            if !stored.any(|it| task.repeats(&it.key)) {
+            let mut defined = self.store.definitions.values().flatten();
+            if !defined.any(|it| task.repeats(&it.key)) {
                 self.kill_once(&task);
             }
-            let standing = &self.store[&task];
-            if standing.is_ended() && self.status.is_written(&self.store, &task) {
+            let stored = &self.store[&task];
+            if stored.is_ended() && self.status.is_written(&self.store, &task) {
                 self.interim.remove(self.io.now, &task);
                 self.forget(self.store.fence, &task);
             }
@@ -102,7 +102,7 @@ impl Agent {
         let may_repeat = |it: &&Vec<_>| self.interim.may_repeat(config, store, site, it);
         let due = self.interrupted().find(may_repeat).cloned();
         if let Some(definition) = due.filter(|_| self.admission() == Room::Free) {
-            let random = self.run_dice.next_u64();
+            let random = self.launch_rng.next_u64();
             for task in definition.iter().map(|it| repeat(it, random)) {
                 self.launch(self.store.fence, Arc::clone(&task));
                 if self.store.get(&task.key).is_some() {

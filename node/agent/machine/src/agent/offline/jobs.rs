@@ -22,7 +22,7 @@ use crate::limits;
 use crate::offline::jobs::{assign_run, skip_pull};
 use crate::offline::site_jobs::{inherit_mark, save_mark, store_mark};
 use crate::offline::turn::{Grant, Timetable};
-use crate::status::Minted;
+use crate::status::Draft;
 use crate::tasks::Stage;
 
 /// The result of one scheduling step.
@@ -97,17 +97,17 @@ impl Agent {
         if self.store[pin].state() != TaskState::Running {
             inherit_mark(&mut self.store, &self.site, &mut self.io, pin);
         }
-        self.say_running(pin, self.timestamp());
+        self.report_running(pin, self.timestamp());
         if self.store.is_lane_pin(pin) {
             return self.lanes.sync_pin(&self.store, pin);
         }
-        if let Some(run) = self.pins.run_of(pin).cloned() {
-            self.settle_run(&run);
+        if let Some(run) = self.jobs.run_of(pin).cloned() {
+            self.finish_run(&run);
         }
         self.download_for_job(pin);
         match self.store[pin].is_killed() {
             true => self.end_pin(pin),
-            false => self.look_at_job(pin),
+            false => self.evaluate_job(pin),
         }
     }
 
@@ -116,18 +116,18 @@ impl Agent {
         if self.store.is_lane_pin(pin) {
             return self.lanes.sync_pin(&self.store, pin);
         }
-        let taken = self.pins.stored_progress(&self.store, pin).taken;
+        let taken = self.jobs.stored_progress(&self.store, pin).taken;
         save_mark(&mut self.store, &mut self.site, &mut self.io, pin, taken);
         self.downloads.cancel(&mut self.io, pin);
-        self.pins.resume(pin);
+        self.jobs.resume(pin);
         self.io.timers.stop(&Timer::Job(pin.clone()));
-        let standing = &self.store[pin];
-        if standing.is_ended() {
+        let stored = &self.store[pin];
+        if stored.is_ended() {
             return;
         }
-        if self.pins.run_of(pin).is_some() {
+        if self.jobs.run_of(pin).is_some() {
             // After a restart the grace begins again.
-            let grace = standing.kill.unwrap_or_default();
+            let grace = stored.kill.unwrap_or_default();
             let kill = self.tasks[pin].kill;
             let at = kill.map_or(self.io.now + grace, |kill| kill.deadline);
             self.io.timers.set(Timer::Kill(pin.clone()), at);
@@ -138,16 +138,16 @@ impl Agent {
 
     /// Kills a job's active run, if it has one.
     pub(crate) fn end_run_of(&mut self, pin: &TaskKey) {
-        if let Some(run) = self.pins.run_of(pin).cloned() {
+        if let Some(run) = self.jobs.run_of(pin).cloned() {
             self.kill_once(&run);
         }
     }
 
     /// Evaluates every local job, such as after a change of the clock or of the disk's state.
-    pub(crate) fn look_at_jobs(&mut self) {
+    pub(crate) fn evaluate_jobs(&mut self) {
         let pins = self.store.keys().filter(|task| self.store.is_pin(task));
         for pin in Vec::from_iter(pins.cloned()) {
-            self.look_at_job(&pin);
+            self.evaluate_job(&pin);
         }
     }
 
@@ -162,7 +162,7 @@ impl Agent {
     }
 
     /// Handles a job's due times, and sets its timer.
-    pub(crate) fn look_at_job(&mut self, pin: &TaskKey) {
+    pub(crate) fn evaluate_job(&mut self, pin: &TaskKey) {
         self.io.timers.stop(&Timer::Job(pin.clone()));
         if !self.may_begin(pin) {
             return;
@@ -171,24 +171,23 @@ impl Agent {
             return;
         };
         if let Some(until) = self.clock.doubted_until(self.io.now, job.written) {
-            self.io.timers.set(Timer::Job(pin.clone()), until);
-            return;
+            return self.io.timers.set(Timer::Job(pin.clone()), until);
         }
-        self.clock.rely(self.io.now);
+        self.clock.raise_floor(self.io.now);
         let time = self.clock.best(self.io.now);
-        self.store.note_time(&mut self.io, time);
+        self.store.record_time(&mut self.io, time);
         // No event announces a clock change, and an agent without masters may be idle for long, so it polls.
-        let look = self.io.now + limits::CLOCK_LOOK;
+        let poll_at = self.io.now + limits::CLOCK_POLL;
         if job.spec.untrusted_clock == UntrustedClock::Hold && !self.clock.is_trusted() {
-            self.pins.pause(pin);
-            self.io.timers.set(Timer::Job(pin.clone()), look);
+            self.jobs.pause(pin);
+            self.io.timers.set(Timer::Job(pin.clone()), poll_at);
             return;
         }
         // A long backlog is handled in batches, so that it does not block other work.
-        let mut wake = self.io.now + limits::TIMES_AGAIN;
-        for _ in 0..limits::TIMES_AT_ONCE {
+        let mut wake = self.io.now + limits::SCHEDULE_PAUSE;
+        for _ in 0..limits::SCHEDULE_BATCH {
             let grant = self.take_turn(pin, &job);
-            let next = match self.go_on(pin, &job, grant) {
+            let next = match self.step_job(pin, &job, grant) {
                 Next::Over if self.site_jobs.is_announcing(self.io.now, pin) => Next::Wait(None),
                 next @ (Next::More | Next::Wait(_) | Next::Over) => next,
             };
@@ -202,22 +201,23 @@ impl Agent {
                     break;
                 }
                 Next::Over => {
-                    self.end(pin, self.draft(TaskState::Finished, Source::Executor));
-                    return;
+                    return self.end(pin, self.draft(TaskState::Finished, Source::Executor));
                 }
             }
         }
-        self.io.timers.set(Timer::Job(pin.clone()), wake.min(look));
+        self.io
+            .timers
+            .set(Timer::Job(pin.clone()), wake.min(poll_at));
     }
 
     /// Takes one scheduling step. A site job has a `grant`, which limits the times that it may claim.
-    fn go_on(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
-        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
+    fn step_job(&mut self, pin: &TaskKey, job: &LocalJob, grant: Option<Grant>) -> Next {
+        let mut progress = self.site_jobs.progress(&self.store, &self.jobs, pin);
         let now = self.clock.best(self.io.now);
-        let run = self.pins.run_of(pin);
+        let run = self.jobs.run_of(pin);
         let runs = run.is_some();
         if run.is_some_and(|run| self.store[run].is_ended()) {
-            // `settle_run` evaluates the job again once the run's end is on disk.
+            // `finish_run` evaluates the job again once the run's end is on disk.
             return Next::Wait(None);
         }
         let again = progress.again.filter(|_| !runs);
@@ -229,7 +229,7 @@ impl Agent {
         let horizon = grant.map_or(now, |grant| grant.horizon);
         let Coming { over, at, next } = (self.config.calendar)(job, &progress, horizon);
         let next = next.map(|next| grant.map_or(next, |grant| grant.wake));
-        let was_held = self.pins.resume(pin);
+        let was_held = self.jobs.resume(pin);
         if over.is_empty() && at.is_none() {
             let first = next.into_iter().chain(again.map(|again| again.at)).min();
             return match first {
@@ -253,13 +253,13 @@ impl Agent {
                 CatchUp::All => (result, "the previous run took too long"),
                 CatchUp::None | CatchUp::Last => OVERLAPPED,
             };
-            self.tell(pin, skipped(job, times, (result, why), progress), now);
+            self.report_run(pin, skipped(job, times, (result, why), progress), now);
         }
         if let Some(at) = at {
             let times = Times::of(at);
             progress.take(&times);
             if is_busy {
-                self.tell(pin, skipped(job, times, OVERLAPPED, progress), now);
+                self.report_run(pin, skipped(job, times, OVERLAPPED, progress), now);
             } else {
                 progress.again = None;
                 self.begin_run(pin, (at, 0), progress);
@@ -268,15 +268,15 @@ impl Agent {
         Next::More
     }
 
-    fn tell(&mut self, pin: &TaskKey, report: LocalReport, at: Timestamp) {
+    fn report_run(&mut self, pin: &TaskKey, report: LocalReport, at: Timestamp) {
         let state = self.store[pin].state();
-        let minted = Minted::of(state, Source::Ran(Arc::new(report)), at);
-        self.mint(pin, minted);
+        let draft = Draft::new(state, Source::Ran(Arc::new(report)), at);
+        self.report(pin, draft);
     }
 
     /// Records a run's launch. Like any task, it starts once that is on disk.
     pub(crate) fn begin_run(&mut self, pin: &TaskKey, which: (Timestamp, u32), progress: Progress) {
-        let mut run = assign_run(&self.store[pin], which, progress, &mut self.run_dice);
+        let mut run = assign_run(&self.store[pin], which, progress, &mut self.launch_rng);
         if !self.is_connected() {
             skip_pull(Arc::make_mut(&mut run.spec));
         }
@@ -285,27 +285,26 @@ impl Agent {
         self.tasks
             .insert(&mut self.store, &mut self.io, fence, &run);
         self.tasks.allocate(&mut self.io, &run.spec);
-        self.pins.start_run(pin, &key);
-        let minted = self.draft(TaskState::Starting, Source::Executor);
-        self.tasks[&key].launched = self.mint(&key, minted);
+        self.jobs.start_run(pin, &key);
+        let draft = self.draft(TaskState::Starting, Source::Executor);
+        self.tasks[&key].launched = self.report(&key, draft);
     }
 
     /// Reports a finished run once its end is on disk, and continues its job.
-    pub(crate) fn settle_run(&mut self, task: &TaskKey) {
-        let Some(standing) = self.store.get(task) else {
+    pub(crate) fn finish_run(&mut self, task: &TaskKey) {
+        let Some(stored) = self.store.get(task) else {
             return;
         };
-        let Some((run, end)) = standing.spec().local_run().zip(standing.latest()) else {
+        let Some((run, end)) = stored.spec().local_run().zip(stored.latest()) else {
             return;
         };
         let (run, end) = (run.clone(), end.clone());
-
         let corrected = |time| self.clock.corrected(self.io.now, time);
         // The clock may have been set since.
         let ended = corrected(end.timestamp)
             .max(run.due)
             .min(self.clock.best(self.io.now));
-        let started = standing
+        let started = stored
             .started()
             .map(|time| corrected(time).max(run.due).min(ended));
         if !end.state.is_terminal() || !self.status.is_written(&self.store, task) {
@@ -316,18 +315,18 @@ impl Agent {
         let holder = holder.and_then(|pin| Some((pin.spec().local_job()?, pin.kill)));
         let Some((job, kill)) = holder else {
             // Only a live pin can report it.
-            self.pins.finish_run(pin);
+            self.jobs.finish_run(pin);
             self.forget(self.store.fence, task);
             return;
         };
-        let (job, is_given_up) = (Arc::clone(job), kill.is_some());
+        let (job, is_killed) = (Arc::clone(job), kill.is_some());
         let result = match end.state {
             TaskState::Finished => LocalResult::Succeeded,
             TaskState::Killed => LocalResult::Killed,
             _ => LocalResult::Failed,
         };
-        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
-        if result == LocalResult::Failed && !is_given_up {
+        let mut progress = self.site_jobs.progress(&self.store, &self.jobs, pin);
+        if result == LocalResult::Failed && !is_killed {
             progress.again = again(&job.spec, &run, ended);
         }
         let report = LocalReport {
@@ -345,18 +344,18 @@ impl Agent {
             progress,
         };
         self.tasks.archive(&self.store[task]);
-        self.pins.finish_run(pin);
-        self.tell(pin, report, ended);
+        self.jobs.finish_run(pin);
+        self.report_run(pin, report, ended);
         self.discard(task);
-        match is_given_up {
+        match is_killed {
             true => self.end_pin(pin),
-            false => self.look_at_job(pin),
+            false => self.evaluate_job(pin),
         }
     }
 
     pub(crate) fn download_for_job(&mut self, pin: &TaskKey) {
         if self.store.live(pin).is_some_and(|it| !it.is_killed()) {
-            let order = self.order(pin, Start::Again);
+            let order = self.spawn_request(pin, Start::Again);
             self.downloads.start(&mut self.io, order);
         } else {
             self.downloads.cancel(&mut self.io, pin);
@@ -366,7 +365,7 @@ impl Agent {
     /// The times that this agent may claim of a site job. `None` for other local jobs.
     fn take_turn(&mut self, pin: &TaskKey, job: &LocalJob) -> Option<Grant> {
         self.store[pin].spec().site()?;
-        let (stored, now) = (self.pins.stored_progress(&self.store, pin), self.io.now);
+        let (stored, now) = (self.jobs.stored_progress(&self.store, pin), self.io.now);
         if self.store.doubted_mark(job) > Some(self.clock.best(now) + limits::JOB_MARK_AHEAD) {
             self.site_jobs.reset(pin);
             store_mark(

@@ -8,7 +8,7 @@ use shoal_lanes::worker::{LaneView, Order, Readiness, is_lane_task};
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, Ticket};
-use crate::tasks::Saying;
+use crate::tasks::Notice;
 
 impl Agent {
     /// The state of each lane pin on this agent.
@@ -17,7 +17,7 @@ impl Agent {
     }
 
     /// Reports the state of a lane task to the worker. Called when an update is created, and when it is on disk.
-    pub(crate) fn settle_lane_task(&mut self, task: &TaskKey) {
+    pub(crate) fn sync_lane_task(&mut self, task: &TaskKey) {
         if !is_lane_task(task) || self.store.get(task).is_none() {
             return;
         }
@@ -31,7 +31,7 @@ impl Agent {
     }
 
     /// Carries out what the worker has decided during this step.
-    pub(crate) fn settle_lanes(&mut self) {
+    pub(crate) fn reconcile_lanes(&mut self) {
         if self.stopping {
             return;
         }
@@ -40,12 +40,12 @@ impl Agent {
             false => Readiness::Paused,
         };
         while let Some(order) = self.lanes.poll_order(self.io.now, readiness) {
-            self.obey_worker(order);
+            self.execute_order(order);
         }
         self.lanes.flush(&mut self.io);
     }
 
-    fn obey_worker(&mut self, order: Order) {
+    fn execute_order(&mut self, order: Order) {
         match order {
             Order::Launch(assignment) => {
                 let task = assignment.key.clone();
@@ -57,10 +57,10 @@ impl Agent {
                     self.advance_process(&task);
                 }
             }
-            Order::Kill(task) => self.kill(self.store.fence, &task, None, Saying::Nothing),
+            Order::Kill(task) => self.kill(self.store.fence, &task, None, Notice::Terminal),
             Order::Forget(task) => {
                 self.lanes.acknowledge(&task);
-                self.settle_lane_task(&task);
+                self.sync_lane_task(&task);
             }
             Order::Release(pin) if self.store[&pin].is_ended() => {}
             Order::Release(pin) => {

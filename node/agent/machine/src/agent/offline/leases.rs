@@ -1,6 +1,6 @@
 //! Binds the processes of exclusive services to their leases.
 //!
-//! Every start passes `Exclusive::defer`. The task then stays in [`Stage::Asked`] until the keeper has been given
+//! Every start passes `Exclusive::defer`. The task then stays in [`Stage::Requested`] until the keeper has been given
 //! a deadline for it. The containers of a pod share one lease, which is released when none of them has a process.
 
 use std::sync::Arc;
@@ -42,15 +42,14 @@ impl Agent {
     }
 
     /// Claims, renews and releases leases, and starts the tasks that have one. Runs at the end of each step.
-    pub(crate) fn settle_leases(&mut self) {
-        if self.keeper == Keeper::Unheard || self.stopping {
+    pub(crate) fn reconcile_leases(&mut self) {
+        if self.keeper == Keeper::Unlisted || self.stopping {
             return;
         }
         self.cancel_waits();
         let Some(plan) = self.site.plan().cloned() else {
             return;
         };
-
         if !self.exclusive.has_started() && self.config.may_be_downgraded() {
             return;
         }
@@ -66,7 +65,7 @@ impl Agent {
             }
             if let Some((_, asks_hand_back)) = contended.iter().rfind(|(pod, _)| *pod == want.task)
             {
-                self.give_way(&tasks[0], *asks_hand_back);
+                self.yield_lease(&tasks[0], *asks_hand_back);
             }
         }
         if !pods.is_empty() {
@@ -78,7 +77,7 @@ impl Agent {
     /// Ends the waits of tasks that must not start, or that need no lease.
     fn cancel_waits(&mut self) {
         for task in self.exclusive.waiting() {
-            if !self.tasks.is_in(&task, Stage::Asked) {
+            if !self.tasks.is_in(&task, Stage::Requested) {
                 continue;
             }
             let (now, store, site) = (self.io.now, &self.store, &self.site);
@@ -94,11 +93,12 @@ impl Agent {
                     .for_each(|one| self.stand_down(one));
             } else if self.is_shutting_down() {
                 self.fail_start(&task, Arc::from("the machine is shutting down"));
-            } else if !self.exclusive.covers(store, site, &task)
+            } else if !self.exclusive.needs_lease(store, site, &task)
                 && !self.exclusive.is_preparing(&task)
                 && let Some(start) = self.exclusive.end_wait(&task)
             {
-                self.io.emit(Output::Spawn(self.order(&task, start)));
+                self.io
+                    .emit(Output::Spawn(self.spawn_request(&task, start)));
             }
         }
         self.exclusive.prune(&self.tasks);
@@ -134,7 +134,7 @@ impl Agent {
 
     fn want(&self, task: &TaskKey, plan: &Plan) -> Option<Want> {
         if !self.tasks.get(task)?.stage.may_have_process()
-            || !self.exclusive.covers(&self.store, &self.site, task)
+            || !self.exclusive.needs_lease(&self.store, &self.site, task)
         {
             return None;
         }
@@ -172,20 +172,26 @@ impl Agent {
                     true => TaskState::Running,
                     false => TaskState::Starting,
                 };
-                self.mint(task, self.draft(state, Source::Executor).saying(&reason));
+                self.report(
+                    task,
+                    self.draft(state, Source::Executor).with_message(&reason),
+                );
             }
         } else if self.keeper == Keeper::Known
             && !(is_waiting && self.store[task].is_killed())
             && let Some(start) = self.exclusive.extend(&mut self.io, task, kill_at)
         {
-            self.io.emit(Output::Spawn(self.order(task, start)));
+            self.io.emit(Output::Spawn(self.spawn_request(task, start)));
         }
     }
 
     /// Stops a standby for an instance, and a broken pod for any task.
-    fn give_way(&mut self, task: &TaskKey, asks_hand_back: bool) {
+    fn yield_lease(&mut self, task: &TaskKey, asks_hand_back: bool) {
         let pod = self.pod_of(task);
-        if pod.iter().any(|one| self.tasks[one].stage == Stage::Asked) {
+        if pod
+            .iter()
+            .any(|one| self.tasks[one].stage == Stage::Requested)
+        {
             return;
         }
         let is_broken = pod.first().is_some_and(|main| {

@@ -7,7 +7,7 @@ use shoal_api::{Plant, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::io::{Manual, Timer};
-use crate::status::Minted;
+use crate::status::Draft;
 
 const PAUSED: &str = "the task is stopped while its volumes are restored";
 
@@ -29,18 +29,18 @@ impl Agent {
                         self.io.timers.set(Timer::Held(task), self.io.now);
                     }
                 }
-                self.look_at_jobs();
+                self.evaluate_jobs();
             }
         }
     }
 
     fn run_manually(&mut self, pin: &TaskKey) {
         let job = self.store.get(pin).and_then(|it| it.spec().local_job());
-        let Some(job) = job.filter(|_| self.may_begin(pin) && self.pins.run_of(pin).is_none())
+        let Some(job) = job.filter(|_| self.may_begin(pin) && self.jobs.run_of(pin).is_none())
         else {
             return;
         };
-        let mut progress = self.site_jobs.progress(&self.store, &self.pins, pin);
+        let mut progress = self.site_jobs.progress(&self.store, &self.jobs, pin);
         let now = self.clock.best(self.io.now);
         progress.again = None;
         if self.config.plants.has(Plant::ManualRunTakesTime) {
@@ -78,9 +78,10 @@ impl Agent {
         self.checks.stop(&mut self.io, task);
         let findings = self.store[task].initial_findings();
         let now = self.timestamp();
-        let minted = Minted::of(TaskState::Running, Source::Checked(findings), now).saying(PAUSED);
-        self.mint(task, minted);
-        let end = Minted::of(TaskState::Killed, Source::Agent, now).saying(PAUSED);
+        let draft =
+            Draft::new(TaskState::Running, Source::Checked(findings), now).with_message(PAUSED);
+        self.report(task, draft);
+        let end = Draft::new(TaskState::Killed, Source::Agent, now).with_message(PAUSED);
         self.tasks.hold_down(&mut self.io, task, end);
         true
     }

@@ -29,7 +29,7 @@ impl Agent {
     }
 
     fn decide_override(&self, command: &Command) -> Result<Override, Refusal> {
-        let why = if self.keeper == Keeper::Unheard || self.stopping {
+        let why = if self.keeper == Keeper::Unlisted || self.stopping {
             "is starting or stopping"
         } else if self.config.may_be_downgraded() {
             "has not confirmed its upgrade"

@@ -14,14 +14,14 @@ use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 use crate::agent::{Agent, Keeper};
 use crate::io::{Output, Start, Timer};
 use crate::limits;
-use crate::status::Minted;
-use crate::tasks::{Kill, Saying, Stage, Tries};
+use crate::status::Draft;
+use crate::tasks::{Kill, Notice, Retries, Stage};
 
 const SIDECAR_DOWN: &str = "the sidecar is restarting";
 
 impl Agent {
     /// Ends a task whose process has exited, unless it may need a restart.
-    pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Minted) {
+    pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Draft) {
         let end = self.exclusive.explain_exit(&mut self.io, task, end);
         if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
             return;
@@ -41,36 +41,40 @@ impl Agent {
                 }
         };
         let mut policy = self.store.restart_policy(task).filter(|it| !is_done(it));
-        let last = self.tasks[task].tries.as_deref().copied();
+        let last = self.tasks[task].retries.as_deref().copied();
         // A standby's sidecar that has finished waits without a deadline, and cannot reach the limit.
-        let rests = end.state() == TaskState::Finished
+        let stays_finished = end.state() == TaskState::Finished
             && self.store[task].assignment.is_sidecar()
             && self.tasks[task].kill.is_none();
-        if let Some(policy) = policy.as_mut().filter(|_| rests || end.is_interruption()) {
+        if let Some(policy) = policy
+            .as_mut()
+            .filter(|_| stays_finished || end.is_interruption())
+        {
             policy.restarts.limit = None;
         }
-        let Some(tries) = policy.and_then(|it| Tries::and_one(last, &it, self.io.now)) else {
-            self.end_or_keep_for_rollback(task, end);
-            return;
+        let Some(retries) = policy.and_then(|it| Retries::after_failure(last, &it, self.io.now))
+        else {
+            return self.end_or_keep_for_rollback(task, end);
         };
         self.tasks.finish_kill(&mut self.io, task, Stage::Down);
         self.checks.stop(&mut self.io, task);
         let message = format!("{PROCESS_EXITED}{}", end.message());
-        let mut told = self.draft(TaskState::Running, Source::Executor);
+        let mut exited = self.draft(TaskState::Running, Source::Executor);
         if end.is_interruption() {
-            told = told.because(shoal_api::Reason::AgentRestarted);
+            exited = exited.with_reason(shoal_api::Reason::AgentRestarted);
         }
-        self.mint(task, told.saying(&message));
-        self.tasks[task].tries = Some(Box::new(tries));
-        let until = (!rests).then_some(tries.until);
+        self.report(task, exited.with_message(&message));
+        self.tasks[task].retries = Some(Box::new(retries));
+        let until = (!stays_finished).then_some(retries.until);
         self.tasks
             .hold_until(&self.store, &mut self.io, task, Some(end), until);
     }
 
     /// Restarts a sidecar after its backoff. Until then it is unhealthy, so that a crash loop fails a rollout.
-    fn hold_sidecar(&mut self, task: &TaskKey, end: Minted, policy: &RestartPolicy) {
-        let last = self.tasks[task].tries.as_deref().copied();
-        let tries = Tries::and_one(last, policy, self.io.now).expect("a sidecar has no limit");
+    fn hold_sidecar(&mut self, task: &TaskKey, end: Draft, policy: &RestartPolicy) {
+        let last = self.tasks[task].retries.as_deref().copied();
+        let retries =
+            Retries::after_failure(last, policy, self.io.now).expect("a sidecar has no limit");
         let cause = match self.tasks[task].kill {
             Some(_) => self.last_message(task).unwrap_or_default(),
             None => end.message(),
@@ -81,13 +85,14 @@ impl Agent {
             ..self.store[task].findings()
         });
         self.checks.stop(&mut self.io, task);
-        self.mint(
+        self.report(
             task,
-            self.draft(TaskState::Running, source).saying(&message),
+            self.draft(TaskState::Running, source)
+                .with_message(&message),
         );
         self.tasks.hold_down(&mut self.io, task, end);
-        self.tasks[task].tries = Some(Box::new(tries));
-        let at = self.io.now + tries.wait.max(limits::SIDECAR_RESTART);
+        self.tasks[task].retries = Some(Box::new(retries));
+        let at = self.io.now + retries.wait.max(limits::SIDECAR_RESTART);
         self.io.timers.set(Timer::Held(task.clone()), at);
     }
 
@@ -108,17 +113,16 @@ impl Agent {
             return self.advance(task);
         }
         if self.store.restart_policy(task).is_none() {
-            self.kill(self.store.fence, task, None, Saying::Killing);
-            return;
+            return self.kill(self.store.fence, task, None, Notice::Killing);
         }
         self.checks.stop(&mut self.io, task);
-        let until = Some(self.io.now + limits::HELD);
+        let until = Some(self.io.now + limits::RESTART_HOLD);
         self.tasks
             .hold_until(&self.store, &mut self.io, task, None, until);
     }
 
     /// Executes a held end or kill once the ledger has the update that it waits for.
-    pub(crate) fn heard_of(&mut self, task: &TaskKey, sequence: u64) {
+    pub(crate) fn confirm_hold(&mut self, task: &TaskKey, sequence: u64) {
         let held = self.tasks[task].held.as_ref();
         if held.is_none_or(|held| held.sequence > sequence) {
             return;
@@ -127,7 +131,7 @@ impl Agent {
         match self.tasks.release(&mut self.io, task) {
             Some(end) => self.end(task, end),
             None if is_killed => {}
-            None => self.kill(self.store.fence, task, None, Saying::Killing),
+            None => self.kill(self.store.fence, task, None, Notice::Killing),
         }
     }
 
@@ -142,14 +146,15 @@ impl Agent {
     }
 
     /// Restarts a held task, or stops its unhealthy process, without a master.
-    pub(crate) fn held_too_long(&mut self, task: &TaskKey) {
+    pub(crate) fn hold_expired(&mut self, task: &TaskKey) {
         // The kill ends the task once it is on disk.
         if self.store[task].is_killed() {
             return;
         }
         if self.keeper != Keeper::Known || self.is_shutting_down() {
-            self.io.schedule(Timer::Held(task.clone()), limits::HELD);
-            return;
+            return self
+                .io
+                .schedule(Timer::Held(task.clone()), limits::RESTART_HOLD);
         }
         debug_assert!(self.tasks[task].held.is_some());
         let end = self.tasks.release(&mut self.io, task);
@@ -160,16 +165,16 @@ impl Agent {
             self.advance_process(task);
             return;
         }
-        runtime.stage = Stage::Asked;
+        runtime.stage = Stage::Requested;
         self.io.emit(Output::Forget { task: task.clone() });
         self.spawn(task, Start::Again);
     }
 
     /// Reports a restarted process, and resets the check results of the previous one.
-    pub(crate) fn say_restarted(&mut self, task: &TaskKey, since: Timestamp) {
+    pub(crate) fn report_restart(&mut self, task: &TaskKey, since: Timestamp) {
         self.io.counters.restarted += 1;
         let source = Source::Checked(self.store[task].initial_findings());
-        let minted = Minted::of(TaskState::Running, source, since);
+        let draft = Draft::new(TaskState::Running, source, since);
         let message = match self.is_standby(task) {
             _ if self.is_resumed(task)
                 && self.followers.override_for(&self.site, task).is_none() =>
@@ -183,6 +188,6 @@ impl Agent {
             true => "the agent restarted the standby's process",
             false => "the agent restarted the task because no master was reachable",
         };
-        self.mint(task, minted.saying(message));
+        self.report(task, draft.with_message(message));
     }
 }

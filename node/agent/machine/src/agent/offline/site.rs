@@ -11,7 +11,7 @@ use shoal_site::note::{Port, Process};
 use shoal_site::{Local, Site, State, View};
 
 use crate::agent::{Agent, Keeper};
-use crate::checkpoint::{Book, Record, Standing};
+use crate::checkpoint::{Record, StoredState, StoredTask};
 use crate::config::Config;
 use crate::io::{Output, Timer};
 use crate::offline::overrides::report_overrides;
@@ -30,10 +30,10 @@ pub(crate) struct SiteTasks {
 }
 
 impl SiteTasks {
-    pub fn recovered(book: &Book) -> SiteTasks {
+    pub fn recovered(state: &StoredState) -> SiteTasks {
         let mut tasks = SiteTasks::default();
-        for (key, standing) in &book.tasks {
-            tasks.add(key, &standing.assignment.spec);
+        for (key, stored) in &state.tasks {
+            tasks.add(key, &stored.assignment.spec);
         }
         tasks
     }
@@ -51,15 +51,15 @@ impl SiteTasks {
 }
 
 /// The site machine of an agent, with the stored plan and job marks.
-pub(crate) fn recover(now: Instant, config: &Config, book: &Book) -> Site {
+pub(crate) fn recover(now: Instant, config: &Config, state: &StoredState) -> Site {
     let own = config.for_site();
-    let mut site = Site::new(own, book.site_marks.clone());
-    site.recover_volumes(book.generations.as_deref().unwrap_or_default());
-    if let Some(plan) = stored_plan(config, book) {
-        site.step(now, book.last_time(), shoal_site::Input::Plan(plan));
+    let mut site = Site::new(own, state.site_marks.clone());
+    site.recover_volumes(state.generations.as_deref().unwrap_or_default());
+    if let Some(plan) = stored_plan(config, state) {
+        site.step(now, state.last_time(), shoal_site::Input::Plan(plan));
     }
-    for known in book.overrides.values().cloned() {
-        site.step(now, book.last_time(), shoal_site::Input::Override(known));
+    for known in state.overrides.values().cloned() {
+        site.step(now, state.last_time(), shoal_site::Input::Override(known));
     }
     site
 }
@@ -125,13 +125,13 @@ impl Agent {
         if !self.config.plants.has(Plant::ForgetJobMarks) {
             self.record(Record::SiteMark { job, taken });
         }
-        self.look_at_jobs();
+        self.evaluate_jobs();
     }
 
     /// Reports the agent's site tasks to the site machine if they have changed.
     pub(crate) fn report_to_site(&mut self) {
         (self.site_tasks.keys).retain(|key| self.store.live(key).is_some());
-        if self.keeper == Keeper::Unheard || self.site.plan().is_none() {
+        if self.keeper == Keeper::Unlisted || self.site.plan().is_none() {
             return;
         }
         if !self.stopping {
@@ -140,7 +140,7 @@ impl Agent {
         let keys = self.site_tasks.keys.iter();
         let failing = keys.clone().filter_map(|key| self.failing_pod(key));
         let faults = self.downloads.faults(&self.store);
-        let mark = |key| self.site_jobs.mark(&self.store, &self.pins, key);
+        let mark = |key| self.site_jobs.mark(&self.store, &self.jobs, key);
         let local = Local {
             failing_checks: failing.collect(),
             faults: faults.chain(self.site_tasks.port_faults.clone()).collect(),
@@ -208,21 +208,21 @@ impl Agent {
     }
 
     fn site_state(&self, task: &TaskKey, own: &SiteTask) -> State {
-        let (standing, runtime) = (&self.store[task], &self.tasks[task]);
-        let can_start = standing.state() == TaskState::Starting && self.keeper == Keeper::Known;
+        let (stored, runtime) = (&self.store[task], &self.tasks[task]);
+        let can_start = stored.state() == TaskState::Starting && self.keeper == Keeper::Known;
         match runtime.stage {
-            _ if standing.kill.is_some() || runtime.is_standing_down => State::Stopping,
+            _ if stored.kill.is_some() || runtime.is_standing_down => State::Stopping,
             Stage::Dormant if self.is_shutting_down() => State::Stopping,
-            Stage::Running if self.is_shutting_down() && !self.stop_order.is_waiting(standing) => {
+            Stage::Running if self.is_shutting_down() && !self.stop_order.is_waiting(stored) => {
                 State::Stopping
             }
             Stage::Running | Stage::Down if self.is_stopped_on_purpose(task) => State::Stopping,
             Stage::Dormant if can_start => State::Idle,
             Stage::Dormant => State::Preparing,
             Stage::Writing if own.is_standby => State::Preparing,
-            Stage::Writing | Stage::Recovered | Stage::Asked => State::Starting,
+            Stage::Writing | Stage::Recovered | Stage::Requested => State::Starting,
             Stage::Running if runtime.post_start.is_some() => State::Unhealthy,
-            Stage::Running if standing.is_healthy() && is_ready(standing, own) => State::Healthy,
+            Stage::Running if stored.is_healthy() && is_ready(stored, own) => State::Healthy,
             Stage::Running => State::Unhealthy,
             Stage::Down if runtime.held.as_ref().is_some_and(|held| held.is_done) => State::Healthy,
             Stage::Down => State::Restarting,
@@ -247,14 +247,14 @@ impl Agent {
         self.step_site(shoal_site::Input::Plan(plan));
         report_overrides(&self.session, &self.site, &mut self.io);
         self.volumes.report_again();
-        self.look_at_jobs();
+        self.evaluate_jobs();
     }
 }
 
-fn is_ready(standing: &Standing, own: &SiteTask) -> bool {
-    let found = standing.findings().check;
+fn is_ready(stored: &StoredTask, own: &SiteTask) -> bool {
+    let found = stored.findings().check;
     own.ready_statuses.is_empty()
-        || standing.assignment.is_sidecar()
+        || stored.assignment.is_sidecar()
         || (own.ready_statuses.iter()).any(|ok| found == Some(Found::Http(Some(*ok))))
 }
 
@@ -266,9 +266,9 @@ fn ports(all: &[(Arc<str>, u16)]) -> Vec<Port> {
     ports.collect()
 }
 
-fn private_address(standing: &Standing, runtime: &Runtime) -> Option<shoal_site::note::Private> {
-    let own = standing.spec().private_networks()?;
-    let networks = runtime.addresses(standing);
+fn private_address(stored: &StoredTask, runtime: &Runtime) -> Option<shoal_site::note::Private> {
+    let own = stored.spec().private_networks()?;
+    let networks = runtime.addresses(stored);
     let address = shoal_api::private_network::address(networks)?.into();
     Some(shoal_site::note::Private {
         address,

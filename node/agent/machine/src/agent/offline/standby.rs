@@ -24,7 +24,7 @@ impl Agent {
     pub(crate) fn prepare_standby(&mut self, task: &TaskKey) {
         self.tasks[task].stage = Stage::Dormant;
         self.io
-            .emit(Output::Prepare(self.order(task, Start::First)));
+            .emit(Output::Prepare(self.spawn_request(task, Start::First)));
     }
 
     /// The answer to [`Output::Prepare`].
@@ -39,8 +39,8 @@ impl Agent {
             Ok(()) => self.report_idle(task, "the standby is ready"),
             Err(why) => {
                 let failed = self.draft(TaskState::Failed, Source::Agent);
-                let failed = failed.because(Reason::ContainerLaunchFailed);
-                self.end(task, failed.saying(&why));
+                let failed = failed.with_reason(Reason::ContainerLaunchFailed);
+                self.end(task, failed.with_message(&why));
             }
         }
     }
@@ -51,7 +51,7 @@ impl Agent {
             && !self.is_shutting_down()
             && self.may_use_volumes(task);
         if is_idle && !self.store[task].is_killed() && self.keeper == Keeper::Known {
-            self.tasks[task].stage = Stage::Asked;
+            self.tasks[task].stage = Stage::Requested;
             self.spawn(task, Start::Again);
         }
     }
@@ -63,7 +63,7 @@ impl Agent {
         }
         match self.tasks[task].stage {
             Stage::Down => self.return_to_idle(task, STOOD_DOWN),
-            Stage::Asked if self.exclusive.is_waiting(&self.tasks, task) => {
+            Stage::Requested if self.exclusive.is_waiting(&self.tasks, task) => {
                 self.return_to_idle(task, STOOD_DOWN)
             }
             Stage::Running => {
@@ -71,7 +71,11 @@ impl Agent {
                 self.tasks[task].is_standing_down = true;
                 self.advance_process(task);
             }
-            Stage::Writing | Stage::Recovered | Stage::Asked | Stage::Dormant | Stage::Ended => {}
+            Stage::Writing
+            | Stage::Recovered
+            | Stage::Requested
+            | Stage::Dormant
+            | Stage::Ended => {}
         }
     }
 
@@ -85,7 +89,7 @@ impl Agent {
             return true;
         }
         // Only a task that has been RUNNING is restarted, and a failed takeover must be retried.
-        self.say_running(task, self.timestamp());
+        self.report_running(task, self.timestamp());
         false
     }
 
@@ -94,7 +98,7 @@ impl Agent {
         if self.tasks.is_kill_written(&self.store, task) {
             let killed = self.draft(TaskState::Killed, Source::Agent);
             let why = "the standby was killed while it had no process";
-            self.end(task, killed.saying(why));
+            self.end(task, killed.with_message(why));
         }
     }
 
@@ -103,15 +107,15 @@ impl Agent {
         if !self.is_standby(task) || matches!(process, Some(Process::Running { .. })) {
             return false;
         }
-        let standing = &self.store[task];
-        let (state, is_killed) = (standing.state(), standing.kill.is_some());
+        let stored = &self.store[task];
+        let (state, is_killed) = (stored.state(), stored.kill.is_some());
         let has_served = matches!(state, TaskState::Running | TaskState::Killing);
         match self.tasks[task].stage {
             // The request for the takeover was lost with the connection to the keeper.
-            Stage::Asked if process.is_none() && !has_served && !is_killed => {
+            Stage::Requested if process.is_none() && !has_served && !is_killed => {
                 self.spawn(task, Start::Again);
             }
-            Stage::Writing | Stage::Asked | Stage::Running | Stage::Down | Stage::Ended => {
+            Stage::Writing | Stage::Requested | Stage::Running | Stage::Down | Stage::Ended => {
                 return false;
             }
             Stage::Recovered if has_served && (is_killed || !self.store.is_rebooted()) => {
@@ -137,7 +141,7 @@ impl Agent {
         self.tasks.release(&mut self.io, task);
         self.checks.stop(&mut self.io, task);
         let runtime = &mut self.tasks[task];
-        (runtime.is_standing_down, runtime.tries, runtime.used) = (false, None, None);
+        (runtime.is_standing_down, runtime.retries, runtime.used) = (false, None, None);
         runtime.networks.clear();
         self.io.emit(Output::Forget { task: task.clone() });
         self.report_idle(task, &format!("the standby is idle again: {why}"));
@@ -146,6 +150,6 @@ impl Agent {
     /// An update from the agent carries no check results, so those of the last process do not reach the next one.
     fn report_idle(&mut self, task: &TaskKey, message: &str) {
         let idle = self.draft(TaskState::Starting, Source::Agent);
-        self.mint(task, idle.saying(message));
+        self.report(task, idle.with_message(message));
     }
 }

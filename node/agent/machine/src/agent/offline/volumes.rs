@@ -67,7 +67,7 @@ impl Agent {
 
     fn may_have_process(&self, task: &TaskKey) -> bool {
         match self.store.is_pin(task) {
-            true => self.pins.run_of(task).is_some(),
+            true => self.jobs.run_of(task).is_some(),
             false => self.tasks[task].stage.may_have_process(),
         }
     }
@@ -78,15 +78,15 @@ impl Agent {
         let mut tasks = Vec::from_iter(tasks.filter(|it| !it.1.is_empty()));
         tasks.sort_by_key(|(task, _)| task.launch);
         let live = tasks.into_iter().filter_map(|(task, copies)| {
-            let standing = &self.store[task];
+            let stored = &self.store[task];
             let is_unprepared =
                 self.is_standby(task) && self.pod_state(&self.pod_of(task)) == State::Preparing;
             let state = match self.may_have_process(task) {
                 true => MountState::Active,
-                false if is_unprepared || standing.kill.is_some() => return None,
+                false if is_unprepared || stored.kill.is_some() => return None,
                 false => MountState::Waiting,
             };
-            let own = standing.spec().site_task();
+            let own = stored.spec().site_task();
             let service = own.map_or("", |it| it.service.as_str());
             Some(mounts(service, copies, state))
         });
@@ -121,10 +121,14 @@ impl Agent {
         let pins = self.site_tasks.keys().filter(|it| self.store.is_pin(it));
         let blocked = pins.filter(|it| !self.may_use_volumes(it)).count();
         if self.volumes.set_blocked_jobs(blocked) {
-            self.look_at_jobs();
+            self.evaluate_jobs();
         }
         let generations = self.site.volumes().unreported(&plan);
-        if let Some(connection) = self.session.open().filter(|_| self.plan_feed.is_fresh()) {
+        if let Some(connection) = self
+            .session
+            .connection()
+            .filter(|_| self.plan_feed.is_fresh())
+        {
             self.volumes.report(&mut self.io, connection, generations);
         }
     }

@@ -35,7 +35,7 @@ impl World {
         };
         let (mut world, plan) = (World::new(), plan.encode_to_vec().into());
         world.connect();
-        world.say(|fence| MasterMessage::SitePlan { fence, plan });
+        world.command(|fence| MasterMessage::SitePlan { fence, plan });
         world.launch_pin(1);
         world
     }
@@ -56,14 +56,14 @@ impl World {
         let spec = Arc::make_mut(&mut assignment.spec);
         spec.demands = vec![spec.demands[0].clone(), site].into();
         let assignment = Arc::new(assignment);
-        self.say(|fence| MasterMessage::Launch { fence, assignment });
+        self.command(|fence| MasterMessage::Launch { fence, assignment });
     }
 
     /// Stops the first pin, restarts the agent, and launches a second pin.
     fn replace_pin(&mut self) {
         self.end(DONE);
         let (task, grace) = (pin(), None);
-        self.say(|fence| MasterMessage::Kill { fence, task, grace });
+        self.command(|fence| MasterMessage::Kill { fence, task, grace });
         self.crash();
         self.connect();
         self.launch_pin(2);
@@ -71,7 +71,7 @@ impl World {
 
     fn pass_connected(&mut self, seconds: u64) {
         for _ in 0..seconds {
-            self.say(|_| MasterMessage::Ping);
+            self.command(|_| MasterMessage::Ping);
             self.pass(1);
         }
     }
@@ -83,7 +83,7 @@ fn the_next_pin_repeats_no_run() {
     world.pass_connected(12);
     world.replace_pin();
     world.pass_connected(10);
-    assert_eq!(world.begun, [(10, 0), (20, 0)]);
+    assert_eq!(world.started, [(10, 0), (20, 0)]);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn the_next_pin_resumes_when_a_clock_that_was_ahead_is_corrected() {
     world.pass_connected(1);
     world.ahead = DAY;
     world.pass_connected(11);
-    assert_eq!(world.begun, [(DAY + 10, 0)]);
+    assert_eq!(world.started, [(DAY + 10, 0)]);
     world.replace_pin();
     world.crash();
     world.connect();
@@ -100,5 +100,5 @@ fn the_next_pin_resumes_when_a_clock_that_was_ahead_is_corrected() {
     world.pass_connected(12);
     world.end(DONE);
     world.pass_connected(8);
-    assert_eq!(world.begun.last(), Some(&(30, 0)));
+    assert_eq!(world.started.last(), Some(&(30, 0)));
 }

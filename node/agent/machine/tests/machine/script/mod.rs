@@ -14,7 +14,7 @@ use shoal_agent::{
 use shoal_api::check::{Check, CheckKind, Found, HealthCheck, Pace, Probe};
 use shoal_api::container::{Hook, Setting};
 use shoal_api::dependencies::{Dependencies, Edge};
-use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as Said};
+use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as FrameworkMessage};
 use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
 use shoal_api::network::Joined;
@@ -31,7 +31,7 @@ use shoal_api::{
 pub struct Script {
     agent: Option<Agent>,
     now: Instant,
-    life: u64,
+    generation: u64,
     /// The synced records. `writing` has the pending ones.
     disk: Vec<Record>,
     writing: Vec<(Ticket, Record)>,
@@ -79,46 +79,48 @@ impl Script {
         Script {
             agent: None,
             now: Instant::ZERO,
-            life: 0,
+            generation: 0,
             disk: Vec::new(),
             writing: Vec::new(),
         }
     }
 
-    pub fn run(&mut self, line: &str, said: &mut String) {
+    pub fn run(&mut self, line: &str, transcript: &mut String) {
         let all: Vec<&str> = line.split_ascii_whitespace().collect();
         let (command, words) = (all[0], Words::of(&all[1..]));
         match command {
-            "start" => self.start(&words, said),
+            "start" => self.start(&words, transcript),
             "image" => {
                 self.disk = self.agent.as_ref().unwrap().image();
-                said.push_str(&format!("{} records\n", self.disk.len()));
+                transcript.push_str(&format!("{} records\n", self.disk.len()));
             }
             "next" => {
                 let next = self.agent.as_ref().unwrap().next_deadline();
                 let text =
                     next.map_or("never".to_owned(), |at| format!("{:?}", at.since(self.now)));
-                said.push_str(&format!("next in {text}\n"));
+                transcript.push_str(&format!("next in {text}\n"));
             }
             "wait" => {
                 self.now = self.now + duration(words.plain[0]);
-                self.step(Input::Wake, said);
+                self.step(Input::Wake, transcript);
             }
             "written" => {
                 let last = self.writing.last().map(|(ticket, _)| *ticket);
                 self.disk
                     .extend(self.writing.drain(..).map(|(_, record)| record));
                 if let Some(ticket) = last {
-                    self.step(Input::Checkpointed { ticket }, said);
+                    self.step(Input::Checkpointed { ticket }, transcript);
                 }
             }
-            "count" => said.push_str(&format!("{:?}\n", self.agent.as_ref().unwrap().counters())),
-            _ => self.step(input(command, &words), said),
+            "count" => {
+                transcript.push_str(&format!("{:?}\n", self.agent.as_ref().unwrap().counters()))
+            }
+            _ => self.step(input(command, &words), transcript),
         }
     }
 
-    fn start(&mut self, words: &Words<'_>, said: &mut String) {
-        self.life += 1;
+    fn start(&mut self, words: &Words<'_>, transcript: &mut String) {
+        self.generation += 1;
         self.writing.clear();
         self.now = Instant::ZERO;
         let boot = words.get("boot").map_or(1, |boot| boot.parse().unwrap());
@@ -132,26 +134,29 @@ impl Script {
                 attributes: Vec::new(),
                 version: Arc::from("0.1.0"),
             },
-            generation: Generation(self.life),
+            generation: Generation(self.generation),
             boot: BootId(boot),
             lends: words
                 .get("lends")
                 .and_then(|part| Share::new(part.parse().unwrap())),
             plants: shoal_api::Plants::NONE,
             calendar: |_, _, _| Coming::default(),
-            seed: self.life,
+            seed: self.generation,
         };
         let records = self.disk.clone();
         self.agent = Some(Agent::new(self.now, config, &Recovered { records }));
-        self.step(Input::Calendar(Timestamp::from_nanos(1_000_000_000)), said);
+        self.step(
+            Input::Calendar(Timestamp::from_nanos(1_000_000_000)),
+            transcript,
+        );
     }
 
-    fn step(&mut self, input: Input, said: &mut String) {
+    fn step(&mut self, input: Input, transcript: &mut String) {
         let agent = self.agent.as_mut().expect("start first");
         agent.step(self.now, input);
         while let Some(output) = agent.poll_output() {
-            said.push_str(&print::output(&output));
-            said.push('\n');
+            transcript.push_str(&print::output(&output));
+            transcript.push('\n');
             if let Output::Checkpoint { ticket, record } = output {
                 let bytes = record.encode();
                 assert_eq!(Record::decode(&bytes).as_ref(), Ok(&record));
@@ -217,7 +222,7 @@ fn input(command: &str, words: &Words<'_>) -> Input {
         "shutdown" => Input::Shutdown {
             restarting: words.duration("restarting"),
         },
-        "subscribe" | "update" | "say" | "beat" => executor_says(command, words),
+        "subscribe" | "update" | "say" | "beat" => executor_call(command, words),
         "gone" => Input::ExecutorGone(RequestNumber(words.plain[0].parse().unwrap())),
         "file" => Input::FileRead {
             connection: words.connection(),
@@ -364,7 +369,7 @@ fn master_message(command: &str, words: &Words<'_>) -> MasterMessage {
             task: task(),
             sequence: words.plain[2].parse().unwrap(),
         },
-        "words" => MasterMessage::Words(Said {
+        "words" => MasterMessage::Words(FrameworkMessage {
             framework: FrameworkId::new("f").unwrap(),
             executor: ExecutorId::new(words.plain[1]).unwrap(),
             data: Bytes::from_static(b"hello"),
@@ -391,7 +396,7 @@ fn master_message(command: &str, words: &Words<'_>) -> MasterMessage {
 
 /// `subscribe NUMBER EXECUTOR [known=TASK,TASK] [TASK:STATE:ID …]`, `update NUMBER EXECUTOR TASK:STATE:ID` or
 /// `say NUMBER EXECUTOR`.
-fn executor_says(command: &str, words: &Words<'_>) -> Input {
+fn executor_call(command: &str, words: &Words<'_>) -> Input {
     let mut updates: Vec<ExecutorUpdate> = words.plain[2..].iter().map(|w| update(w)).collect();
     let known = words.get("known").unwrap_or_default().split(',');
     let call = match command {

@@ -14,8 +14,8 @@ pub fn output(output: &Output) -> String {
         Output::Close { connection } => format!("close {}", connection.0),
         Output::Send {
             connection,
-            message: said,
-        } => format!("send {} {}", connection.0, message(said)),
+            message: sent,
+        } => format!("send {} {}", connection.0, message(sent)),
         Output::Checkpoint { record: what, .. } => format!("write {}", record(what)),
         Output::Spawn(spawn) => match spawn.start {
             shoal_agent::Start::First => format!("spawn {}", key(&spawn.task)),
@@ -26,7 +26,9 @@ pub fn output(output: &Output) -> String {
             Signal::Kill => format!("signal {} KILL", key(task)),
         },
         Output::Answer { number, answer } => format!("answer {} {answer:?}", number.0),
-        Output::ToExecutor { stream, event } => format!("tell {} {}", stream.0, told(event)),
+        Output::ToExecutor { stream, event } => {
+            format!("tell {} {}", stream.0, executor_event(event))
+        }
         Output::HangUp { stream } => format!("hang up {}", stream.0),
         Output::Hold {
             executor,
@@ -78,7 +80,7 @@ pub fn output(output: &Output) -> String {
     }
 }
 
-fn told(event: &ExecutorEvent) -> String {
+fn executor_event(event: &ExecutorEvent) -> String {
     let launched = |task: &Arc<Assignment>| key(&task.key);
     match event {
         ExecutorEvent::Subscribed(executor) => format!("SUBSCRIBED {}", key(&executor.key)),
