@@ -269,7 +269,7 @@ impl Checker {
 }
 
 impl Health {
-    /// Such a failure does not count, but the cause of one is reported.
+    /// A failure in the grace period does not count. Only failure number `REPORTED_EARLY_FAILURE` may be reported.
     fn failed_in_grace(&mut self, stored: &StoredTask, why: &str) -> Option<Verdict> {
         self.early_failures = self.early_failures.saturating_add(1);
         let findings = stored.findings();

@@ -1,4 +1,6 @@
 //! Limits and timeouts of the agent state machine.
+//!
+//! "Ours" marks a value chosen for Shoal, and "Source" one taken from another system.
 
 use std::time::Duration;
 
@@ -40,7 +42,8 @@ pub const CHECK_RETRY: Duration = Duration::from_secs(5);
 /// How often a healthy container with Docker's rules is checked again before a failure counts. With the first failure,
 /// this gives Docker's default of three.
 pub const HEALTH_RECHECKS: u32 = 2;
-/// The time before each of those checks. Ours: a broken instance must not get traffic for several intervals.
+/// The longest wait before each of the `HEALTH_RECHECKS`. Ours: a broken instance must not get traffic for
+/// several intervals.
 pub const HEALTH_RECHECK_WAIT: Duration = Duration::from_secs(1);
 /// The longest check delay, check grace period or task run time limit; a longer one is reduced to this. Ours.
 pub const CHECK_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -173,7 +176,7 @@ pub const REPORTED_EARLY_FAILURE: u32 = 2;
 
 /// The first wait before the downloads of a site job are tried again. It then doubles. Ours.
 pub const JOB_DOWNLOAD_RETRY_MIN: Duration = Duration::from_secs(2);
-/// The longest such wait. Ours.
+/// The longest wait before the downloads of a site job are tried again. Ours.
 pub const JOB_DOWNLOAD_RETRY_MAX: Duration = Duration::from_secs(60);
 /// A site process that is not ready after this long, and after the grace period of its health checks, is failing. Ours.
 pub const READY_WITHIN: Duration = Duration::from_secs(60);

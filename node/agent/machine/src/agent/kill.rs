@@ -74,6 +74,7 @@ impl Agent {
     }
 
     /// Once a running task's kill is on disk: reports KILLING, runs the pre-stop steps, sends TERM and schedules KILL.
+    /// Only a kill with `Notice::Killing` reports KILLING.
     pub(crate) fn terminate(&mut self, task: &TaskKey) {
         let Some(kill) = self.tasks[task].kill else {
             return;

@@ -1,4 +1,4 @@
-//! Performs the handshake with a master, and executes its commands.
+//! Performs the handshake with a master, and executes its commands unless their fence is stale.
 
 use std::sync::Arc;
 

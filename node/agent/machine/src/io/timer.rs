@@ -1,4 +1,4 @@
-//! All deadlines of the machine in one table.
+//! All deadlines of the state machine in one table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,17 +28,17 @@ pub(crate) enum Timer {
     Completion(TaskKey),
     /// An executor's time to subscribe ends, or a default executor's wait for the rest of a task group.
     Executor(TaskKey),
-    /// A local job is due, by its pin.
+    /// The schedule of the local job with this pin is evaluated again.
     Job(TaskKey),
-    /// A held task restarts locally.
+    /// A held task restarts locally, or its unhealthy process is stopped.
     Held(TaskKey),
     /// The site machine is due.
     Site,
-    /// A phase of the machine's shutdown takes too long.
+    /// A phase of the host's shutdown takes too long.
     Shutdown,
     /// The lease machine is due.
     Leases,
-    /// The downloads of a site job are tried again, by its pin.
+    /// The downloads of the site job with this pin are retried.
     JobDownload(TaskKey),
     /// A service stops waiting for its dependencies after a reboot.
     BootOrder,

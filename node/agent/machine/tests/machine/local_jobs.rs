@@ -28,7 +28,7 @@ mod site;
 /// The wall-clock time at the start of a test, in seconds.
 const BEGIN: i64 = 1_000_000;
 const SECOND: i64 = 1_000_000_000;
-/// Seconds between two times of a job.
+/// Seconds between two scheduled times of a job.
 const STEP: i64 = 10;
 
 fn at(seconds: i64) -> Timestamp {
@@ -484,7 +484,7 @@ fn a_reboot_ends_the_run_but_not_the_job() {
     world.pass(5);
     world.end(DONE);
     world.reboot();
-    // It is off for a while.
+    // The host is off for 30 s.
     world.now = world.now + Duration::from_secs(30);
     world.reboot();
     world.end(DONE);

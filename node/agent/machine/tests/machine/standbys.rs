@@ -177,7 +177,7 @@ struct World {
     syncs: usize,
     /// What the keeper knows about the standby.
     process: Option<Process>,
-    /// The same about its sidecar.
+    /// What the keeper knows about the standby's sidecar.
     sidecar: Option<Process>,
     connection: ConnectionId,
     /// Whether the neighbour sends notes, in which it has a healthy instance.

@@ -28,7 +28,7 @@ impl Agent {
         }
     }
 
-    /// Passes a datagram from a member to the machine that it is for.
+    /// Passes a datagram from a member to the state machine that it is for.
     pub(crate) fn take_datagram(&mut self, from: NodeId, bytes: Bytes) {
         match Message::parse(bytes.clone()) {
             Some(_) if self.stopping => {}

@@ -5,6 +5,8 @@
 //! usual. Otherwise the process restarts, in the same task and sandbox. A kill for failed health checks is held
 //! likewise.
 //!
+//! `Store::restart_policy` decides which tasks may restart without a master.
+//!
 //! Nothing here is checkpointed. After a restart of the agent, the keeper reports the exit again.
 
 use shoal_api::check::Findings;
@@ -96,7 +98,8 @@ impl Agent {
         self.io.timers.set(Timer::Held(task.clone()), at);
     }
 
-    /// Whether the last update is of a sidecar without a process. The agent may have stopped before it saw the next one.
+    /// Whether a sidecar's last update reports that it is restarting. It may have a new process already, if the agent
+    /// stopped before it could report the start.
     pub(crate) fn is_reported_down(&self, task: &TaskKey) -> bool {
         self.executors.sidecar_policy(&self.store, task).is_some()
             && self

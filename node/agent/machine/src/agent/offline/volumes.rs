@@ -97,7 +97,8 @@ impl Agent {
         })
     }
 
-    /// Starts and stops standbys as the generations say, and reports those. Runs at the end of each step.
+    /// Starts and stops standbys according to their volumes' generations, and reports the generations.
+    /// Runs at the end of each step.
     pub(crate) fn follow_generations(&mut self) {
         if self.volumes.take_written(&self.store) {
             self.step_site(shoal_site::Input::Volumes(volumes::Input::Stored));
