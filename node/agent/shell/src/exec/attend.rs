@@ -1,4 +1,4 @@
-//! The agent's side: starts what becomes the command, and stands between it and the client.
+//! The agent's side of an exec session: starts the supervisor, and relays between the command and the client.
 
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -24,13 +24,13 @@ use super::enter::{ANCILLARY_BYTES, Entry, LET_GO};
 use super::terminal::{self, Ends, Given};
 use crate::limits;
 
-/// What a terminal gets for the end of input: Ctrl-D.
+/// Ctrl-D, which signals the end of input on a terminal.
 const END_OF_INPUT: &[u8] = b"\x04";
-/// What becomes of a command if nobody tells anything else.
+/// The failure that is reported if the supervisor exits without an outcome.
 const WITH_ITS_TASK: &str = "the command ended because its task ended";
 
-/// Runs a command for the client at the other end of a stream, until one of them is gone. `program` is this one;
-/// `size` that of the terminal that the command gets, if it gets one.
+/// Runs a command for the client on `stream`, until the command exits or the client disconnects. `program` is the
+/// `shoal` binary. With a `size`, the command gets a terminal.
 pub async fn attend<S>(program: &Path, entry: Entry, size: Option<Size>, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin,
@@ -55,7 +55,7 @@ async fn relay(
         Err(error) => {
             let why = format!("the command cannot be started: {error}");
             let failed = Frame::Ended(Outcome::Failed(why));
-            // A client that is gone misses nothing.
+            // The client may have disconnected.
             let _gone = exec::write(&mut writer, &failed).await;
             return;
         }
@@ -68,7 +68,7 @@ async fn relay(
         control,
     } = begun;
     let (results, orders) = control.into_split();
-    // Whoever is first takes along what holds the command, so that it ends if it has not.
+    // When either branch completes, the control socket closes, which stops a command that still runs.
     let gone = tokio::select! {
         told = tell(writer, task, taken, written, results) => told.err(),
         error = listen(Frames::new(reader, &[]), input, orders) => Some(error),
@@ -77,7 +77,7 @@ async fn relay(
     let _reaped = child.wait().await;
 }
 
-/// Tells the client what comes of a command, and last how it ended.
+/// Sends the command's output to the client, followed by its outcome.
 async fn tell(
     mut client: impl AsyncWrite + Unpin,
     task: u32,
@@ -96,16 +96,16 @@ async fn tell(
                 Ok(length) if length > 0 => continue,
                 Ok(_) | Err(_) => break,
             },
-            // Where there are no control groups, nobody else ends the command then.
+            // Without cgroups, nothing else stops the command when its task exits.
             () = &mut over => break,
             Some(piece) = written.recv() => piece,
             _ = alive.tick() => Frame::Alive,
         };
         exec::write(&mut client, &frame).await?;
     }
-    // Whoever stands over the command may have ended with the task, or be about to.
+    // The supervisor may have been killed with the task, or be about to be.
     let ended = timeout(limits::EXEC_GRACE, results.read_to_end(&mut result)).await;
-    // As a rule nobody is left who holds the output; who is may still say something, but not for ever.
+    // Usually all writers have exited. A remaining one may send only a bounded amount of output.
     let most = if ended.is_ok() { limits::EXEC_LAST } else { 0 };
     for _ in 0..most {
         let Ok(Some(frame)) = timeout(limits::EXEC_GRACE, written.recv()).await else {
@@ -119,7 +119,7 @@ async fn tell(
     client.shutdown().await
 }
 
-/// Comes back once a process has ended.
+/// Waits until a process has exited.
 pub(crate) async fn end_of(process: u32) {
     let pid = i32::try_from(process).ok().and_then(Pid::from_raw);
     let watch = pid.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
@@ -132,21 +132,20 @@ pub(crate) async fn end_of(process: u32) {
     }
 }
 
-/// A command that runs.
 pub(crate) struct Begun {
-    /// What went to the task for it.
+    /// The supervisor.
     pub child: Child,
     pub input: Input,
-    /// Once for each piece of input that it took.
+    /// One acknowledgement for each chunk of input that the command has accepted.
     pub taken: mpsc::Receiver<()>,
-    /// What it writes.
+    /// The command's stdout and stderr.
     pub written: mpsc::Receiver<Frame>,
-    /// Signals for the command go in, what becomes of it comes out; once it is closed, the command ends.
+    /// Carries signals to the supervisor and the outcome back. Closing it stops the command.
     pub control: UnixStream,
 }
 
-/// Runs a command without input and with this stdout and stderr, and says how it ended. Once nobody waits here any
-/// more, it ends. `control` leads to a new supervisor.
+/// Runs a command without input, and returns its outcome. `control` leads to a new supervisor. Dropping the future
+/// stops the command.
 ///
 /// # Errors
 /// It could not be started, or the task ended.
@@ -162,7 +161,7 @@ pub async fn run(
     serde_json::from_slice(&result).map_err(|_| io::Error::other(WITH_ITS_TASK))
 }
 
-/// Starts what goes to a task and becomes a command there, with these descriptors.
+/// Starts a supervisor that runs `entry` with these standard streams.
 pub(crate) async fn send(
     program: &Path,
     entry: Entry,
@@ -199,7 +198,7 @@ pub(super) fn enter_command(program: &Path, socket: OwnedFd) -> Command {
     command
 }
 
-/// Starts a command that is heard and may be spoken to.
+/// Starts an interactive command, on a terminal if it has a `size` and otherwise on pipes.
 pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> io::Result<Begun> {
     let owner = entry.identity.as_ref().map(|user| user.uid);
     let (ends, given) = match size {
@@ -225,7 +224,7 @@ pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> i
     })
 }
 
-/// Sends what to run, with the descriptors that it gets.
+/// Sends the request and the command's standard streams to a supervisor.
 async fn hand_over(to: &mut UnixStream, entry: &Entry, given: Given) -> io::Result<()> {
     let text = entry.encode()?.into_bytes();
     let length = u32::try_from(text.len()).map_err(io::Error::other)?;
@@ -257,10 +256,10 @@ pub(super) fn send_head(
     Ok(())
 }
 
-/// Where the client's input goes.
+/// The writing end of a command's standard input.
 #[derive(Debug)]
 pub(crate) struct Input {
-    /// None once it has ended.
+    /// `None` after the end of input.
     pieces: Option<mpsc::Sender<Bytes>>,
     terminal: Option<File>,
 }
@@ -271,19 +270,19 @@ impl Input {
             return;
         };
         let is_over = bytes.is_empty();
-        // A terminal has no end, but a sign for it.
+        // A terminal cannot be half-closed, so it gets the EOF character.
         let bytes = match is_over && self.terminal.is_some() {
             true => Bytes::from_static(END_OF_INPUT),
             false => bytes,
         };
-        // A command that reads no more may go on.
+        // A command may close its input and keep running.
         let _closed = pieces.send(bytes).await;
         if is_over {
             self.pieces = None;
         }
     }
 
-    /// Nobody reads it any more; whoever waits for more of it stops.
+    /// Closes the input and the terminal, which stops the writer thread.
     pub fn close(&mut self) {
         self.pieces = None;
         self.terminal = None;
@@ -293,16 +292,16 @@ impl Input {
         self.terminal.is_some()
     }
 
-    /// Gives its terminal another size, if it has one.
+    /// Does nothing if the command has no terminal.
     pub fn resize(&self, size: Size) {
         if let Some(terminal) = &self.terminal {
-            // It may be closed.
+            // The terminal may be closed.
             let _closed = terminal::resize(terminal, size);
         }
     }
 }
 
-/// Does what the client says, until it is gone.
+/// Applies the client's frames until it disconnects.
 async fn listen(
     mut client: Frames<impl AsyncRead + Unpin>,
     mut input: Input,
@@ -317,10 +316,10 @@ async fn listen(
         match frame {
             Frame::Input(bytes) => input.take(bytes).await,
             Frame::Resized(size) => input.resize(size),
-            // No signal, and for the agent to say only: the command is to end with its client.
+            // Only the agent may detach a command. This one must stop when its client disconnects.
             Frame::Signal(LET_GO) => {}
             Frame::Signal(number) => {
-                // It may have ended.
+                // The supervisor may have exited.
                 let _ended = orders.write_all(&[number]).await;
             }
             Frame::Output(_) | Frame::Errors(_) | Frame::Ended(_) | Frame::Alive | Frame::Taken => {

@@ -1,8 +1,8 @@
-//! `shoal enter`, which only an agent starts: two processes that go where a task is.
+//! `shoal enter`, the equivalent of `runc exec`. Only an agent starts it.
 //!
-//! The first is the command's parent. It enters the task's control groups and the namespace of its processes,
-//! forks the second, and ends all that this leaves behind. The second enters everything else, gives up what the
-//! task does not have, and becomes the command. Both have one thread, as entering takes.
+//! The first process is the *supervisor*. It joins the task's cgroups and PID namespace, forks the second, and kills
+//! that one's orphans. The second joins the other namespaces, drops the privileges that the task lacks, and executes
+//! the command. Both are single-threaded, as setns(2) requires.
 
 use std::fs::{self, File};
 use std::io::{self, IoSliceMut, Read as _, Write as _};
@@ -34,37 +34,36 @@ use super::words::quoted_words;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
-/// What is to run, and where. The agent sends it with [`Entry::encode`].
+/// A request to run a command in a task. The agent sends it with [`Entry::encode`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
     /// The program and its arguments.
     pub command: Vec<String>,
-    /// All that it sees of an environment.
+    /// The complete environment. Nothing is inherited.
     pub environment: Vec<(String, String)>,
-    /// Where it begins, as the task sees that.
+    /// The working directory, in the task's mount namespace.
     pub folder: String,
     /// The task's first process.
     pub task: u32,
-    /// The control groups that hold the task.
+    /// The task's cgroups.
     pub groups: Vec<PathBuf>,
-    /// As whom it runs; as the agent without it.
+    /// `None` keeps the agent's user.
     pub identity: Option<Identity>,
-    /// Whether it can only lose rights.
+    /// Whether to set `no_new_privs`.
     pub no_new_privileges: bool,
-    /// Limits of the kernel.
+    /// The task's rlimits.
     pub limits: Vec<Limit>,
-    /// What else the task does without.
+    /// The task's capabilities, seccomp filter and Landlock rules.
     pub seclusion: Seclusion,
-    /// Whether its standard input is a terminal that shall be its own.
+    /// Whether standard input becomes the controlling terminal.
     pub has_terminal: bool,
-    /// Whether the agent is told the number of its process as soon as it has one: a byte 0, and four bytes, the big end
-    /// first.
+    /// Whether the supervisor reports the command's pid after the fork: a zero byte, then a big-endian `u32`.
     #[serde(default)]
     pub is_announced: bool,
-    /// With which process it ends, once it goes on without the agent; with the task's if this is absent.
+    /// The process whose exit stops a detached command. The default is `task`.
     #[serde(default)]
     pub ends_with: Option<u32>,
-    /// Where is written what became of it, too, for an agent that comes later.
+    /// A file that also receives the outcome, for an agent that has restarted.
     #[serde(default)]
     pub leaves: Option<PathBuf>,
     /// Whether the task is a confined container.
@@ -138,13 +137,13 @@ impl Entry {
     }
 }
 
-/// In the place of a signal: it is to go on without the agent.
+/// Sent in place of a signal number: the command keeps running without the agent.
 pub(crate) const LET_GO: u8 = 0;
 
 /// Room for the three standard streams in a message.
 pub(super) const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(3));
 
-/// Why nothing can be run in a task.
+/// The error for a task that exits while a command enters it.
 const ENDED: &str = "the task has ended";
 
 /// Runs `shoal enter` as a fork server or as one supervisor, depending on the socket that is its standard input.
@@ -161,7 +160,7 @@ pub fn run() {
 pub(super) fn supervise(mut control: UnixStream) {
     let outcome = supervised(&mut control).unwrap_or_else(Outcome::Failed);
     let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
-    // An agent that let go does not want to know.
+    // An agent that has detached does not read the outcome.
     let _gone = control.write_all(&text);
 }
 
@@ -169,7 +168,8 @@ fn join_groups(entry: &Entry) -> Result<(), String> {
     for group in &entry.groups {
         rest::join(group).map_err(|_| ENDED.to_owned())?;
     }
-    // Its groups may wait for another task then. As long as it lives, whoever is in them ends with it.
+    // The cgroups of an exited task may be reused. If the task is alive after the join, its exit kills this process
+    // too.
     if Stat::of(entry.task).is_none_or(|stat| !stat.lives) {
         return Err(ENDED.to_owned());
     }
@@ -185,10 +185,10 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let group = (!entry.keeps_children).then(|| OwnGroup::below(&entry.groups));
     let group = group.flatten();
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
-    // What the command leaves behind becomes this one's child, and so is found.
+    // The command's orphans become children of this process, which can then find them.
     let own = rustix::process::getpid();
     rustix::process::set_child_subreaper(Some(own)).map_err(failed("cannot become a subreaper"))?;
-    // A terminal of the agent is none of the command's.
+    // Detaches from the agent's controlling terminal.
     let _leads_one = rustix::process::setsid();
     if let Some((space, _)) = space_of(entry.task, "pid") {
         rustix::thread::move_into_link_name_space(
@@ -204,7 +204,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     }
     if entry.is_announced {
         let [a, b, c, d] = child.to_be_bytes();
-        // An agent that is gone takes the command along, as is noticed next.
+        // If the agent has exited, `wait` detects that and stops the command.
         let _gone = control.write_all(&[0, a, b, c, d]);
     }
     let holder = entry.ends_with.unwrap_or(entry.task);
@@ -222,7 +222,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let outcome = outcome(ExitStatus::from_raw(status.as_raw()));
     if let Some(file) = &entry.leaves {
         let text = serde_json::to_vec(&outcome).expect("an outcome is JSON");
-        // Without room for it the command counts as killed.
+        // If the disk is full, the command counts as killed.
         let _full = shoal_disk::atomic_write_private(file, &text);
     }
     Ok(outcome)
@@ -236,7 +236,7 @@ fn outcome(status: ExitStatus) -> Outcome {
     }
 }
 
-/// What to run, as it was written, and the descriptors that came with it.
+/// Receives the encoded request and the standard streams.
 fn receive(control: &mut UnixStream) -> io::Result<(Vec<u8>, [OwnedFd; 3])> {
     let (length, given) = receive_head(control.as_fd())?;
     let mut text = vec![0; length as usize];
@@ -270,8 +270,8 @@ pub(super) fn receive_head<const N: usize>(
     Ok((u32::from_be_bytes(head), given))
 }
 
-/// Waits until the command has ended, which leaves it to be reaped. Hands on signals, and ends it once the agent
-/// is gone; or once its holder is, if the agent let it go on alone.
+/// Waits until the command has exited, without reaping it, and forwards signals. Stops the command when the agent
+/// disconnects or, if it is detached, when `holder` exits.
 ///
 /// A detached command shares the grace period of its task. This process then defers TERM, and returns the descriptor
 /// that reports it. The keeper kills both processes at the end of the grace period.
@@ -287,7 +287,7 @@ fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<Owne
             None => PollFd::new(control, PollFlags::IN),
         };
         let mut events = [PollFd::new(&watch, PollFlags::IN), other];
-        // A control that is closed would wake this for ever.
+        // A closed control socket is always readable, so polling it would spin.
         let is_ending = force_at.is_some() || is_terminating(term.as_ref());
         let listened = if is_ending { 1 } else { 2 };
         let pause = force_at.map(|at| at.saturating_duration_since(Instant::now()));
@@ -301,7 +301,7 @@ fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<Owne
             return Ok(term);
         }
         if force_at.is_some_and(|at| at <= Instant::now()) {
-            // It may end by itself at this moment.
+            // The command may have just exited.
             let _ended = rustix::process::kill_process_group(pid, Signal::KILL);
             let _ended = rustix::process::kill_process(pid, Signal::KILL);
             force_at = Some(Instant::now() + limits::EXEC_GRACE);
@@ -329,21 +329,21 @@ fn is_terminating(term: Option<&OwnedFd>) -> bool {
     term.is_some_and(|term| poll(&mut [PollFd::new(term, PollFlags::IN)], Some(&now)) == Ok(1))
 }
 
-/// What the agent says; nothing if it is gone.
+/// The next signal number from the agent, or `None` if it has disconnected.
 fn order(mut control: &UnixStream) -> Option<u8> {
     let mut byte = [0];
     matches!(control.read(&mut byte), Ok(1)).then_some(byte[0])
 }
 
-/// Readable once a process has ended; none if it has.
+/// A pidfd that becomes readable when the process exits. `None` if the process does not exist.
 pub(super) fn watch_of(process: u32) -> Option<OwnedFd> {
     rustix::process::pidfd_open(pid(process), PidfdFlags::empty()).ok()
 }
 
-/// To the command and what it started, as far as that is not apart.
+/// Signals the command's process group.
 fn send(pid: Pid, signal: Option<Signal>) {
     if let Some(signal) = signal {
-        // It may have ended, or lead no group so far.
+        // The command may have exited, or not have created its process group yet.
         let _ended = rustix::process::kill_process_group(pid, signal);
     }
 }
@@ -353,7 +353,7 @@ pub(super) fn pid(number: u32) -> Pid {
     Pid::from_raw(number).expect("a child has a number above 0")
 }
 
-/// A namespace of a task that is not this process' own, and its kind.
+/// Opens a namespace of the task, unless this process is already in it.
 fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
     let path = |of: &str| Path::new("/proc").join(of).join("ns").join(kind);
     let theirs = path(&task.to_string());
@@ -373,7 +373,7 @@ fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
     Some((File::open(theirs).ok()?, name))
 }
 
-/// The second process: becomes the command, or says why not, with the codes of a shell for that.
+/// The second process: executes the command, or prints the error and returns a shell's exit code for it.
 fn become_command(entry: &Entry) -> u8 {
     if let Err((what, error)) = prepare(entry) {
         complain(&format!("{what}: {error}"));
@@ -383,7 +383,7 @@ fn become_command(entry: &Entry) -> u8 {
 }
 
 fn complain(why: &str) {
-    // Whoever reads it may be gone.
+    // The reader may have closed the pipe.
     let _gone = writeln!(io::stderr(), "shoal: {why}");
 }
 
@@ -432,7 +432,7 @@ fn without_shell(command: &[String]) -> Option<Vec<String>> {
     }
 }
 
-/// Goes where the task is, and gives up what it does not have.
+/// Joins the task's namespaces, and drops the privileges that the task lacks.
 fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     let failed = |what| move |error: rustix::io::Errno| (what, io::Error::from(error));
     rustix::process::setsid().map_err(failed("cannot create a session"))?;
@@ -445,7 +445,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
         // command's own cgroup, which has none. In a new namespace it is `/`, where the task's cgroup is mounted.
         shoal_keeper::unshare_cgroups().map_err(failed("cannot create a cgroup namespace"))?;
     }
-    // They are found by a `/proc` that is gone once the last one is entered.
+    // Open all namespaces first: joining the mount namespace replaces `/proc`.
     let kinds = ["ipc", "uts", "net", "mnt"];
     let spaces: Vec<_> = kinds
         .iter()
@@ -453,7 +453,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
         .collect();
     let root = File::open(format!("/proc/{}/root", entry.task));
     let users = space_of(entry.task, "user").map(|(space, _)| OwnedFd::from(space));
-    // Of a process that has ended none were found, and the command would run outside of them.
+    // An exited process has no namespaces, so the command would run on the host.
     if let Err(error) = fs::read_link(format!("/proc/{}/ns/mnt", entry.task))
         && error.kind() == io::ErrorKind::NotFound
     {
@@ -491,12 +491,12 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     let no_new_privileges =
         entry.no_new_privileges || (!entry.is_confined && !seclusion.filter.is_empty());
     shoal_keeper::give_up(entry.identity.as_ref(), no_new_privileges, seclusion, users)?;
-    // After a change of the user, which takes this back. Whoever supervises it may be killed.
+    // The supervisor may be killed. This must follow the change of user, which clears the setting.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(failed("cannot set the parent-death signal"))
 }
 
-/// An agent may be spared when the machine has no memory left, and its children inherit that.
+/// Drops the protection from the OOM killer that this process may have inherited from the agent.
 fn do_not_spare() {
     let file = "/proc/self/oom_score_adj";
     if fs::read_to_string(file).is_ok_and(|own| own.starts_with('-')) {
@@ -515,7 +515,7 @@ fn set_limit(limit: &Limit) -> rustix::io::Result<()> {
     rustix::process::setrlimit(*resource, values)
 }
 
-/// All that a task can have limits of.
+/// Every rlimit that a task can set.
 const RESOURCES: [Resource; 16] = [
     Resource::As,
     Resource::Core,

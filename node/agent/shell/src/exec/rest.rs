@@ -1,8 +1,8 @@
-//! What a command leaves behind when it ends: found wherever it went, and ended with it.
+//! Finds and kills the processes that a command leaves behind.
 //!
-//! All that it started is in a control group of its own, below one of its task's. Where the task has none, a
-//! process is known by the command's session or as an orphan; in namespaces of the task's own an orphan becomes
-//! the child of somebody there, and one in a session of its own stays until the task ends.
+//! A command runs in its own cgroup, below one of the task's. Without cgroups, its processes are recognized by their
+//! session, or because they were reparented to the supervisor. In a PID namespace, orphans are reparented to that
+//! namespace's init, so one that has also left the session survives until the task exits.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -17,12 +17,12 @@ use shoal_host::process_stat::Stat;
 use super::enter::pid;
 use crate::limits;
 
-/// This process, which has one thread, enters a control group.
+/// Moves this single-threaded process to a cgroup.
 ///
 /// # Errors
-/// The group is gone.
+/// The cgroup has been removed.
 pub fn join(group: &Path) -> io::Result<()> {
-    // Version 1 takes a thread at once, and a process only after milliseconds.
+    // Under cgroups v1, moving a thread is immediate, but moving a process takes milliseconds.
     let threads = OpenOptions::new().write(true).open(group.join("tasks"));
     match threads {
         Ok(mut threads) => threads.write_all(b"0"),
@@ -42,13 +42,12 @@ pub fn avoid_oom_kill(groups: &[PathBuf]) {
     }
 }
 
-/// A control group for one command and its parent, which is this process. It goes when this is dropped; one that
-/// somebody is still in goes with the task's.
+/// The cgroup of one command and its supervisor. It is removed on drop or, if still populated, with the task's.
 #[derive(Debug)]
 pub struct OwnGroup(PathBuf);
 
 impl OwnGroup {
-    /// Makes one below one of these groups and enters it; none where that cannot be had.
+    /// Creates and joins a child of one of `groups`. `None` if that is not possible.
     pub fn below(groups: &[PathBuf]) -> Option<OwnGroup> {
         let is_usable = |group: &&PathBuf| counts_below(group) && !keeps_to_processors(group);
         let mut unlimited = groups.iter().filter(|group| !has_v1_limits(group));
@@ -67,7 +66,7 @@ impl OwnGroup {
     fn processes(&self) -> BTreeSet<u32> {
         let text = fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
         let numbers = text.lines().filter_map(|line| line.parse().ok());
-        // 0 stands for one that this process cannot see.
+        // A process outside this PID namespace is listed as 0.
         numbers.filter(|number| *number > 0).collect()
     }
 }
@@ -86,13 +85,13 @@ fn has_v1_limits(group: &Path) -> bool {
         .any(|file| group.join(file).exists())
 }
 
-/// Whether what is used in a group below this one counts for this one, too: older kernels may leave memory out.
+/// Whether the usage of a child cgroup is charged to this one. Older kernels may omit memory.
 fn counts_below(group: &Path) -> bool {
     let told = fs::read_to_string(group.join("memory.use_hierarchy"));
     !told.is_ok_and(|told| told.trim() == "0")
 }
 
-/// Whether it is one of version 1 below which a group takes nobody before it is told which processors it has.
+/// Whether this is a v1 cpuset, whose children accept no process until they are assigned CPUs.
 fn keeps_to_processors(group: &Path) -> bool {
     group.join("cpuset.mem_exclusive").exists()
 }
@@ -107,8 +106,8 @@ pub fn wait(command: u32, group: Option<&OwnGroup>) {
     }
 }
 
-/// Ends whatever a command left behind that has ended itself. Its number is its own still, so that nobody else's
-/// are meant.
+/// Kills the processes that an exited command left behind. The command must not be reaped yet, so that its pid
+/// cannot have been reused.
 pub fn end(command: u32, group: Option<&OwnGroup>) {
     let deadline = Instant::now() + limits::EXEC_GRACE;
     loop {
@@ -129,8 +128,8 @@ pub fn end(command: u32, group: Option<&OwnGroup>) {
     }
 }
 
-/// Processes that live, other than the command and this one: of its group, of its session, and orphans that came
-/// to this process.
+/// The live processes in the command's cgroup or session, and the supervisor's adopted orphans. Excludes the command
+/// and the supervisor.
 fn left_behind(command: u32, group: Option<&OwnGroup>) -> BTreeSet<u32> {
     let own = std::process::id();
     let is_of = |stat: Stat| stat.parent == own || stat.session == command;

@@ -1,5 +1,5 @@
-//! The agent's ends of what a command reads from and writes to: a terminal, or three pipes. Each is waited for by a
-//! thread of its own, which ends with the command.
+//! The agent's ends of a command's standard streams: a terminal or three pipes. Each has a thread, which exits with
+//! the command.
 
 use std::fs::File;
 use std::io::{self, Read as _, Write as _};
@@ -17,20 +17,16 @@ use tokio::sync::mpsc;
 
 use crate::limits;
 
-/// What the agent holds.
 #[derive(Debug)]
 pub struct Ends {
-    /// What the command reads.
     pub input: File,
-    /// What it writes.
     pub output: File,
-    /// What it writes to standard error, if that is apart.
+    /// `None` with a terminal, which merges stderr into `output`.
     pub errors: Option<File>,
-    /// Its terminal, if it has one.
     pub terminal: Option<File>,
 }
 
-/// What the command gets as its first three descriptors.
+/// The command's stdin, stdout and stderr.
 pub type Given = [OwnedFd; 3];
 
 impl Ends {
@@ -55,7 +51,7 @@ impl Ends {
         Ok((ends, [stdin, stdout, stderr]))
     }
 
-    /// A new terminal of that size, which belongs to that user.
+    /// Allocates a pseudoterminal that belongs to `owner`.
     ///
     /// # Errors
     /// The machine has no terminals left.
@@ -82,10 +78,10 @@ impl Ends {
     }
 }
 
-/// Gives a terminal another size; its command is told by the kernel.
+/// Resizes a terminal. The kernel sends SIGWINCH to its command.
 ///
 /// # Errors
-/// Nobody has it open any more.
+/// The terminal is closed.
 pub fn resize(terminal: &File, size: Size) -> io::Result<()> {
     let size = Winsize {
         ws_row: size.rows,
@@ -96,7 +92,7 @@ pub fn resize(terminal: &File, size: Size) -> io::Result<()> {
     Ok(tcsetwinsize(terminal, size)?)
 }
 
-/// Writes what comes, until nothing comes or nobody reads it any more, and says each time that it has room again.
+/// Starts a thread that writes chunks to `input` and acknowledges each on `taken`, until either side closes.
 ///
 /// # Errors
 /// The machine has no threads left.
@@ -113,7 +109,7 @@ pub fn feed(mut input: File, taken: mpsc::Sender<()>) -> io::Result<mpsc::Sender
     Ok(send)
 }
 
-/// Hands on all that is written, until nobody writes or nobody takes it any more.
+/// Starts a thread that forwards `output` as frames, until either side closes.
 ///
 /// # Errors
 /// The machine has no threads left.
@@ -122,7 +118,7 @@ pub fn pump(mut output: File, wrap: fn(Bytes) -> Frame, to: mpsc::Sender<Frame>)
         let mut piece = vec![0; limits::EXEC_PIECE_BYTES];
         while is_wanted(&output, &to) {
             match output.read(&mut piece) {
-                // A terminal that nobody has open any more gives an error.
+                // Reading a terminal fails once its other end is closed.
                 Ok(0) | Err(_) => return,
                 Ok(length) => {
                     let piece = Bytes::copy_from_slice(&piece[..length]);
@@ -137,8 +133,8 @@ pub fn pump(mut output: File, wrap: fn(Bytes) -> Frame, to: mpsc::Sender<Frame>)
     Ok(())
 }
 
-/// Waits until there is something to read, or nobody who takes it: what a command left behind may hold its output
-/// for long, and say nothing.
+/// Waits until `output` is readable. Returns false once the receiver is dropped, because an orphan can keep the
+/// output open without writing.
 fn is_wanted(output: &File, to: &mpsc::Sender<Frame>) -> bool {
     let pause = Timespec::try_from(limits::EXEC_GRACE).ok();
     while !to.is_closed() {

@@ -1,4 +1,4 @@
-//! The metrics of this node's agent, as its status tells them.
+//! Derives the agent's metrics from its status.
 
 use shoal_api::Room;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use crate::runtime;
 
-/// Exports how the agent is.
+/// Updates the metrics until the agent stops.
 pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
     let connected = gauge(&catalogue::AGENT_CONNECTED, &[]);
     let keeper = gauge(&catalogue::AGENT_KEEPER, &[]);

@@ -1,7 +1,7 @@
-//! What the tasks of this node's agent use, summed up over those of one name.
+//! The resource usage of this agent's tasks, summed by task name.
 //!
-//! Services and jobs come and go as ever new tasks, and each value of a label that a server of Prometheus has seen
-//! costs it memory. So a task's id is no label, and there are a bounded number of names at a time.
+//! Services and jobs keep creating tasks, and every label value costs Prometheus memory. So the task id is not a
+//! label, and the number of names is bounded.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -16,12 +16,12 @@ use shoal_mesos::agent::Usage;
 
 use crate::limits;
 
-/// What tasks may have to wait for.
+/// The resources for which the kernel reports pressure stalls.
 const WAITS: [&str; 3] = ["cpu", "memory", "io"];
-/// The name of those that have no place of their own.
+/// The label for tasks beyond [`limits::TASK_NAMES`].
 const OTHERS: &str = "(others)";
 
-/// The handles, and what they are counted from.
+/// The metric families, and the previous readings from which they are incremented.
 #[derive(Debug)]
 pub struct Tasks {
     cpu: CounterVec,
@@ -33,17 +33,17 @@ pub struct Tasks {
 
 #[derive(Debug, Default)]
 struct Books {
-    /// What each task that runs had spent when somebody asked last; nothing before the first time.
+    /// The totals of each running task at the previous scrape. `None` before the first scrape.
     spent: Option<BTreeMap<TaskKey, Spent>>,
-    /// At most [`limits::TASK_NAMES`], and that of the others.
+    /// At most [`limits::TASK_NAMES`], plus [`OTHERS`].
     shown: BTreeSet<Name>,
 }
 
-/// The name of a framework, and that of some of its tasks.
+/// A framework name and a task name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Name(Arc<str>, Arc<str>);
 
-/// Seconds since a task began.
+/// Cumulative seconds since a task started.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 struct Spent {
     cpu: f64,
@@ -51,7 +51,7 @@ struct Spent {
     stalled: [f64; WAITS.len()],
 }
 
-/// Those of this process, registered when an agent is asked for the first time: other nodes show none.
+/// The metrics of this process. They are registered on first use, so a node without an agent exports none.
 pub fn of_tasks() -> &'static Tasks {
     static TASKS: OnceLock<Tasks> = OnceLock::new();
     TASKS.get_or_init(|| {
@@ -83,7 +83,7 @@ impl Tasks {
         }
     }
 
-    /// Adds what tasks have used since the last time.
+    /// Adds the usage since the previous call.
     pub fn show(&self, tasks: &[TaskView], usage: &BTreeMap<TaskKey, Usage>) {
         let mut books = self.books.lock().unwrap_or_else(PoisonError::into_inner);
         let measured = tasks.iter().filter_map(|task| {
@@ -98,7 +98,7 @@ impl Tasks {
         for (task, usage) in measured {
             let name = self.place(&mut books, Name::of(task), &run);
             let now = Spent::of(usage);
-            // What was spent before an agent's life has been counted by its last one.
+            // Usage from before a restart of the agent has been counted already.
             let before = match &earlier {
                 Some(earlier) => earlier.get(&task.key).copied().unwrap_or_default(),
                 None => now,
@@ -128,7 +128,8 @@ impl Tasks {
         }
     }
 
-    /// Under which name tasks are shown: their own as long as there is room, which those make that run no more.
+    /// The labels for tasks of this name. At the limit it evicts a name without running tasks, or else returns
+    /// [`OTHERS`].
     fn place(&self, books: &mut Books, name: Name, run: &BTreeSet<Name>) -> Name {
         if books.shown.contains(&name) {
             return name;
@@ -197,7 +198,7 @@ mod tests {
     use super::*;
     use crate::runtime::sample;
 
-    /// A task of this name that has used so many seconds.
+    /// A task that has used `seconds` of CPU time.
     fn task(number: u64, name: &str, seconds: f64) -> (TaskView, Usage) {
         let mut assignment = sample::assignment(None, &[]);
         assignment.key.launch = LaunchIndex(number);
@@ -255,7 +256,7 @@ mod tests {
         show(&metrics, many(0, limits::TASK_NAMES + 2));
         let others = metrics.cpu.with_label_values(&[OTHERS, OTHERS]);
         assert_eq!(others.get(), 2.0);
-        // Those that are over make room.
+        // Names without running tasks are evicted.
         show(&metrics, many(1_000_000, limits::TASK_NAMES));
         assert_eq!(others.get(), 2.0);
         let shown = &metrics.books.lock().unwrap().shown;

@@ -1,16 +1,15 @@
-//! A control group of its own for the keeper, beside that of the systemd unit which runs the agent: systemd may end all
-//! that is in a unit's group with the unit. It is used only if the agent has no [scope](super::scope).
+//! Moves the keeper to a sibling of the agent's systemd unit's cgroup, because systemd may kill that cgroup with the
+//! unit. It is used only if the agent has no [scope](super::scope).
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use shoal_host::cgroups::{self, Hierarchy};
 
-/// Where systemd keeps its own groups under version 1.
+/// systemd's named hierarchy under cgroups v1.
 const SYSTEMD: &str = "name=systemd";
 
-/// Takes a keeper out of the group of its agent's unit, and with it all that it starts from then on. One that is in no
-/// such group stays where it is.
+/// Moves the keeper, and thereby its future children, out of the agent's unit. Does nothing outside a unit.
 pub fn set_apart(keeper: u32) {
     let groups = fs::read_to_string(format!("/proc/{keeper}/cgroup")).unwrap_or_default();
     for mount in cgroups::mounted() {
@@ -30,10 +29,10 @@ pub fn set_apart(keeper: u32) {
     }
 }
 
-/// The group that is for a keeper which is in a unit's.
+/// The cgroup for a keeper that is currently in a unit's.
 fn place(mount: &Hierarchy, groups: &str) -> Option<PathBuf> {
     if !mount.unified && !mount.has(SYSTEMD) {
-        // The others hold what the agent holds, whoever started it.
+        // In the other hierarchies, the agent's limits must keep applying to the keeper.
         return None;
     }
     let unit = mount.folder_of(groups);

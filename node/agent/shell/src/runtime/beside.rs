@@ -1,8 +1,7 @@
-//! Commands that run beside a task that sees what its agent sees, held as the task is. Those for others go where
-//! their task is, as `exec` does it.
+//! Runs commands in the cgroups of a task that shares the agent's namespaces. Other tasks need `exec`.
 //!
-//! What holds it is read from its first process, as it may have been started by an agent that was told
-//! something else.
+//! The restrictions are read from the task's first process, because the agent's configuration may have changed since
+//! the launch.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -18,20 +17,20 @@ use tokio::runtime::Handle;
 
 use crate::settings::isolation::CGROUP_PARENT;
 
-/// Becomes another program as soon as it is told to.
+/// A script that waits for a line on standard input and then executes its arguments.
 const WAITING: &str = "read -r word && exec \"$0\" \"$@\" < /dev/null";
 
-/// By what a task is held.
+/// The cgroups and the `no_new_privs` flag of a running task.
 #[derive(Debug, Default)]
 pub struct Hold {
-    /// Its first process.
+    /// The pid of the task's first process.
     task: u32,
     pub(super) groups: Vec<PathBuf>,
     pub(super) no_new_privileges: bool,
 }
 
 impl Hold {
-    /// Of the task with this first process; nothing if that is not known.
+    /// Reads them from the task's first process. Empty if that is unknown.
     pub fn of(pid: Option<u32>) -> Hold {
         let Some(pid) = pid else {
             return Hold::default();
@@ -51,8 +50,7 @@ impl Hold {
         !self.groups.is_empty()
     }
 
-    /// A command with these words, the program's own name first among the arguments, that begins in this
-    /// folder and runs as this user.
+    /// Builds a command. `arguments` starts with `argv[0]`.
     pub fn command(
         &self,
         program: &str,
@@ -81,16 +79,16 @@ impl Hold {
         command
     }
 
-    /// Starts it.
+    /// Spawns the command, with `no_new_privs` if the task has it.
     ///
     /// # Errors
-    /// The kernel's.
+    /// The process or a thread cannot be created.
     pub fn spawn(&self, command: &mut Command) -> io::Result<Child> {
         if !self.no_new_privileges {
             return command.spawn();
         }
         let runtime = Handle::current();
-        // A thread never gets back what it gives away here, and its children have what it has.
+        // `no_new_privs` is irreversible and inherited, so a temporary thread sets it.
         let spawned = std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().spawn_scoped(scope, || {
                 let _entered = runtime.enter();
@@ -106,17 +104,18 @@ impl Hold {
         })
     }
 
-    /// Has a command enter where its task is, and begin.
+    /// Moves a spawned command to the task's cgroups, and lets it execute.
     ///
     /// # Errors
-    /// The task is gone, perhaps.
+    /// The task has exited, or a write fails.
     pub async fn begin(&self, child: &mut Child) -> io::Result<()> {
         if let Some(id) = child.id() {
             shoal_keeper::prefer_as_oom_victim(&id.to_string());
             for group in &self.groups {
                 fs::write(group.join("cgroup.procs"), id.to_string())?;
             }
-            // Its groups may wait for another task then. As long as it lives, whoever is in them ends with it.
+            // The cgroups of an exited task may be reused. If the task is alive after the join, its exit kills the
+            // command too.
             if self.is_entered() && Stat::of(self.task).is_none_or(|stat| !stat.lives) {
                 return Err(io::Error::other("the task has ended"));
             }
@@ -145,7 +144,7 @@ mod tests {
             let mut command = hold.command("true", &[], group.path(), None);
             let mut child = hold.spawn(&mut command).unwrap();
             assert_eq!(hold.begin(&mut child).await.is_ok(), begins);
-            // It waits for a word that does not come any more.
+            // Without the start line, the script fails at the end of its input.
             assert_eq!(child.wait().await.unwrap().success(), begins);
         }
     }

@@ -1,4 +1,4 @@
-//! Executors of frameworks, between their connections and the agent's loop.
+//! Passes calls and events between the HTTP connections of custom executors and the agent's loop.
 
 use std::collections::BTreeMap;
 
@@ -12,57 +12,52 @@ use tokio::sync::{mpsc, oneshot};
 use super::tokens::Token;
 use crate::limits;
 
-/// Something that comes from an executor.
+/// An event on an executor's connection.
 #[derive(Debug)]
 pub enum Visit {
-    /// It wants something.
     Call(Box<Caller>),
-    /// The connection of its subscription is gone.
+    /// The connection of a subscription has closed.
     Gone(RequestNumber),
 }
 
-/// An executor that wants something.
+/// One call of the executor API.
 #[derive(Debug)]
 pub struct Caller {
-    /// Whose it says to be.
+    /// With `executor`, the identity that the caller claims.
     pub framework: FrameworkId,
-    /// Which.
     pub executor: ExecutorId,
-    /// By what it proves that.
+    /// Authenticates that claim.
     pub token: Option<Token>,
-    /// What it wants.
     pub call: ExecutorCall,
-    /// Told once.
+    /// Receives exactly one response.
     pub reply: Reply,
 }
 
 impl Caller {
-    /// Sends it away.
+    /// Rejects the call as unauthenticated.
     pub fn refuse(self) {
-        // Whoever is gone misses nothing.
+        // The caller may have disconnected.
         drop(self.reply.send(Err(Stranger)));
     }
 }
 
-/// To somebody who waits for an answer.
+/// The response channel of one call.
 pub type Reply = oneshot::Sender<Result<Answered, Stranger>>;
 
-/// Somebody who does not prove to be the executor that he names. Nothing happened.
+/// The caller failed to authenticate as the executor that it names. The call had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stranger;
 
-/// The answer to an executor.
+/// The response to an executor's call.
 #[derive(Debug)]
 pub struct Answered {
-    /// The number of its request.
     pub number: RequestNumber,
-    /// What it is.
     pub answer: ExecutorAnswer,
-    /// What follows, for who is subscribed.
+    /// The event stream, if the call has subscribed.
     pub events: Option<mpsc::Receiver<ExecutorEvent>>,
 }
 
-/// Who waits for an answer, and who listens.
+/// The pending calls and the subscriptions of executors.
 #[derive(Debug, Default)]
 pub struct Callers {
     last: u64,
@@ -77,7 +72,8 @@ struct Stream {
 }
 
 impl Stream {
-    /// Sends an event; false if the executor does not read. A message without room is lost, as any may be.
+    /// Returns false if the executor is not reading. Framework messages are best effort, and are dropped if the
+    /// backlog is full.
     fn send(&self, event: ExecutorEvent) -> bool {
         let event = match event {
             ExecutorEvent::Words(data) => match self.words.hold(data) {
@@ -91,7 +87,7 @@ impl Stream {
 }
 
 impl Callers {
-    /// What the agent machine is told of a visit.
+    /// Registers a call or a disconnection, and returns the input for the state machine.
     pub fn admit(&mut self, visit: Visit) -> Input {
         match visit {
             Visit::Gone(number) => {
@@ -119,7 +115,7 @@ impl Callers {
         }
     }
 
-    /// Tells an executor something. One that does not read is cut off, which the machine has to hear.
+    /// Sends an event. If the executor is not reading, closes its stream and returns the input that reports this.
     #[must_use]
     pub fn tell(&mut self, stream: RequestNumber, event: ExecutorEvent) -> Option<Input> {
         let sent = self.streams.get(&stream).is_none_or(|to| to.send(event));
@@ -129,12 +125,12 @@ impl Callers {
         })
     }
 
-    /// Ends a stream after what was said on it.
+    /// Closes a stream after its queued events.
     pub fn hang_up(&mut self, stream: RequestNumber) {
         self.streams.remove(&stream);
     }
 
-    /// Answers a request. If the connection of a new subscription is gone, the machine has to hear it.
+    /// Answers a call. If a new subscriber has disconnected, returns the input that reports this.
     #[must_use]
     pub fn answer(&mut self, number: RequestNumber, answer: ExecutorAnswer) -> Option<Input> {
         let reply = self.waiting.remove(&number)?;

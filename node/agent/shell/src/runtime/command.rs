@@ -1,4 +1,4 @@
-//! A task as a process: its command and its environment.
+//! The command line and the environment of a task's process.
 
 use std::path::Path;
 use std::time::Duration;
@@ -8,14 +8,13 @@ use shoal_api::task::{Assignment, Command};
 use shoal_api::{Environment, HostPort, TaskSpec};
 use shoal_keeper::protocol::{Identity, Spec};
 
-/// Where programs are looked for, unless the task says otherwise. Source: the recorded environment of
-/// a Mesos executor.
+/// The default search path. Source: the recorded environment of a Mesos executor.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// What the keeper is to start.
+/// The process specification for the keeper.
 ///
 /// # Panics
-/// The task has no command; the agent machine never asks for such a one.
+/// If the task has no command. The state machine never spawns such a task.
 pub fn spec(
     assignment: &Assignment,
     sandbox: &Path,
@@ -37,7 +36,7 @@ pub fn spec(
     }
 }
 
-/// A program, and what it sees, its own name first.
+/// The program and its `argv`.
 pub fn words(command: &Command) -> (String, Vec<String>) {
     match command {
         Command::Shell(line) => {
@@ -51,7 +50,7 @@ pub fn words(command: &Command) -> (String, Vec<String>) {
             program.to_string(),
             arguments.iter().map(ToString::to_string).collect(),
         ),
-        // Its image says which program, and nothing runs that has none.
+        // The image supplies the program. A task without one is never started.
         Command::Image { arguments } => {
             let arguments = arguments.iter().map(ToString::to_string);
             (String::new(), arguments.collect())
@@ -65,7 +64,7 @@ fn text(path: &Path) -> String {
         .to_owned()
 }
 
-/// As Mesos writes a duration: in the largest unit of which it is a whole number.
+/// Formats a duration as Mesos does: in the largest unit that divides it.
 fn duration(duration: Duration) -> String {
     let nanoseconds = duration.as_nanos();
     let units = [("secs", 1_000_000_000), ("ms", 1_000_000), ("us", 1_000)];
@@ -76,7 +75,8 @@ fn duration(duration: Duration) -> String {
     }
 }
 
-/// What Mesos gives an executor, a command task being its own; the task's own variables come last and win.
+/// The environment that Mesos gives an executor. A command task is its own executor. The task's variables take
+/// precedence.
 pub fn environment(
     assignment: &Assignment,
     sandbox: &str,

@@ -1,6 +1,7 @@
 //! Confines a container as Docker does: capabilities, a seccomp filter, masked paths and device rules.
 //!
-//! Root in such a container has uid 0 on the host and is not trusted. `privacy` keeps its files from the host's users.
+//! Root in such a container has uid 0 on the host and is not trusted. `sandbox::permissions` keeps its files from
+//! the host's users.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};

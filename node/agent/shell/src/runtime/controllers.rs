@@ -1,5 +1,4 @@
-//! The controllers of control groups, of both versions: where they are, and what a task's resources come to in their
-//! files.
+//! Locates the controllers of cgroups v1 and v2, and converts a task's resources to the values of their files.
 
 use std::fs;
 use std::num::NonZero;
@@ -15,21 +14,21 @@ use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 /// Bytes in the unit of the resource `mem`.
 pub(super) const MEBIBYTE: u64 = 1024 * 1024;
-/// The time in which a quota is counted, in microseconds. Source: Mesos.
+/// The CFS period, in microseconds. Source: Mesos.
 pub(super) const PERIOD: u64 = 100_000;
 
 /// The remedy for a kernel that boots without the memory controller.
 pub const ENABLE_MEMORY_CGROUP: &str = "add cgroup_enable=memory to the kernel's command line \
     (on Raspberry Pi OS, in /boot/firmware/cmdline.txt), and reboot";
 
-/// A controller that holds them.
+/// A controller that was tested and is in use.
 #[derive(Clone, Debug)]
 pub(super) struct Held {
     pub by: By,
-    /// Of all tasks.
+    /// The parent of all task cgroups.
     pub parent: PathBuf,
     unified: bool,
-    /// Of the machine.
+    /// The host's CPU count.
     processors: usize,
 }
 
@@ -37,23 +36,22 @@ pub(super) struct Held {
 pub(super) enum By {
     Shares,
     Quota(Whose),
-    /// Nothing but their time is counted.
+    /// CPU accounting only.
     Time,
     Memory {
         swap: bool,
     },
     Pids(u32),
-    /// Nothing but what they read and write is counted.
+    /// I/O accounting only.
     Transfers,
     DiskWeight(Sharing),
 }
 
-/// Who gets no more processors than it may have.
+/// Which tasks get a CFS quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Whose {
-    /// Every task.
     All,
-    /// One that has a limit.
+    /// Tasks with a CPU limit.
     Limited,
 }
 
@@ -69,10 +67,9 @@ impl By {
     }
 }
 
-/// Gives groups that a keeper made other values. Memory is only ever given, as in Mesos: what was used is not
-/// taken back. What cannot be written stays as it is.
+/// Updates existing cgroups. As in Mesos, memory limits are only ever raised. A failed write is ignored.
 pub fn adjust(groups: &[Group]) {
-    // A limit with swap may not be below the one without, so that one of both has to wait for the other.
+    // Two passes, because the limit with swap must never be below the memory limit.
     for _ in 0..2 {
         for group in groups {
             let folder = scope::locate(Path::new(&group.folder));
@@ -105,24 +102,24 @@ pub fn adjust(groups: &[Group]) {
     }
 }
 
-/// By which groups tasks can be held so; none if nothing has to be done for it.
+/// Locates and tests the controller for a control. `None` if it needs no controller.
 pub(super) fn find(by: By, mounted: &[Hierarchy]) -> Result<Option<Held>, String> {
     let controller = by.controller();
     if by == By::Time && !mounted.iter().any(|mount| mount.has(controller)) {
-        // Version 2 counts it anyway.
+        // cgroups v2 always accounts CPU time.
         return Ok(None);
     }
     let (parent, unified) = parent(controller, mounted)?;
     Held::of(by, parent, unified).map(Some)
 }
 
-/// Where the groups of tasks with this controller stand, and whether they are of version 2.
+/// The parent of task cgroups for a controller, and whether it is in the v2 hierarchy.
 ///
 /// # Errors
-/// The machine has none.
+/// The controller is unavailable.
 pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf, bool), String> {
     if let Some(mount) = mounted.iter().find(|mount| mount.has(controller)) {
-        // Below the agent's own group: whatever holds the agent holds its tasks.
+        // Below the agent's own cgroup, so that the agent's limits include its tasks.
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
         return Ok((mount.folder_of(&groups).join(CGROUP_PARENT), false));
     }
@@ -138,7 +135,7 @@ pub(super) fn parent(controller: &str, mounted: &[Hierarchy]) -> Result<(PathBuf
             _ => why,
         });
     };
-    // Not below the agent's own: a group with processes has none with limits below it.
+    // Not below the agent's own: a v2 cgroup with processes cannot enable controllers for its children.
     let top = Scope::own().map_or_else(|| mount.place.clone(), Scope::cgroup);
     let enable = top.join("cgroup.subtree_control");
     fs::write(&enable, format!("+{name}"))
@@ -155,13 +152,13 @@ pub(super) fn device_parent(mounted: &[Hierarchy]) -> Result<PathBuf, String> {
     })
 }
 
-/// What the groups of a task of a node are called.
+/// The name of a task's cgroup in every hierarchy.
 pub(super) fn group_name(node: NodeId, launch: LaunchIndex) -> String {
     format!("{node}.{}", launch.0)
 }
 
 impl Held {
-    /// Tries it out.
+    /// Tests the controller with a temporary cgroup.
     fn of(by: By, parent: PathBuf, unified: bool) -> Result<Held, String> {
         let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
         let held = |by| Held {
@@ -171,7 +168,7 @@ impl Held {
             processors,
         };
         match by {
-            // Not every kernel counts what is swapped out.
+            // Not every kernel has swap accounting.
             By::Memory { .. } => held(By::Memory { swap: true })
                 .tried()
                 .or_else(|_| held(By::Memory { swap: false }).tried()),
@@ -207,8 +204,7 @@ impl Held {
         }
     }
 
-    /// What to write into which file of the folder in which the groups of all tasks stand. Together they
-    /// weigh as much as a busy program for each processor.
+    /// The files and values of the parent cgroup. All tasks together weigh as much as one busy process per CPU.
     fn around(&self) -> Vec<(String, String)> {
         let mut values = Vec::new();
         if self.unified {
@@ -228,7 +224,7 @@ impl Held {
         owned(values)
     }
 
-    /// What to write into which file. Source: Mesos' isolators, and their least values.
+    /// The files and values of a task's cgroup. Source: Mesos' isolators, including their minimums.
     fn values(&self, resources: &Resources, limits: ResourceLimits) -> Vec<(String, String)> {
         let cpus = thousandths(resources.scalar("cpus"));
         let values = match (self.by, self.unified) {
@@ -264,7 +260,7 @@ pub(super) fn thousandths(amount: Amount) -> u64 {
     u64::try_from(amount.0).unwrap_or(0)
 }
 
-/// In microseconds of each tenth of a second.
+/// The CFS quota, in microseconds per [`PERIOD`].
 fn quota(cpus: Option<Ceiling>, unified: bool) -> Vec<(&'static str, String)> {
     let quota = match cpus {
         Some(Ceiling::Amount(cpus)) => Some(thousandths(cpus).saturating_mul(100).max(1000)),
@@ -280,7 +276,8 @@ fn quota(cpus: Option<Ceiling>, unified: bool) -> Vec<(&'static str, String)> {
     }
 }
 
-/// A new group has no quota, and only that of an executor gets one later; to say so takes the kernel as long as to set one.
+/// Skips writing an unlimited quota, which is the default and is as slow as setting one. Only an executor's quota
+/// changes later.
 pub(super) fn omit_no_quota(group: &mut Group) {
     let none = [false, true].map(|unified| owned(quota(None, unified)));
     for none in none {

@@ -1,4 +1,4 @@
-//! The loop around the agent machine: takes in what happened, does what the machine wants.
+//! The event loop: feeds inputs to the agent state machine, and routes its outputs to the parts that execute them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -48,7 +48,6 @@ pub struct Driver {
     pub pids: BTreeMap<TaskKey, u32>,
     /// The pids that status updates report.
     pub executor_pids: ExecutorPids,
-    /// The checks of running tasks.
     pub checks: Checks,
     /// Executors of frameworks that wait for an answer, or listen.
     pub callers: Callers,
@@ -66,7 +65,7 @@ pub struct Driver {
     pub tunnels: mpsc::Sender<Stream>,
 }
 
-/// What the loop listens to.
+/// The channels from which the loop receives.
 pub struct Ears {
     pub events: mpsc::Receiver<Input>,
     pub keeper: mpsc::Receiver<KeeperNews>,
@@ -109,7 +108,7 @@ impl Unwritten {
     }
 }
 
-/// What a round of the loop ends with.
+/// Whether the loop continues after a round.
 enum Round {
     Again,
     Stopped,
@@ -130,7 +129,7 @@ fn aligned(period: std::time::Duration) -> tokio::time::Interval {
 }
 
 impl Driver {
-    /// Runs until the machine says that it has stopped.
+    /// Runs until the state machine has stopped.
     pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
         let mut stopping = false;
         let mut sweep = tokio::time::interval(self.caretaker.sweep_interval());
@@ -169,7 +168,7 @@ impl Driver {
                     self.take(Input::Masters(masters));
                 }
                 Some(ask) = ears.asks.recv() => {
-                    // Whoever asked and is gone misses nothing.
+                    // The requester may have been cancelled.
                     drop(ask.send(Seen {
                         view: self.view(),
                         pids: self.pids.clone(),
@@ -205,7 +204,7 @@ impl Driver {
         self.agent.step(clock::now(), input);
     }
 
-    /// Takes what else has happened by now, so that it shares one sync and one write.
+    /// Processes the inputs that are already queued, so that they share one write and one sync.
     fn more(&mut self, ears: &mut Ears) {
         for _ in 0..limits::EVENTS_AT_ONCE {
             if let Ok(event) = ears.events.try_recv() {
@@ -251,7 +250,7 @@ impl Driver {
         }
     }
 
-    /// Whether somebody may speak for the executor that he names.
+    /// Whether a caller is the executor that it names.
     fn knows(&self, caller: &Caller) -> bool {
         let (framework, executor) = (&caller.framework, &caller.executor);
         let found = self.agent.find_executor(framework, executor);
@@ -270,7 +269,8 @@ impl Driver {
         }
     }
 
-    /// The daemon has said why a container ended. A later life of the keeper has told of that end already.
+    /// Resumes an exit that waited for the Docker daemon. After a reconnection, the keeper's listing has reported it
+    /// already.
     fn inquired(&mut self, news: KeeperNews) {
         if self.life == Some(news.life) {
             self.take(Input::Calendar(clock::calendar()));
@@ -321,7 +321,7 @@ impl Driver {
         }
     }
 
-    /// The machine hears where tasks are found before it hears that they run.
+    /// The state machine must learn a task's addresses before it learns that the task runs.
     fn tell_networks(&mut self, running: &[(TaskKey, u32)]) {
         let known = Arc::clone(&self.preparer.workshop.around.networks);
         for (task, _) in running {
@@ -333,7 +333,7 @@ impl Driver {
         }
     }
 
-    /// A task may have written something since its output was looked at.
+    /// Schedules a last pass over the logs of an exited task.
     fn leave_output(&self, task: &TaskKey) {
         if let Some((task, container)) = self.agent.find_task(task) {
             self.caretaker.leave(Running {
@@ -345,7 +345,7 @@ impl Driver {
         }
     }
 
-    /// Removes the files that a task had of an image, away from this loop. What an earlier life left is swept.
+    /// Removes a task's root file system on a blocking thread. The sweep removes those left from before a restart.
     fn leave_image(&self, task: &TaskKey) {
         if let Some(container) = self.agent.find_with_image(task) {
             let (workshop, task, life) = (self.preparer.workshop.clone(), task.clone(), self.life);
@@ -365,7 +365,7 @@ impl Driver {
         }
     }
 
-    /// Removes the networks that a task had, away from this loop.
+    /// Detaches a task from its networks on a blocking thread.
     fn leave_networks(&self, task: TaskKey) {
         let networks = Arc::clone(&self.preparer.workshop.around.networks);
         if networks.has(&task) {
@@ -373,7 +373,7 @@ impl Driver {
         }
     }
 
-    /// The same of all tasks that are over, and whatever else they had for themselves.
+    /// Releases the networks, devices and other host resources of all terminated tasks.
     fn sweep_networks(&self) {
         let networks = Arc::clone(&self.preparer.workshop.around.networks);
         let tasks = self.agent.tasks();
@@ -415,7 +415,7 @@ impl Driver {
         self.order(task, request);
     }
 
-    /// Does everything that the machine wants.
+    /// Executes all pending outputs of the state machine.
     fn perform(&mut self) -> Result<Round, ExecutorError> {
         let (mut round, mut spawns) = (Round::Again, Vec::new());
         while let Some(output) = self.agent.poll_output() {
@@ -655,7 +655,7 @@ impl Driver {
         let agent = self.agent.id();
         tokio::task::spawn_blocking(move || {
             let piece = sandboxes.read(agent, &read, complete);
-            // A task that has just begun may not have its files; one that never ran never will.
+            // A new task may not have its sandbox yet. One that never ran will never have it.
             let piece = match piece {
                 Err(FileError::NoSuchTask(task)) if !complete => {
                     tracing::debug!(%task, "a sandbox was requested before it was created");
@@ -700,7 +700,7 @@ impl Driver {
         self.caretaker.look(running.collect());
     }
 
-    /// Shows how the agent is, if that changed.
+    /// Publishes the agent's status and views, if they have changed.
     fn show(&self) {
         if self.preparer.workshop.around.images.awaits_live() {
             self.report_live();
@@ -740,7 +740,6 @@ impl Driver {
 /// What runs no more after what a keeper said.
 enum Over {
     Nothing,
-    /// This task.
     Task(TaskKey),
     /// Whatever it did not name as running.
     Others,
@@ -757,7 +756,7 @@ fn over(event: &KeeperEvent) -> Over {
     }
 }
 
-/// Waits until then; for ever without a time.
+/// Sleeps until `at`. With `None`, it never completes.
 async fn until(at: Option<tokio::time::Instant>) {
     match at {
         Some(at) => tokio::time::sleep_until(at).await,

@@ -55,7 +55,7 @@ pub fn recall_addresses(records: &[Record], mut recall: impl FnMut(&Assignment, 
 /// Syncs a sandbox that still belongs to the agent.
 ///
 /// # Errors
-/// The disk's, as the reason why the task cannot start.
+/// An I/O error, as the reason why the task cannot start.
 pub fn sync(sandbox: &Path) -> Result<(), String> {
     let synced = shoal_disk::sync_tree(sandbox).and_then(|()| mark(sandbox));
     synced.map_err(|error| format!("cannot sync the sandbox to disk: {error}"))
@@ -89,7 +89,7 @@ pub fn adopt(sandbox: &Path) {
 /// then renamed to `CONTAINER.damaged`.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O error.
 pub fn recover(spawn: &Spawn, sandbox: &Path) -> io::Result<Start> {
     let spec = &spawn.assignment.spec;
     let relies = spawn.start == Start::Again && restarts_at_boot(spec) && !spec.uris().is_empty();

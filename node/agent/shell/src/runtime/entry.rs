@@ -1,4 +1,4 @@
-//! What a command needs that is to run beside a task, in the same place and under the same limits.
+//! Builds the request that runs a command with a task's namespaces, user and limits.
 
 use std::fs;
 use std::path::Path;
@@ -17,10 +17,10 @@ use super::sandbox::Sandboxes;
 use super::{command, confine, docker, image, sandboxing};
 use crate::exec::enter::Entry;
 
-/// How to enter a task with this first process.
+/// The exec request for the task whose first process is `pid`.
 ///
 /// # Errors
-/// For people: the machine does not have the task's user any more, or the agent would not start such a task.
+/// The task's user has been removed, or the agent's current configuration rejects the task.
 pub fn entry(
     task: &Assignment,
     pid: u32,
@@ -45,7 +45,7 @@ pub fn entry(
     let means = around.isolation.means(&task.spec)?.held_as(pid);
     let own = around.isolation.run_as.identity(task)?;
     let identity = means.owner(own.clone())?;
-    // They are mounted where the command goes; it only has to know where it may write.
+    // The mounts exist in the task's namespace. The command needs only the writable paths.
     let (isolation, access) = (&around.isolation, FileAccess::default());
     let mut mounts = isolation.mounts(&task.spec, &view, identity.as_ref(), &access)?;
     mounts.fixtures.clear();
@@ -133,7 +133,7 @@ pub(super) fn set_terminal(environment: &mut Vec<(String, String)>, wanted: &Wan
     }
 }
 
-/// Whether a task has namespaces of its own, so that a command has to go there.
+/// Whether a task has its own mount, PID or network namespace, which a command must join.
 pub fn is_apart(pid: u32) -> bool {
     let space = |of: &str, kind: &str| fs::read_link(format!("/proc/{of}/ns/{kind}")).ok();
     let theirs = pid.to_string();

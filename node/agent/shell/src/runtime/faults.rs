@@ -1,5 +1,5 @@
-//! The checkpoint log on disks that fail in every way that a seed can think of: what was told to be on
-//! disk is found again, what was not is found whole or not at all, and damage is refused.
+//! Tests the checkpoint log under seeded disk faults. Acknowledged records survive, other records are complete or
+//! absent, and corruption is detected.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,22 +14,22 @@ use super::log::LogError;
 use super::store::{Store, StoreEvent};
 use crate::limits;
 
-/// Numbers that stand for records: which of them a log should hold.
+/// The expected contents of a log. Each number stands for a record.
 #[derive(Debug, Default)]
 struct Model {
-    /// All that was ever ordered, without what a crash took.
+    /// All submitted records, except those that a crash has lost.
     ordered: Vec<u64>,
-    /// So many of them were told to be on disk.
+    /// The length of the acknowledged prefix.
     durable: usize,
     next: u64,
 }
 
-/// How a life of a log went.
+/// The result of one run of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ending {
-    /// All that was ordered is on disk.
+    /// All submitted records are durable.
     Well,
-    /// The disk failed, and it was told.
+    /// The store reported a disk failure.
     Failed,
 }
 
@@ -46,7 +46,7 @@ fn numbers(records: &[Record]) -> Vec<u64> {
 }
 
 impl Model {
-    /// What a restart found: all that was durable, and then whole records in order.
+    /// Checks that recovery found a prefix that includes all acknowledged records.
     fn find(&mut self, found: &[u64], seed: u64) {
         let (least, most) = (self.durable, self.ordered.len());
         assert!(
@@ -73,12 +73,12 @@ fn frames(numbers: &[u64]) -> Vec<u8> {
     frames.take()
 }
 
-/// One life of a log: gives orders until it has enough or the disk fails.
+/// Opens the store, and writes a random number of batches or until the disk fails.
 fn live(path: &Path, io: Arc<Faulty>, model: &mut Model, dice: &mut Dice, seed: u64) -> Ending {
     let (events, mut ears) = mpsc::channel(limits::EVENTS);
     let (mut store, found) = match Store::start(path, io, events) {
         Ok(started) => started,
-        // The power failed while an empty log was made.
+        // The power failed while the empty log was created.
         Err(LogError::Disk { .. }) => return Ending::Failed,
         Err(error) => panic!("seed {seed}: {error}"),
     };
@@ -90,7 +90,7 @@ fn live(path: &Path, io: Arc<Faulty>, model: &mut Model, dice: &mut Dice, seed: 
         if dice.chance(150) {
             store.rewrite(frames(&model.ordered), last);
         } else {
-            // In one frame or two, as when there is much.
+            // A large batch spans several frames.
             let (first, second) = batch.split_at(dice.below(batch.len() as u64) as usize);
             store.append([frames(first), frames(second)].concat(), last);
         }
@@ -132,7 +132,7 @@ fn power_cuts_lose_nothing_that_was_on_disk() {
     assert!(failed > 100, "the power failed only {failed} times");
 }
 
-/// A sync that fails may not be tried again: it is told, and a restart finds what the disk has.
+/// A failed sync must not be retried. It is reported, and a restart recovers what is on disk.
 #[test]
 fn a_failed_sync_is_told_and_never_taken_for_done() {
     let mut failed = 0;
@@ -174,7 +174,7 @@ fn a_disk_that_is_full_now_and_then_keeps_everything() {
     }
 }
 
-/// Bytes that rot where they lie: what was on disk is missed, wherever it was.
+/// Corruption of a durable byte is detected at any offset.
 #[test]
 fn rot_is_refused_and_never_read() {
     for seed in 0..80 {

@@ -1,9 +1,8 @@
-//! Files of sandboxes for whoever may look: found by the paths that Mesos gives them, and never
-//! outside of the sandbox that the path names.
+//! Serves sandbox files by their Mesos paths, and never resolves a path outside its sandbox.
 //!
-//! A task owns its sandbox and may put anything there while it is being read. So folders above a
-//! sandbox are entered without following links, what is inside is looked up by the kernel in a way that
-//! cannot leave it, and a file is opened for reading only once it is known to be a plain one.
+//! A task can change its sandbox during a read. So the directories above a sandbox are opened without following
+//! links, paths inside it are resolved with `RESOLVE_BENEATH`, and a file is opened for reading only once it is
+//! known to be regular.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,19 +22,18 @@ pub struct Files {
     root: PathBuf,
 }
 
-/// Why a file is not shown.
+/// Why a file cannot be served.
 #[derive(Debug, thiserror::Error)]
 pub enum FileFault {
-    /// Nothing that may be shown is at that path.
+    /// The path does not exist, or is outside a sandbox.
     #[error("no such file in the sandbox")]
     NotFound,
-    /// It is a folder, a socket or something else.
+    /// A directory, a socket or another special file.
     #[error("not a regular file")]
     NotAFile,
-    /// The folder has more than [`limits::BROWSED`] entries.
+    /// The directory has more than [`limits::BROWSED`] entries.
     #[error("the directory has more than {} entries", limits::BROWSED)]
     TooMany,
-    /// The disk's.
     #[error("cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
 }
@@ -43,7 +41,7 @@ pub enum FileFault {
 impl From<Errno> for FileFault {
     fn from(error: Errno) -> FileFault {
         match error {
-            // A link that leads out, or goes in circles, leads to nothing that is shown.
+            // Escaping links and link loops count as missing files.
             Errno::NOENT | Errno::NOTDIR | Errno::XDEV | Errno::LOOP | Errno::NAMETOOLONG => {
                 FileFault::NotFound
             }
@@ -52,32 +50,31 @@ impl From<Errno> for FileFault {
     }
 }
 
-/// One entry of a folder.
+/// One entry of a directory.
 #[derive(Clone, Debug)]
 pub struct Entry {
-    /// The path that was asked for, with the entry's name.
+    /// The requested path, followed by the entry's name.
     pub path: String,
-    /// What the file system says of it; of a link, of the link itself.
+    /// Symbolic links are not followed.
     pub stat: Stat,
 }
 
-/// A piece of a file.
+/// A chunk of a file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Piece {
-    /// What was read.
     pub bytes: Vec<u8>,
-    /// Of the whole file.
+    /// The size of the whole file.
     pub size: u64,
 }
 
-/// What is at a path; only named, not opened for reading.
+/// A resolved path, opened with `O_PATH`.
 struct Found {
     handle: OwnedFd,
     kind: FileType,
     sandbox_owner: u32,
 }
 
-/// A path taken apart: the sandbox, from the agent's folder on, and what follows in it.
+/// The components of a sandbox, relative to the agent's directory, and of a path inside it.
 #[derive(Debug, PartialEq, Eq)]
 struct Place {
     sandbox: Vec<String>,
@@ -85,7 +82,7 @@ struct Place {
 }
 
 impl Files {
-    /// Those under an agent's folder, whose path is canonical.
+    /// `root` is the canonical path of the agent's directory.
     pub fn new(root: &Path) -> Files {
         Files {
             root: root.to_owned(),
@@ -97,7 +94,7 @@ impl Files {
         &self.root
     }
 
-    /// What a folder has, in order of path; nothing if it is a plain file.
+    /// Lists a directory, sorted by path. A regular file has no entries.
     ///
     /// # Errors
     /// [`FileFault`].
@@ -119,7 +116,7 @@ impl Files {
             if entries.len() == limits::BROWSED {
                 return Err(FileFault::TooMany);
             }
-            // What is gone again meanwhile is not listed.
+            // The entry may have been deleted meanwhile.
             let Ok(stat) = rustix::fs::statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW) else {
                 continue;
             };
@@ -133,7 +130,7 @@ impl Files {
         Ok(entries)
     }
 
-    /// What the file system says of a file or a folder.
+    /// The metadata of a file or a directory.
     ///
     /// # Errors
     /// [`FileFault`].
@@ -142,7 +139,7 @@ impl Files {
         Ok(rustix::fs::fstat(&found.handle)?)
     }
 
-    /// Opens a plain file.
+    /// Opens a regular file for reading.
     ///
     /// # Errors
     /// [`FileFault`].
@@ -151,7 +148,7 @@ impl Files {
         if found.kind != FileType::RegularFile {
             return Err(FileFault::NotAFile);
         }
-        // A file that a task locks against readers must not hold this thread.
+        // A task's lease on the file must not block this thread.
         let file = File::from(reopen(&found.handle, OFlags::NONBLOCK)?);
         match privacy::is_foreign_link(&file.metadata()?, found.sandbox_owner) {
             true => Err(FileFault::NotFound),
@@ -159,8 +156,8 @@ impl Files {
         }
     }
 
-    /// Reads a piece of a plain file, at most [`limits::PIECE_BYTES`]; without an offset only its size
-    /// is told, without a length all that fits.
+    /// Reads at most [`limits::PIECE_BYTES`] of a regular file, which is also the default length. Without an offset,
+    /// it returns only the size.
     ///
     /// # Errors
     /// [`FileFault`].
@@ -200,8 +197,7 @@ impl Files {
         })
     }
 
-    /// Takes a path apart: the real one of a sandbox, or Mesos' virtual one that begins with the
-    /// framework.
+    /// Parses a real sandbox path, or Mesos' virtual one that starts with `/frameworks`.
     fn place(&self, path: &str) -> Option<Place> {
         let parts = components(path)?;
         let root = components(self.root.to_str()?)?;
@@ -236,7 +232,7 @@ impl Files {
         })
     }
 
-    /// The folder of the agent id under which a framework's task is; the newest id that has it.
+    /// The directory of the most recent agent id that has this executor.
     fn agent_of(&self, parts: &[String]) -> Option<Vec<String>> {
         let [frameworks, framework, executors, executor, ..] = parts else {
             return None;
@@ -257,7 +253,7 @@ impl Files {
         Some(vec!["slaves".to_owned(), newest])
     }
 
-    /// The run that a name means: `latest` is a link to another one.
+    /// Resolves the run `latest`, which is a link.
     fn run(&self, runs: &[String], run: &str) -> Option<String> {
         if run != "latest" {
             return Some(run.to_owned());
@@ -274,7 +270,7 @@ impl Files {
         }
     }
 
-    /// Enters folder by folder, following no link.
+    /// Opens one component at a time, without following links.
     fn enter(&self, parts: &[String]) -> Result<OwnedFd, FileFault> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let mut at = rustix::fs::open(&self.root, flags, Mode::empty())?;
@@ -285,7 +281,7 @@ impl Files {
     }
 }
 
-/// Reads a piece of an open file, as [`Files::read`] does.
+/// Reads a chunk of an open file, as [`Files::read`] does.
 ///
 /// # Errors
 /// [`FileFault::Unreadable`].
@@ -308,7 +304,7 @@ pub fn read_piece(
     Ok(Piece { bytes, size })
 }
 
-/// The names in a path; `None` if it goes up, or cannot be one of a file.
+/// Splits a path. `None` if it is empty or contains `.`, `..` or NUL.
 fn components(path: &str) -> Option<Vec<String>> {
     let parts = path.split('/').filter(|part| !part.is_empty());
     let parts: Vec<String> = parts.map(str::to_owned).collect();
@@ -316,14 +312,14 @@ fn components(path: &str) -> Option<Vec<String>> {
     (!parts.is_empty() && !parts.iter().any(bad)).then_some(parts)
 }
 
-/// What is below a sandbox. Links are followed while they stay in it.
+/// Resolves a path below a sandbox. Links are followed only within it.
 fn inside(sandbox: &OwnedFd, parts: &[String]) -> Result<OwnedFd, FileFault> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let below = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
     for _ in 0..limits::LOOKS {
         match shoal_keeper::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
             Ok(handle) => return Ok(handle),
-            // Something on the way was being moved.
+            // A concurrent rename interrupted the lookup.
             Err(Errno::AGAIN) => {}
             Err(error) => return Err(error.into()),
         }
@@ -331,14 +327,14 @@ fn inside(sandbox: &OwnedFd, parts: &[String]) -> Result<OwnedFd, FileFault> {
     Err(FileFault::NotFound)
 }
 
-/// Opens for reading what was only named; by the kernel's own name for it, so that it is the same.
+/// Reopens an `O_PATH` descriptor for reading. Going through `/proc` guarantees the same inode.
 fn reopen(handle: &OwnedFd, flags: OFlags) -> Result<OwnedFd, FileFault> {
     let path = format!("/proc/self/fd/{}", handle.as_raw_fd());
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | flags;
     Ok(rustix::fs::open(path, flags, Mode::empty())?)
 }
 
-/// Reads from there on, until there is no room or no more.
+/// Reads until the buffer is full or the file ends.
 pub(super) fn read_at(file: &File, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
     let mut length = 0;
     while length < bytes.len() {

@@ -1,7 +1,7 @@
-//! What tasks write to standard output and error, sent on to the log of the machine.
+//! Forwards the stdout and stderr of tasks to journald or syslog.
 //!
-//! A task writes to its files, and what is sent is read there afterwards: a log that takes nothing holds up nobody.
-//! What it did not take is sent later, and what was cut meanwhile is told as a line.
+//! The forwarder tails the log files, so a stalled destination blocks no task. Unsent output is retried, and output
+//! that was truncated meanwhile is reported in one line.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -19,39 +19,39 @@ use super::storage::Running;
 use crate::limits;
 use crate::settings::storage::{LogKind, MachineLog};
 
-/// The files, what they are called in the log, and how grave their lines are there. Source: syslog(3).
+/// The file name, the stream label and the priority of each stream. Source: syslog(3).
 const STREAMS: [(&str, &str, u8); 2] = [("stdout", "STDOUT", 6), ("stderr", "STDERR", 3)];
-/// Where messages of programs belong in syslog. Source: syslog(3), LOG_USER.
+/// `LOG_USER`. Source: syslog(3).
 const FACILITY: u8 = 1 << 3;
-/// The folder in the agent's own that has a file for each task: how far its output was sent.
+/// The directory, below the agent's, with the forwarding offsets of each task.
 const NOTES: &str = "forwarded";
 
-/// Sends it.
+/// Tails the logs of all tasks, round robin.
 #[derive(Debug)]
 pub struct Forwarder {
     log: MachineLog,
     sandboxes: Sandboxes,
     notes: PathBuf,
     tasks: BTreeMap<ContainerId, Output>,
-    /// Whose turn is first.
+    /// The first task of the next round.
     next: ContainerId,
-    /// Notes of tasks that ended in an earlier life of the agent are gone.
+    /// Whether the stale offset files from before the agent's restart have been removed.
     is_tidy: bool,
-    /// The log is not there, and that was said.
+    /// Whether the last round failed, so that a failure is logged once.
     is_lost: bool,
 }
 
-/// That of one task.
+/// The forwarding state of one task.
 #[derive(Debug)]
 struct Output {
     sandbox: PathBuf,
-    /// What each message of a stream begins with.
+    /// The message header of each stream.
     heads: [Vec<u8>; 2],
-    /// How far each stream was sent.
+    /// The offset of the first unsent byte of each stream.
     sent: [u64; 2],
 }
 
-/// Where messages go.
+/// A connected log socket and its format.
 #[derive(Clone, Copy)]
 struct Way<'a> {
     socket: &'a UnixDatagram,
@@ -59,7 +59,6 @@ struct Way<'a> {
 }
 
 impl Forwarder {
-    /// To this log, of tasks with these sandboxes.
     pub fn new(log: MachineLog, sandboxes: Sandboxes) -> Forwarder {
         Forwarder {
             log,
@@ -72,7 +71,7 @@ impl Forwarder {
         }
     }
 
-    /// Sends on what tasks that run have written since the last look, and the rest of those that have ended since.
+    /// Forwards the new output of `running` tasks, and the remaining output of `ended` ones.
     pub fn look(&mut self, running: &[Running], ended: &[Running]) {
         for one in running.iter().chain(ended) {
             if !self.tasks.contains_key(&one.container) {
@@ -104,7 +103,7 @@ impl Forwarder {
 
     fn output(&self, one: &Running) -> Output {
         let key = &one.task.key;
-        // It is missing for a task that is new.
+        // A new task has no offset file.
         let note = fs::read(self.note(one.container)).unwrap_or_default();
         let number = |at: usize| {
             let bytes = note.get(8 * at..8 * at + 8);
@@ -123,7 +122,7 @@ impl Forwarder {
         self.notes.join(container.to_string())
     }
 
-    /// Removes what is written down of tasks that nobody knows any more.
+    /// Removes the offset files of unknown tasks.
     fn tidy(&self) {
         let known: BTreeSet<PathBuf> = self.tasks.keys().map(|one| self.note(*one)).collect();
         for file in fs::read_dir(&self.notes).into_iter().flatten().flatten() {
@@ -140,7 +139,7 @@ impl Forwarder {
         Ok(socket)
     }
 
-    /// Gives each task its turn, as long as there is time and the log has room.
+    /// Serves each task in turn, until the round times out or the socket is full.
     fn send_all(&mut self, socket: &UnixDatagram, run: &BTreeSet<ContainerId>) -> io::Result<()> {
         let kind = self.log.kind;
         let begun = Instant::now();
@@ -170,11 +169,11 @@ impl Forwarder {
         Ok(())
     }
 
-    /// Should this not be written, the agent's next life sends some lines again.
+    /// If this fails, some lines are sent again after a restart of the agent.
     fn write_down(&self, container: ContainerId, sent: [u64; 2]) {
         let path = self.note(container);
         let write = || {
-            // Written over, never cut: a crash leaves the old numbers or the new ones.
+            // Overwrite without truncating, so that a crash leaves either the old offsets or the new ones.
             let mut options = OpenOptions::new();
             let options = options.write(true).create(true).truncate(false);
             let file = options.open(&path)?;
@@ -194,7 +193,7 @@ impl Forwarder {
         let _missing = fs::remove_file(self.note(container));
     }
 
-    /// Of tasks that have ended, some wait for a log that takes nothing: those that were launched last.
+    /// Bounds the ended tasks that wait for a stalled destination. It keeps the most recently launched.
     fn forget(&mut self, run: &BTreeSet<ContainerId>) {
         let ended = self.tasks.keys().filter(|one| !run.contains(one)).copied();
         let ended: Vec<ContainerId> = ended.collect();
@@ -212,7 +211,7 @@ impl Forwarder {
 }
 
 impl Output {
-    /// Sends what there is of both streams; whether that was all.
+    /// Sends a chunk of both streams. Returns whether both are drained.
     fn send(&mut self, way: Way<'_>, is_over: bool) -> io::Result<bool> {
         let mut is_all = true;
         for (stream, (name, ..)) in STREAMS.iter().enumerate() {
@@ -221,7 +220,7 @@ impl Output {
             if size.is_ok_and(|size| size == self.sent[stream]) {
                 continue;
             }
-            // A task may do with its files what it likes; those that are not there have nothing to say.
+            // A task may delete or replace its log files.
             if let Ok(file) = logs::open(&self.sandbox, &path, OpenOptions::new().read(true)) {
                 is_all &= self.send_file(way, stream, &file, is_over)?;
             }
@@ -237,7 +236,7 @@ impl Output {
         is_over: bool,
     ) -> io::Result<bool> {
         let size = file.metadata()?.len();
-        // One that is shorter than it was begins anew.
+        // A file that has shrunk is read from the start.
         let from = Some(self.sent[stream]).filter(|sent| *sent <= size);
         let from = from.unwrap_or(0);
         let begin = logs::begins(file, from).min(size);
@@ -280,7 +279,7 @@ impl Way<'_> {
     }
 }
 
-/// How long the first line is, with its end; none if that is still to come.
+/// The length of the first line, including its newline. `None` if the line is incomplete.
 fn line(bytes: &[u8], is_last: bool) -> Option<usize> {
     let most = bytes.len().min(limits::FORWARDED_LINE);
     match bytes[..most].iter().position(|byte| *byte == b'\n') {
@@ -317,7 +316,7 @@ fn head(kind: LogKind, one: &Running, stream: &str, priority: u8) -> Vec<u8> {
     head
 }
 
-/// A field whose value may hold anything. Source: systemd's native journal protocol.
+/// Appends a binary-safe field. Source: systemd's native journal protocol.
 fn field(message: &mut Vec<u8>, name: &str, value: &[u8]) {
     message.extend(name.as_bytes());
     message.push(b'\n');
@@ -334,7 +333,7 @@ mod tests {
     use super::super::sample;
     use super::*;
 
-    /// A log that a test reads, and what sends to it.
+    /// A forwarder, and the socket that it sends to.
     struct Place {
         folder: tempfile::TempDir,
         log: UnixDatagram,
@@ -406,7 +405,7 @@ mod tests {
         place.look();
         assert_eq!(place.heard(), ["<14>t1: one", "<14>t1: two", "<11>t1: bad"]);
         place.write("stdout", "ee\nfour");
-        // The agent's next life goes on where this one ends.
+        // A restarted agent resumes at the saved offset.
         place.forwarder = Place::forwarder(place.folder.path(), LogKind::Syslog);
         place.look();
         assert_eq!(place.heard(), ["<14>t1: three"]);
@@ -425,7 +424,7 @@ mod tests {
         place.look();
         assert!(place.forwarder.is_lost && place.heard().is_empty());
         fs::rename(place.folder.path().join("away"), &socket).unwrap();
-        // More than the socket has room for, and nobody reads meanwhile.
+        // Overflow the socket's queue.
         let lines: String = (0..300).map(|number| format!("{number}\n")).collect();
         place.write("stdout", &lines);
         let mut heard = Vec::new();

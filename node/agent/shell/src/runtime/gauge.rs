@@ -1,4 +1,4 @@
-//! What the control groups of a task say of its use.
+//! Reads the resource statistics of a task's cgroups.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use shoal_mesos::agent::{Grouped, Transfers};
 
 use crate::settings::isolation::CGROUP_PARENT;
 
-/// The files that [`used`] reads, of both versions.
+/// The files that [`used`] reads, under cgroups v1 and v2.
 pub const ACCOUNTED: [&str; 15] = [
     "cpuacct.stat",
     "cpu.stat",
@@ -31,34 +31,32 @@ pub const ACCOUNTED: [&str; 15] = [
     "io.pressure",
 ];
 
-/// The hierarchies as they are mounted.
+/// Reads statistics from the mounted hierarchies.
 #[derive(Debug)]
 pub struct Gauge {
     mounted: Vec<Hierarchy>,
 }
 
-/// What is measured of one task.
+/// The statistics of one task.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reading {
-    /// Seconds of a processor, in programs and in the kernel; also of processes that have ended.
+    /// User and system CPU time, including that of exited processes.
     pub seconds: Option<(f64, f64)>,
-    /// Memory that is no file's, in bytes.
+    /// Anonymous memory.
     pub resident_bytes: Option<u64>,
-    /// Everything else.
     pub grouped: Grouped,
-    /// What it did on disks.
+    /// I/O by block device.
     pub transfers: Vec<Transfers>,
 }
 
 impl Gauge {
-    /// Of this machine.
     pub fn new() -> Gauge {
         Gauge {
             mounted: cgroups::mounted(),
         }
     }
 
-    /// Reads the groups of a task by its first process; `None` if it has none of its own.
+    /// Reads the cgroups of a task's first process. `None` if the task has none of its own.
     pub fn read(&self, pid: u32) -> Option<Reading> {
         self.read_groups(&fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?)
     }
@@ -89,7 +87,7 @@ impl Gauge {
         Some(reading)
     }
 
-    /// A task's own group with a controller.
+    /// The task's own cgroup for a controller.
     fn folder(&self, controller: &str, groups: &str) -> Option<PathBuf> {
         let old = self.mounted.iter().find(|mount| mount.has(controller));
         let mount = old.or_else(|| self.mounted.iter().find(|mount| mount.unified))?;
@@ -100,7 +98,7 @@ impl Gauge {
     }
 }
 
-/// What a task has used by its end. Its groups know of processes that nobody waited for, but count time in ticks.
+/// The final usage of a task. Its cgroups include processes that `rusage` misses, but count time in ticks.
 pub fn used(account: &Account) -> Used {
     let time = |seconds: f64| Duration::try_from_secs_f64(seconds).unwrap_or_default();
     let (user, system) = seconds(account).unwrap_or_default();
@@ -129,7 +127,7 @@ pub fn used(account: &Account) -> Used {
     }
 }
 
-/// Seconds of a processor, in programs and in the kernel.
+/// User and system CPU time.
 fn seconds(folder: &impl Files) -> Option<(f64, f64)> {
     if let Some(stat) = Table::read(folder, "cpuacct.stat") {
         let seconds = |name| {
@@ -143,7 +141,7 @@ fn seconds(folder: &impl Files) -> Option<(f64, f64)> {
     Some((seconds("user_usec")?, seconds("system_usec")?))
 }
 
-/// What a group that has a quota says of it.
+/// Adds the throttling statistics, if the cgroup has a CFS quota.
 fn quota(folder: &impl Files, grouped: &mut Grouped) {
     let number = |name: &str| folder.text(name)?.trim().parse::<f64>().ok();
     let limit = match folder.text("cpu.max") {
@@ -168,7 +166,7 @@ fn quota(folder: &impl Files, grouped: &mut Grouped) {
     grouped.throttled_seconds = nanos.map(|nanos| nanos as f64 / 1e9);
 }
 
-/// What a group says of memory; gives back what is no file's.
+/// Adds the memory statistics, and returns the anonymous memory.
 fn memory_of(folder: &impl Files, grouped: &mut Grouped) -> Option<u64> {
     let number = |name: &str| folder.text(name)?.trim().parse::<u64>().ok();
     let stat = Table::read(folder, "memory.stat")?;
@@ -191,11 +189,11 @@ fn memory_of(folder: &impl Files, grouped: &mut Grouped) -> Option<u64> {
     stat.get("anon")
 }
 
-/// What a group did on each disk.
+/// The I/O statistics of each block device.
 fn transfers(folder: &impl Files) -> Vec<Transfers> {
     let mut found = Disks::new();
     let Some(stat) = folder.text("io.stat") else {
-        // BFQ tells of its own disks; the other of all, but since Linux 6.10 only of those with limits.
+        // `bfq` covers only its own devices. `throttle` covers all, but since Linux 6.10 only those with limits.
         for owner in ["throttle", "bfq"] {
             let lines = |what: &str| folder.text(&format!("blkio.{owner}.{what}_recursive"));
             let (bytes, requests) = (lines("io_service_bytes"), lines("io_serviced"));
@@ -220,10 +218,10 @@ fn transfers(folder: &impl Files) -> Vec<Transfers> {
     found.into_values().collect()
 }
 
-/// By their numbers.
+/// By major and minor number.
 type Disks = BTreeMap<(u64, u64), Transfers>;
 
-/// Takes what a file of version 1 says, in lines such as `8:0 Read 4096`.
+/// Parses a v1 file with lines such as `8:0 Read 4096`.
 fn count(found: &mut Disks, file: Option<String>, of: fn(&mut Transfers) -> &mut [u64; 3]) {
     for line in file.unwrap_or_default().lines() {
         let mut words = line.split(' ');
@@ -241,7 +239,7 @@ fn count(found: &mut Disks, file: Option<String>, of: fn(&mut Transfers) -> &mut
     }
 }
 
-/// The place of the disk with a number such as `8:0`.
+/// The entry for a device number such as `8:0`.
 fn place<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
     let (major, minor) = disk.split_once(':')?;
     let disk = (major.parse().ok()?, minor.parse().ok()?);
@@ -252,7 +250,7 @@ fn place<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
     Some(found.entry(disk).or_insert(none))
 }
 
-/// For how long some process of a group had to wait; only version 2 says so, where the kernel counts it.
+/// The PSI `some` total in seconds. It needs cgroups v2 and a kernel with PSI.
 fn stalled(folder: &impl Files, name: &str) -> Option<f64> {
     let text = folder.text(name)?;
     let some = text.lines().find_map(|line| line.strip_prefix("some "))?;
@@ -262,7 +260,7 @@ fn stalled(folder: &impl Files, name: &str) -> Option<f64> {
     Some(total.parse::<f64>().ok()? / 1e6)
 }
 
-/// Where the files of a group are read: in its folder, or in what the keeper has taken of them.
+/// A source of cgroup files: the directory, or the copies that the keeper took at the task's exit.
 trait Files {
     fn text(&self, name: &str) -> Option<String>;
 }
@@ -281,7 +279,7 @@ impl Files for Account {
     }
 }
 
-/// A file of names and numbers.
+/// A flat keyed cgroup file.
 struct Table(String);
 
 impl Table {
@@ -303,7 +301,7 @@ mod tests {
 
     use super::*;
 
-    /// A gauge for groups that are files of a test.
+    /// A reader for a fake hierarchy in a temporary directory.
     fn gauge(place: &Path, kind: &str, words: &str) -> Gauge {
         let table = format!("1 1 0:1 / {} rw - {kind} x rw,{words}", place.display());
         Gauge {
@@ -419,7 +417,7 @@ mod tests {
             disk((8, 16), [9, 0, 0], [0; 3]),
         ];
         assert_eq!(reading.transfers, disks);
-        // The agent's own group says nothing of a task.
+        // The agent's own cgroup is not a task's.
         assert_eq!(gauge.read_groups("3:cpu,cpuacct,memory,blkio:/\n"), None);
     }
 

@@ -1,6 +1,6 @@
-//! GPUs that tasks have for themselves: each finds the devices of its own, and nothing at those of others.
+//! Assigns GPUs to tasks exclusively, and masks the devices of other GPUs.
 //!
-//! Which task has which is written down before that starts, so that the agent's next life gives none twice.
+//! An assignment is recorded before its task starts, so a restarted agent assigns no GPU twice.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -16,25 +16,24 @@ use super::isolators::has_right;
 use super::mounts::Mounts;
 use crate::settings::gpus::Gpu;
 
-/// The folder in the agent's own with a file for each GPU that a task has: which task.
+/// The directory, below the agent's, with one file for each assigned GPU. The file holds the task's key.
 const NOTES: &str = "gpus";
-/// What a task finds at a device that is not for it.
+/// Mounted over the devices that a task must not use.
 const NOTHING: &str = "/dev/null";
 
-/// Those of an agent.
 #[derive(Debug)]
 pub struct Gpus {
     all: Vec<Gpu>,
     notes: PathBuf,
-    /// The key of the task that has each of them, in their order.
+    /// The key of the task that holds each GPU, parallel to `all`.
     holders: Mutex<Vec<Option<String>>>,
 }
 
 impl Isolation {
-    /// The same, whose tasks have these GPUs.
+    /// Sets the GPUs that tasks can request.
     ///
     /// # Errors
-    /// One is not there, or this agent cannot keep tasks from it.
+    /// A device is missing, or the agent cannot mask devices.
     pub fn equipping(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
         if !gpus.is_empty() && !has_right("SYS_ADMIN") {
             return Err(
@@ -50,7 +49,7 @@ impl Isolation {
     }
 }
 
-/// The path of a device, without links.
+/// The canonical path of a character device.
 fn device(path: &str) -> Result<String, String> {
     let found = fs::canonicalize(path).and_then(|path| Ok((fs::metadata(&path)?, path)));
     match found {
@@ -61,7 +60,7 @@ fn device(path: &str) -> Result<String, String> {
 }
 
 impl Gpus {
-    /// Of an agent with this folder; with what its earlier life gave to whom.
+    /// Recovers the assignments from `data`.
     pub fn of(data: &Path, all: Vec<Gpu>) -> Gpus {
         let notes = data.join(NOTES);
         let holder = |gpu: &Gpu| fs::read_to_string(note(&notes, gpu)).ok();
@@ -73,10 +72,10 @@ impl Gpus {
         }
     }
 
-    /// Gives a task as many as are among its resources; what it finds at the devices of all of them.
+    /// Assigns the GPUs in a task's resources, and returns the mounts that expose or mask each device.
     ///
     /// # Errors
-    /// For people: it cannot have so many, or the disk's.
+    /// The count is fractional or exceeds the free GPUs, or the assignment cannot be recorded.
     pub fn give(&self, task: &TaskKey, has: &Resources, has_image: bool) -> Result<Mounts, String> {
         let mut mounts = Mounts::default();
         if self.all.is_empty() {
@@ -86,7 +85,7 @@ impl Gpus {
         let own = self.devices(task);
         let all: BTreeSet<&String> = self.all.iter().flat_map(|gpu| &gpu.devices).collect();
         for device in all {
-            // In an image there is nothing of the machine but what is put there.
+            // A container with an image sees only the devices that are mounted into it.
             let source = match (own.contains(device), has_image) {
                 (true, true) => device.as_str(),
                 (false, false) => NOTHING,
@@ -102,7 +101,7 @@ impl Gpus {
         Ok(mounts)
     }
 
-    /// The devices of those that a task has.
+    /// The devices of a task's GPUs.
     pub fn devices(&self, task: &TaskKey) -> BTreeSet<String> {
         let (key, holders) = (task.to_string(), self.holders());
         let gpus = self.all.iter().zip(holders.iter());
@@ -120,7 +119,7 @@ impl Gpus {
         }
         let count = usize::try_from(wanted.0 / 1000).unwrap_or(0);
         let (key, mut holders) = (task.to_string(), self.holders());
-        // It has some already if the keeper was lost before it started.
+        // The task already holds GPUs if the keeper disconnected before starting it.
         let own = holders
             .iter()
             .filter(|holder| holder.as_ref() == Some(&key));
@@ -143,7 +142,7 @@ impl Gpus {
         Ok(())
     }
 
-    /// A task is over: others may have what it had.
+    /// Releases the GPUs of a terminated task.
     pub fn leave(&self, task: &TaskKey) {
         if !self.all.is_empty() {
             let key = task.to_string();
@@ -151,7 +150,7 @@ impl Gpus {
         }
     }
 
-    /// All tasks but these are over.
+    /// Releases the GPUs of all tasks but `living`.
     pub fn keep(&self, living: &BTreeSet<&TaskKey>) {
         if !self.all.is_empty() {
             let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
@@ -163,7 +162,7 @@ impl Gpus {
         for (gpu, holder) in self.all.iter().zip(self.holders().iter_mut()) {
             if holder.as_ref().is_some_and(&is_over) {
                 *holder = None;
-                // Should it stay, the next life finds that its task is over.
+                // A record that remains is removed after the next restart.
                 let _stays = fs::remove_file(note(&self.notes, gpu));
             }
         }
@@ -174,7 +173,7 @@ impl Gpus {
     }
 }
 
-/// Named by the devices: their order may be another one in the agent's next life.
+/// The record is named after the devices, because the order of GPUs can change across restarts.
 fn note(notes: &Path, gpu: &Gpu) -> PathBuf {
     notes.join(gpu.devices.join("+").replace('/', "_"))
 }

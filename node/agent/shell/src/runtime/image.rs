@@ -1,8 +1,7 @@
-//! Tasks with an image: what of the machine they find in its files, as whom they run there, and what the image says of
-//! how they start.
+//! Applies an image to a task: its root file system, mounts, user, entrypoint and environment.
 //!
-//! What lives here: what the keeper is to put together. What deliberately does not: where images come from and where
-//! their files are; `crate::images` knows that.
+//! The result corresponds to an OCI runtime configuration, which the keeper executes. `shoal_images` pulls and
+//! stores images.
 
 use std::fs;
 use std::path::Path;
@@ -24,11 +23,11 @@ use super::{docker, image_files, image_user, mounts};
 use crate::exec::enter::Entry;
 use crate::settings::isolation::Isolator;
 
-/// Where a task finds its sandbox. Source: Mesos, `--sandbox_directory`.
+/// The sandbox's path in a container. Source: Mesos, `--sandbox_directory`.
 pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
-/// What of the kernel's own files nobody changes there. Source: Mesos, as the next.
+/// OCI's `readonlyPaths`, below `/proc`. Source: Mesos.
 const FIXED: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
-/// What of them tells too much of the machine.
+/// OCI's `maskedPaths`, which would expose the host. Source: Mesos.
 const HIDDEN: [&str; 11] = [
     "proc/acpi",
     "proc/asound",
@@ -42,9 +41,9 @@ const HIDDEN: [&str; 11] = [
     "proc/timer_stats",
     "sys/firmware",
 ];
-/// The devices that a program may need.
+/// OCI's default devices.
 const DEVICES: [&str; 6] = ["full", "null", "random", "tty", "urandom", "zero"];
-/// What programs expect beside them.
+/// The standard symbolic links in `/dev`.
 const LINKS: [(&str, &str); 5] = [
     ("dev/fd", "/proc/self/fd"),
     ("dev/stdin", "/proc/self/fd/0"),
@@ -52,14 +51,14 @@ const LINKS: [(&str, &str); 5] = [
     ("dev/stderr", "/proc/self/fd/2"),
     ("dev/ptmx", "pts/ptmx"),
 ];
-/// The group of terminals, on every Linux.
+/// The conventional gid of `tty`.
 const TERMINALS: u32 = 5;
 
-/// Has the files of a task's image ready, if it has one, and pulls that if it is not here. One that a Docker daemon has
-/// is only pulled.
+/// Provisions the root file system of a task with an image, and pulls the image if necessary. For the Docker daemon,
+/// it only pulls.
 ///
 /// # Errors
-/// For people: why it cannot be had.
+/// The image is not allowed or not available.
 pub fn provide(
     workshop: &Workshop,
     spawn: &Spawn,
@@ -90,7 +89,7 @@ pub fn provide(
     };
     let wanted = &Image {
         login,
-        // Where no master is reached a registry may not be either.
+        // A local restart must not depend on the registry, which may be as unreachable as the masters.
         fresh: image.fresh && spawn.start == Start::First,
         ..image.for_platform(spec.settings().platform)
     };
@@ -170,12 +169,12 @@ fn check_options(
     Ok(())
 }
 
-/// Who a task is that would be `own` without an image. Who is root anyway, and did not ask for that, is whom the image
-/// names: nobody gets more by an image than by its framework's user. An image also replaces the agent's
-/// `default_user`, but never with root.
+/// The user of a task that would run as `own` without an image. The image's `USER` replaces only an implicit root,
+/// so an image never grants more than the framework's user has. It also replaces the agent's `default_user`, but
+/// never with root.
 ///
 /// # Errors
-/// For people: the image has no such user.
+/// The image has no such user.
 pub fn identity(
     own: Option<Identity>,
     task: &Assignment,
@@ -221,10 +220,10 @@ fn choose_user(
     Ok(owner.map(image_user::ids).or(own))
 }
 
-/// Has a process start in the files of its image, as that says it.
+/// Configures a process to start in its image's root file system, with the image's defaults.
 ///
 /// # Errors
-/// For people: the image has nothing to run, or the disk's.
+/// The image has no command, or a file cannot be prepared.
 pub fn enter(
     workshop: &Workshop,
     spawn: &Spawn,
@@ -245,7 +244,7 @@ pub fn enter(
     let around = &workshop.around;
     complete(&mut spec.environment, assignment, around, root, uid);
     spec.directory = folder(&assignment.spec, root);
-    // It has all of these, and its own mounts instead of what others see of the machine.
+    // The container gets its own namespaces. Its mounts replace the private view of the host.
     confinement.private = Some(Vec::new());
     seclusion.writes = None;
     let (task, owner) = (&*assignment.spec, spec.identity.as_ref());
@@ -259,9 +258,9 @@ pub fn enter(
     parts.push(bind(&text(view.sandbox)?, SANDBOX, true));
     parts.extend(working_directory(&spec.directory));
     let before_mounts = parts.len();
-    // What is in the sandbox comes along with that; what is elsewhere is elsewhere in the image.
+    // Mounts in the sandbox come with the sandbox's bind mount. Other targets are paths in the image.
     let mut fixtures = std::mem::take(&mut seclusion.fixtures);
-    // Where the machine has its names is nothing to an image.
+    // The host's paths for the name resolution files do not apply in an image.
     let is_name_file = |source: &String| names.iter().any(|(_, own)| own == source);
     fixtures.retain(|it| !matches!(it, Fixture::Bind { source, .. } if is_name_file(source)));
     volumes(workshop, spawn, view, owner, |volume| fixtures.push(volume))?;
@@ -343,10 +342,10 @@ fn working_directory(path: &str) -> Option<Part> {
     })
 }
 
-/// The same for a command that enters a task which runs. Returns the root of its image, if it has one.
+/// Applies a running task's image to an exec request. Returns the root file system, if the task has an image.
 ///
 /// # Errors
-/// For people: the files of its image are gone.
+/// The image's files are missing.
 pub fn visit(
     entry: &mut Entry,
     task: &Assignment,
@@ -391,7 +390,7 @@ fn signal_of_image(root: &shoal_images::Root) -> Option<u8> {
     number
 }
 
-/// Where it begins.
+/// The working directory.
 fn folder(task: &TaskSpec, root: &shoal_images::Root) -> String {
     let settings = task.settings();
     let default = if settings.docker_rules { "/" } else { SANDBOX };
@@ -402,7 +401,7 @@ fn folder(task: &TaskSpec, root: &shoal_images::Root) -> String {
         .to_owned()
 }
 
-/// Adds what its image says to its environment, where it finds its sandbox, and Docker's defaults for user `uid`.
+/// Adds the image's variables, the sandbox's path in the container, and Docker's defaults for user `uid`.
 fn complete(
     environment: &mut Vec<(String, String)>,
     task: &Assignment,
@@ -432,7 +431,7 @@ fn complete(
     }
 }
 
-/// The file systems of the kernel's own, for a root that is this user of the machine.
+/// The pseudo file systems and `/dev`. `first` is the host's id for the container's root.
 fn system(first: u32, is_privileged: bool) -> Vec<Part> {
     let (read_only, no_owners) = (
         MountAttrFlags::MOUNT_ATTR_RDONLY,
@@ -497,7 +496,7 @@ fn system(first: u32, is_privileged: bool) -> Vec<Part> {
     parts
 }
 
-/// What is mounted outside of the sandbox, as a part of the image's files; gives back what is within.
+/// Converts a mount outside the sandbox to a part of the root file system. Returns any other as the error.
 fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
     let is_within = |path: &str| Path::new(path).starts_with(sandbox);
     match fixture {
@@ -524,7 +523,7 @@ fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
     }
 }
 
-/// The persistent volumes and bundles of a task, and its shared directories: links would lead nowhere from its image.
+/// Bind-mounts a task's persistent volumes, bundles and shared directories. Symbolic links would dangle in an image.
 pub(super) fn volumes(
     workshop: &Workshop,
     spawn: &Spawn,

@@ -1,8 +1,7 @@
-//! By what this agent holds its tasks: control groups and their limits, rights, namespaces.
+//! The agent's isolation settings, and the cgroups and rlimits that follow from them for a task.
 //!
-//! What lives here: what the machine allows, and which of it holds a task. What deliberately does not: the words of
-//! the kernel for that, which `controllers` has; and making groups and removing them, which is the keeper's, as tasks
-//! outlive the agent.
+//! `cgroups::controllers` has the kernel's file names. The keeper creates and removes cgroups, because tasks outlive
+//! the agent.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -27,58 +26,58 @@ use crate::settings::gpus::Gpu;
 use crate::settings::isolation::{HostAccess, HostPath, Isolator, SandboxAccess, UserName};
 use crate::settings::network::Networking;
 
-/// What holds the tasks of an agent.
+/// The isolators of an agent, and what it allows tasks to request.
 #[derive(Clone, Debug, Default)]
 pub struct Isolation {
-    /// In effect.
+    /// Only those that the host supports.
     isolators: Vec<Isolator>,
     /// Whether they are the defaults, because `isolation` is not set.
     pub(super) is_default: bool,
     held: Vec<Held>,
     pub(super) run_as: RunAs,
     pub(super) sandbox_access: SandboxAccess,
-    /// On which processors tasks run, if they are not to wander.
+    /// Set with the isolator `cgroups/cpuset`.
     pub(super) pins: Option<Arc<Pins>>,
-    /// Which capabilities tasks have, and may have.
+    /// The default and the maximum capabilities of tasks.
     pub(super) grants: Capabilities,
-    /// Bytes that a core dump of theirs has at most; what the agent itself may without it.
+    /// The maximum size of a core dump. `None` inherits the agent's limit.
     core_bytes: Option<u64>,
-    /// What of the machine tasks may mount.
+    /// The host paths that tasks may mount.
     pub(super) host_paths: Vec<HostPath>,
     pub(super) host_access: HostAccess,
-    /// The GPUs that they have for themselves.
+    /// The GPUs that can be assigned.
     pub(super) gpus: Vec<Gpu>,
-    /// Where the secrets are that they have by name.
+    /// `secrets_dir`.
     pub(super) secrets: Option<PathBuf>,
-    /// The directory of their seccomp profiles.
+    /// The directory of seccomp profiles.
     pub(super) seccomp_profiles: Option<PathBuf>,
-    /// In which networks of their own they may be.
+    /// The container networks that tasks may join.
     pub(super) networks: Networking,
-    /// Where they have images from, if they may have any.
+    /// `None` disables images.
     pub(super) images: Option<Sources>,
-    /// Who runs containers of type DOCKER, if the agent does not.
+    /// Runs containers of type DOCKER. With `None`, the agent does.
     pub(super) daemon: Option<Daemon>,
 }
 
 impl Isolation {
-    /// What an agent was told to hold its tasks by; if nothing, then all that the machine allows.
+    /// Enables the configured isolators or, with `None`, the defaults that the host supports.
     ///
     /// # Errors
-    /// The machine does not allow what it was told.
+    /// The host does not support a configured isolator.
     pub fn of(told: Option<&[Isolator]>) -> Result<Isolation, String> {
         // The keeper needs the scope even if no isolator does, and creating it blocks.
         super::scope::Scope::own();
         Isolation::with(told, &cgroups::mounted())
     }
 
-    /// The same, with these capabilities for tasks that say nothing, and for none more.
+    /// Sets the default and the maximum capabilities of tasks.
     #[must_use]
     pub fn granting(mut self, grants: Capabilities) -> Isolation {
         self.grants = grants;
         self
     }
 
-    /// The same, but it runs every task as the agent's user.
+    /// Runs every task as the agent's user.
     #[must_use]
     pub fn ignoring_users(mut self) -> Isolation {
         self.run_as = RunAs::AgentUser;
@@ -114,24 +113,24 @@ impl Isolation {
         self
     }
 
-    /// The same, whose tasks leave core dumps of so many bytes at most.
+    /// Limits the size of core dumps.
     #[must_use]
     pub fn dumping(mut self, core_bytes: Option<u64>) -> Isolation {
-        // Nobody else gives a task more than it has itself.
+        // Without SYS_RESOURCE, the agent cannot exceed its own hard limit.
         let own = getrlimit(Resource::Core).maximum;
         let own = own.filter(|_| !has_right("SYS_RESOURCE"));
         self.core_bytes = core_bytes.map(|most| most.min(own.unwrap_or(u64::MAX)));
         self
     }
 
-    /// The same, whose tasks may have these paths of the machine as volumes.
+    /// Sets the host paths that tasks may mount.
     #[must_use]
     pub fn allowing(mut self, host_paths: Vec<HostPath>) -> Isolation {
         self.host_paths = host_paths;
         self
     }
 
-    /// The same, whose tasks may have the files of this folder as secrets.
+    /// Provides the files in this directory as secrets.
     #[must_use]
     pub fn knowing(mut self, secrets: Option<PathBuf>) -> Isolation {
         self.secrets = secrets;
@@ -145,21 +144,21 @@ impl Isolation {
         self
     }
 
-    /// The same, whose tasks may have these networks of their own.
+    /// Sets the container networks that tasks may join.
     #[must_use]
     pub fn joining(mut self, networks: Networking) -> Isolation {
         self.networks = networks;
         self
     }
 
-    /// The same, whose tasks have images from there; none without it.
+    /// Sets the sources of images. `None` disables images.
     #[must_use]
     pub fn providing(mut self, images: Option<Sources>) -> Isolation {
         self.images = images;
         self
     }
 
-    /// The same, whose containers of type DOCKER are for this daemon to run.
+    /// Delegates containers of type DOCKER to this daemon.
     #[must_use]
     pub fn delegating(mut self, daemon: Option<Daemon>) -> Isolation {
         self.daemon = daemon;
@@ -230,18 +229,18 @@ impl Isolation {
         Ok(())
     }
 
-    /// Has tasks held to the limits that they have themselves, where nothing else says how many processors they get.
+    /// Enforces explicit CPU limits even without the isolator `cgroups/cfs`.
     fn take_limits(&mut self, mounted: &[Hierarchy]) {
         let is_of = |held: &Held, word: &str| held.by.controller() == word;
         let has_quota = (self.held.iter()).any(|held| matches!(held.by, By::Quota(_)));
         if !has_quota && self.held.iter().any(|held| is_of(held, "cpu")) {
-            // Not every kernel has quotas; then a task with a limit is refused.
+            // If the kernel lacks CFS quotas, a task with a limit is rejected at launch.
             let found = find(By::Quota(Whose::Limited), mounted).ok().flatten();
             self.held.extend(found);
         }
     }
 
-    /// Whether a task can be held to the limits that it has.
+    /// Rejects limits that no enabled controller enforces.
     fn check_limits(&self, limits: ResourceLimits) -> Result<(), String> {
         let needs = [
             (limits.cpus, "cpus", "cpu", "cgroups/cpu"),
@@ -262,16 +261,15 @@ impl Isolation {
         Ok(())
     }
 
-    /// What is in effect.
+    /// The enabled isolators.
     pub fn isolators(&self) -> &[Isolator] {
         &self.isolators
     }
 
-    /// What holds a task of a node that is to start, which sees so much of the agent's folder, by these means.
+    /// The cgroups, rlimits and private mounts of a new task.
     ///
     /// # Errors
-    /// For people: the task asks for what this agent does not do, or the sandbox has no room for what is the task's
-    /// alone.
+    /// The agent cannot enforce a limit, or cannot create the task's private directories.
     pub fn confinement(
         &self,
         node: NodeId,
@@ -282,7 +280,7 @@ impl Isolation {
         let (spec, launch) = (&spawn.assignment.spec, spawn.assignment.key.launch);
         let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
         self.check_limits(spawn.limits)?;
-        // Who has an image sees nothing of the machine that would have to be hidden.
+        // A container with an image sees no host paths that need hiding.
         let sees_machine = spec.image().is_none();
         let private = match means.has(Isolator::Namespaces) && sees_machine {
             true => Some(view.mounts()),
@@ -302,10 +300,10 @@ impl Isolation {
         })
     }
 
-    /// The kernel's limits on each process of a task.
+    /// The rlimits of a task.
     ///
     /// # Errors
-    /// For people: it asks for more than this agent allows.
+    /// The task requests more than the agent allows.
     pub fn process_limits(&self, spec: &TaskSpec) -> Result<Vec<Limit>, String> {
         let mut limits: Vec<Limit> = spec.limits().iter().map(limit).collect();
         let Some(most) = self.core_bytes else {
@@ -329,7 +327,7 @@ impl Isolation {
         Ok(limits)
     }
 
-    /// The control groups of one task of a node with these resources and limits.
+    /// The cgroups of a task, one for each hierarchy.
     pub fn groups(
         &self,
         node: NodeId,
@@ -359,7 +357,7 @@ impl Isolation {
     }
 }
 
-/// A limit in the numbers of the kernel.
+/// Converts an rlimit to the kernel's numbers.
 fn limit(limit: &ProcessLimit) -> Limit {
     let resource = match limit.of {
         Limited::AddressSpace => Resource::As,

@@ -1,5 +1,5 @@
-//! By what one task is held: by all that its agent is told, and by what it asks for itself; and whether the machine
-//! can do that.
+//! Selects the isolators of one task, which are the agent's plus those that it requests, and checks that the host
+//! supports them.
 
 use std::fs;
 use std::path::Path;
@@ -13,12 +13,12 @@ use super::isolation::Isolation;
 use super::ports;
 use crate::settings::isolation::Isolator;
 
-/// By this variable of its environment a task asks to be held by more than its agent's others.
+/// The environment variable in which a task requests additional isolators.
 const VARIABLE: &str = "CONTAINER_ISOLATION";
-/// The first version of Landlock that keeps a process from cutting files.
+/// The first Landlock ABI that restricts truncation.
 const LANDLOCK: u32 = 3;
 
-/// What a task is held by, control groups apart.
+/// The isolators that apply to one task.
 #[derive(Clone, Debug, Default)]
 pub struct Means(
     Vec<Isolator>,
@@ -27,10 +27,10 @@ pub struct Means(
 );
 
 impl Isolation {
-    /// What holds this task.
+    /// The agent's isolators, followed by those that the task requests.
     ///
     /// # Errors
-    /// For people: it asks for something that this agent cannot do.
+    /// A requested isolator is unknown, unsupported or not allowed.
     pub fn means(&self, spec: &TaskSpec) -> Result<Means, String> {
         let mut all = self.isolators().to_vec();
         let defaults = if self.is_default { all.len() } else { 0 };
@@ -69,7 +69,6 @@ impl Means {
         Means(isolation.isolators().to_vec(), 0)
     }
 
-    /// Whether this is among them.
     pub fn has(&self, isolator: Isolator) -> bool {
         self.0.contains(&isolator)
     }
@@ -79,7 +78,7 @@ impl Means {
         self.0[self.1..].contains(&isolator)
     }
 
-    /// The first user of its own user namespace, if it has one. What the agent says goes before what a task does.
+    /// The host's id for root in the task's user namespace, if it has one. The agent's setting overrides the task's.
     pub fn users(&self) -> Option<u32> {
         self.0.iter().find_map(|isolator| {
             let Isolator::Users(first) = isolator else {
@@ -89,8 +88,8 @@ impl Means {
         })
     }
 
-    /// The same for what runs beside a task with this first process, which may have been started by an agent that was
-    /// told something else: its users are those that it has.
+    /// Takes the user namespace from a running process, because the agent's configuration may have changed since its
+    /// launch.
     #[must_use]
     pub fn held_as(mut self, pid: u32) -> Means {
         let map = fs::read_to_string(format!("/proc/{pid}/uid_map")).unwrap_or_default();
@@ -104,10 +103,10 @@ impl Means {
         self
     }
 
-    /// Who a task is on the machine that is to run as this user.
+    /// Maps a user in the task's user namespace to host ids.
     ///
     /// # Errors
-    /// For people: that user is not in the namespace.
+    /// An id is outside the mapped range.
     pub fn owner(&self, identity: Option<Identity>) -> Result<Option<Identity>, String> {
         let Some(first) = self.users() else {
             return Ok(identity);
@@ -137,13 +136,13 @@ impl Means {
     }
 }
 
-/// Whether this agent can hold tasks so, control groups apart.
+/// Checks that the kernel and the agent's privileges support an isolator. Cgroups are tested separately.
 ///
 /// # Errors
-/// What is missing.
+/// Names the missing requirement.
 pub fn possible(isolator: Isolator) -> Result<(), String> {
     match isolator {
-        // What it takes is tried out, or every kernel that is served has it.
+        // These are tested with a temporary cgroup, or exist in every supported kernel.
         Isolator::Posix
         | Isolator::Cpu
         | Isolator::Quota
@@ -173,7 +172,7 @@ pub fn possible(isolator: Isolator) -> Result<(), String> {
     }
 }
 
-/// Whether this process may make namespaces of these kinds.
+/// Checks that this process can create these namespaces.
 fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
     if !has_right("SYS_ADMIN") {
         return Err("the agent needs to be root, with the capability SYS_ADMIN".to_owned());
@@ -185,14 +184,14 @@ fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
     }
 }
 
-/// Whether this process has a right of root.
+/// Whether a capability is in the effective set of this process.
 pub fn has_right(name: &str) -> bool {
     let right = CapabilitySet::named(name).expect("it is one of the kernel's");
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     set_of(&status, "CapEff").is_some_and(|own| right.is_within(own))
 }
 
-/// A set of capabilities in the status of a process.
+/// Parses a capability set from `/proc/PID/status`.
 pub fn set_of(status: &str, name: &str) -> Option<CapabilitySet> {
     let mut lines = status.lines();
     let set = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;

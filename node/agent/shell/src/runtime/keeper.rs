@@ -1,9 +1,7 @@
-//! The agent's side of the keeper's socket: starts a keeper where none runs, and never loses one that
-//! does.
+//! The connection to the keeper: starts a keeper if none runs, and reconnects to one that does.
 //!
-//! Each connection is a *life*. Orders carry the life in which they were given, and those of an
-//! earlier one are dropped: after each connection the keeper lists what it knows, and the agent
-//! machine orders again what is missing.
+//! Each connection has an *epoch*. An order carries the epoch in which it was issued, and is dropped in a later one.
+//! After each connection the keeper lists its tasks, and the state machine repeats the missing orders.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::OsString;
@@ -35,11 +33,10 @@ use crate::limits;
 /// How a keeper is started.
 #[derive(Debug)]
 pub struct KeeperProgram {
-    /// The program.
     pub program: PathBuf,
     /// Its arguments before `--dir DIR`.
     pub arguments: Vec<OsString>,
-    /// What becomes its standard input: it ends when that does.
+    /// The keeper's standard input. The keeper exits when it closes.
     pub lifeline: Option<OwnedFd>,
 }
 
@@ -50,40 +47,37 @@ const OLD: &str = "this agent's keeper is an older version that does not support
 
 const NO_LEASES: &str = "this agent's keeper is an older version that cannot enforce `exclusive`: restart the agent to upgrade it";
 
-/// What is heard of the end of a task.
+/// What the keeper reports when a task exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ends {
-    /// How it came about.
+    /// The exit status.
     Plain,
-    /// What the task has used, too.
+    /// The exit status and the resource usage.
     Measured,
 }
 
-/// One connection to the keeper.
+/// Numbers the connections to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Life(u64);
 
-/// What is told of the keeper.
+/// A keeper event, with the details that only the shell needs.
 #[derive(Debug)]
 pub struct KeeperNews {
-    /// In which life; orders that follow from it carry this.
+    /// Orders that result from the event carry this epoch.
     pub life: Life,
-    /// What.
     pub event: KeeperEvent,
-    /// The tasks of the event that run, each with its first process.
+    /// The event's running tasks, each with its first process.
     pub running: Vec<(TaskKey, u32)>,
-    /// What the task of the event has used, if it has ended and was measured.
+    /// The usage of an exited task, if it was measured.
     pub used: Option<Box<Used>>,
 }
 
-/// What the keeper is asked for.
+/// A request to the keeper about one task.
 #[derive(Debug)]
 pub struct Order {
-    /// The life in which it was decided.
+    /// The epoch in which it was issued.
     pub life: Life,
-    /// About which task.
     pub task: TaskKey,
-    /// What to do with it.
     pub request: Request,
 }
 
@@ -104,7 +98,7 @@ fn key_of(text: &str) -> Option<TaskKey> {
     })
 }
 
-/// Keeps a connection to the keeper of a folder for as long as somebody gives orders.
+/// Maintains a connection to the keeper in `dir` until `orders` closes.
 pub async fn run(
     dir: PathBuf,
     program: KeeperProgram,
@@ -152,7 +146,7 @@ pub async fn run(
     }
 }
 
-/// Orders that come while there is no keeper are of an earlier life. Returns when no more can come.
+/// Discards orders while disconnected, because their epoch is over. Returns when the channel closes.
 async fn drop_orders(orders: &mut mpsc::Receiver<Order>) {
     while orders.recv().await.is_some() {}
 }
@@ -161,16 +155,16 @@ async fn drop_orders(orders: &mut mpsc::Receiver<Order>) {
 struct Starter {
     dir: PathBuf,
     program: KeeperProgram,
-    /// One that this agent started, as long as it is not known to have ended.
+    /// The keeper that this agent started last.
     process: Option<Child>,
-    /// Whether it has asked a keeper to go on as its own program. Once is enough, whatever came of it.
+    /// Whether an in-place upgrade was requested. It is tried only once.
     upgraded: bool,
-    /// The same of a keeper that was told to end.
+    /// Whether an outdated keeper was shut down. That is also done only once.
     replaced: bool,
 }
 
 impl Starter {
-    /// A connection that has exchanged hellos; tries for as long as it takes.
+    /// Retries until a handshake succeeds.
     async fn connect(&mut self) -> Connected {
         let mut wait = limits::KEEPER_RETRY_MIN;
         let mut complaint = Instant::now() + limits::KEEPER_WORD;
@@ -198,7 +192,7 @@ impl Starter {
     async fn try_connect(&mut self) -> io::Result<Connected> {
         let mut connected = self.greet().await?;
         if !scope::admit(connected.pid).await? && self.program.lifeline.is_none() {
-            // What is to end with this process may end with its unit, too.
+            // A keeper with a lifeline exits with this process, so it can stay in the unit.
             apart::set_apart(connected.pid);
         }
         if !self.upgraded && self.is_of_another_build(connected.pid) {
@@ -209,7 +203,7 @@ impl Starter {
         Ok(connected)
     }
 
-    /// Has a keeper go on as the program of this agent, if it can.
+    /// Upgrades the keeper in place to this agent's binary, if it supports that.
     async fn upgrade(&self, connected: Connected) -> io::Result<Connected> {
         let pid = connected.pid;
         if connected.version < UPGRADES {
@@ -263,8 +257,8 @@ impl Starter {
         runs.is_some() && own.is_some() && runs != own && !shoal_host::trial::is_active()
     }
 
-    /// Starts a keeper unless the one that this agent started still runs, or is still starting. One
-    /// that finds another keeper in its folder ends at once, so that starting too many does no harm.
+    /// Starts a keeper unless the previous child still runs. A second keeper in the same directory exits at once, so
+    /// a redundant start is harmless.
     fn start_if_none(&mut self) -> io::Result<()> {
         if let Some(process) = &mut self.process {
             match process.try_wait()? {
@@ -293,11 +287,11 @@ impl Starter {
             }
         }
         command.stdout(Stdio::null()).stderr(Stdio::from(log));
-        // It outlives this process, which is its whole point.
+        // The keeper must outlive the agent.
         command.kill_on_drop(false).current_dir("/");
         let process = command.spawn()?;
         if let Some(pid) = process.id() {
-            // Before it can be asked for a task.
+            // Restore the descriptor limit before any task can inherit it.
             shoal_host::descriptors::restore(pid);
         }
         self.process = Some(process);
@@ -305,9 +299,9 @@ impl Starter {
     }
 }
 
-/// Has a keeper go on as this program. It hangs up when it does.
+/// Asks the keeper to execute `program`. On success it closes the connection.
 async fn upgrade(mut socket: UnixStream, program: &Path) -> io::Result<()> {
-    // It is another process to the keeper.
+    // In the keeper, `/proc/self` is a different process.
     let program = match program.strip_prefix("/proc/self") {
         Ok(rest) => Path::new("/proc")
             .join(std::process::id().to_string())
@@ -324,7 +318,7 @@ async fn upgrade(mut socket: UnixStream, program: &Path) -> io::Result<()> {
     }
 }
 
-/// The answer to the only request that waits for one; none if the keeper hangs up.
+/// Sends a request while no other is pending. Returns `None` if the keeper disconnects.
 async fn ask(socket: &mut UnixStream, request: &Request) -> io::Result<Option<Body>> {
     socket.write_all(&encode(request)?).await?;
     let mut frames = Frames::default();
@@ -340,37 +334,36 @@ async fn ask(socket: &mut UnixStream, request: &Request) -> io::Result<Option<Bo
     }
 }
 
-/// A connection that has exchanged hellos.
+/// A connection after its handshake.
 struct Connected {
     socket: UnixStream,
-    /// What the keeper speaks.
+    /// The keeper's protocol version.
     version: u32,
-    /// Its process.
     pid: u32,
-    /// It is to make room for one of this build once none of its tasks runs.
+    /// Whether to replace the keeper with this build once it has no running task.
     is_outdated: bool,
 }
 
-/// What a life ended with that did not break.
+/// Why a connection ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Over {
-    /// No more orders can come.
+    /// The channel of orders has closed.
     Orders,
-    /// The keeper was told to end.
+    /// The keeper was asked to shut down.
     Keeper,
 }
 
-/// One life.
+/// The connection of one epoch.
 struct Link<'a> {
     socket: UnixStream,
     version: u32,
     life: Life,
     news: &'a mpsc::Sender<KeeperNews>,
     frames: Frames,
-    /// Requests that are not answered, in order: the hello was the first.
+    /// The number of the last answered request. The handshake is number 1.
     asked: u64,
     waiting: VecDeque<Option<TaskKey>>,
-    /// Tasks that run, by their keys, if the keeper is to end once there are none.
+    /// The keys of the running tasks. Tracked only for an outdated keeper.
     last: Option<BTreeSet<String>>,
     /// Tasks that must not start, because this keeper is too old for their lease.
     unleased: BTreeSet<TaskKey>,
@@ -397,8 +390,7 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// Carries orders and answers until the connection breaks, no more orders can come, or the keeper has to make
-    /// room for another one.
+    /// Exchanges orders and answers until the connection breaks, `orders` closes or an outdated keeper is idle.
     async fn serve(&mut self, ends: Ends, orders: &mut mpsc::Receiver<Order>) -> io::Result<Over> {
         let mut out = Vec::new();
         if ends == Ends::Measured && self.version >= ACCOUNTS {
@@ -415,7 +407,7 @@ impl<'a> Link<'a> {
                 self.answered(answer).await?;
             }
             if self.is_idle() {
-                // An order that comes now is of a life that is over, and is given again to the next keeper.
+                // Any further order of this epoch is dropped, and repeated for the next keeper.
                 let end = Request::Shutdown { grace_ms: 0 };
                 self.socket.write_all(&encode(&end)?).await?;
                 return Ok(Over::Keeper);
@@ -441,7 +433,7 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// Adds an order to what the keeper is to hear, unless the order is of an earlier life, or cannot be carried out.
+    /// Encodes an order into `out`, unless its epoch is stale or the keeper cannot execute it.
     async fn order(&mut self, mut order: Order, out: &mut Vec<u8>) -> io::Result<()> {
         if order.life != self.life {
             return Ok(());
@@ -470,20 +462,19 @@ impl<'a> Link<'a> {
                 self.waiting.push_back(Some(order.task));
                 return Ok(());
             }
-            // The keeper would hang up, on all tasks and each time that this one is tried again.
+            // The keeper would close the connection, which all tasks share, at every retry.
             Err(error) => format!("the task's launch request is too large: {error}"),
         };
         self.tell(not_started(order.task, &why), Vec::new(), None)
             .await
     }
 
-    /// Whether the keeper is to make room for another one, and nothing keeps it: it answered all that it was asked, and
-    /// none of its tasks runs.
+    /// Whether the keeper is outdated, and has neither pending requests nor running tasks.
     fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.last.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
-    /// Takes note of whether a task runs, if that matters.
+    /// Updates the running tasks of an outdated keeper.
     fn note(&mut self, task: &protocol::Task) {
         let Some(last) = &mut self.last else {
             return;
@@ -527,7 +518,7 @@ impl<'a> Link<'a> {
                 Some(KeeperEvent::Listed(tasks))
             }
             Body::Refused(why) => asked.map(|task| not_started(task, &why)),
-            // It ends, and this connection with it; the next keeper is asked again.
+            // The keeper is shutting down. The request is repeated for the next one.
             Body::Ending => None,
             Body::Hello { .. } | Body::Done | Body::NoSuchTask => None,
         };
@@ -553,13 +544,13 @@ impl<'a> Link<'a> {
         self.news.send(news).await.map_err(stopped)
     }
 
-    /// Whether the keeper was started by an agent that could not isolate tasks so.
+    /// Whether the keeper's protocol predates a request.
     fn is_too_old_for(&self, order: &Order) -> bool {
         self.version < order.request.since()
     }
 }
 
-/// That a task could not be started, as far as this agent is concerned.
+/// The event for a launch that failed during setup.
 pub fn not_started(task: TaskKey, why: &str) -> KeeperEvent {
     KeeperEvent::Task(KeeperTask {
         task,
@@ -691,7 +682,7 @@ mod tests {
         let runs = protocol::State::Running { pid: 7, since: 0 };
         say(&mut agent, 2, Body::Tasks(vec![task(runs)])).await;
         let life = told.recv().await.unwrap().life;
-        // It is asked for whatever else there is, and only that.
+        // Until its last task exits, the keeper gets only ordinary requests.
         let signal = Request::Signal {
             key: key.clone(),
             signal: 15,

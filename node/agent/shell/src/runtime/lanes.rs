@@ -146,7 +146,7 @@ pub struct LaneStreams {
 }
 
 impl LaneStreams {
-    /// Both sides.
+    /// Returns the event loop's side and the API's side.
     pub fn new(sandboxes: &Sandboxes) -> (LaneStreams, Lanes) {
         let (sender, events) = mpsc::channel(limits::EVENTS);
         let (view, viewer) = watch::channel(Vec::new());

@@ -20,7 +20,6 @@ pub struct Given {
 pub struct LaunchSecrets(Mutex<BTreeMap<TaskKey, Arc<Given>>>);
 
 impl LaunchSecrets {
-    /// The entries.
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskKey, Arc<Given>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,11 +1,10 @@
-//! The checkpoint log on disk: who may write it, and what a restart finds. Its bytes are the agent's
-//! [`frames`].
+//! The checkpoint log on disk: locking, appending and recovery. [`frames`] defines its format.
 //!
-//! Beside the log lies a mark, how long it was when it was last synced: it is written after each sync
-//! without a sync of its own, and lets the last frame be missed too, not only those in the middle.
+//! A *mark* file holds the log's length at its last sync. It is written after each sync, but is not synced itself.
+//! It lets recovery detect the loss of the last frame, which would otherwise look like a torn write.
 //!
-//! Frames overwrite zeros that were written ahead, so most syncs change no metadata and need no journal commit. Every
-//! release cuts those zeros off as a torn tail.
+//! Frames overwrite zeros that were written ahead, so most syncs change no metadata and need no journal commit.
+//! Every release cuts those zeros off as a torn tail.
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -22,7 +21,7 @@ use thiserror::Error;
 
 use crate::limits;
 
-/// Bytes of the mark: a number and its sum.
+/// The size of the mark: a length and its CRC-32.
 const MARK: usize = 12;
 
 /// Why the agent cannot rely on its log. Nothing changed.
@@ -30,43 +29,27 @@ const MARK: usize = 12;
 pub enum LogError {
     /// The disk failed.
     #[error("checkpoint log {path}: {error}")]
-    Disk {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        error: io::Error,
-    },
-    /// It is not what this version writes.
+    Disk { path: PathBuf, error: io::Error },
+    /// The log has an unknown format version.
     #[error(
         "{path} is not a checkpoint log of this version; start the newer version that wrote it"
     )]
-    Unknown {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Another agent writes it.
+    Unknown { path: PathBuf },
+    /// Another agent holds the lock.
     #[error(
         "another agent is using the checkpoint log {path}: stop it, or give this agent its own \
          data directory"
     )]
-    Taken {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Something in the middle is not what was written.
+    Taken { path: PathBuf },
+    /// Synced data is missing or corrupt.
     #[error(
         "checkpoint log {path} is missing or damaged at byte {offset}; run `rm -f {path} {path}.mark` and start \
          the node; its tasks are replaced, and its volumes stay"
     )]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-        /// Where.
-        offset: usize,
-    },
+    Damaged { path: PathBuf, offset: usize },
 }
 
-/// The open log. Whoever has it open is the only one: its folder is locked.
+/// The open log. A lock on its directory makes this the only writer.
 #[derive(Debug)]
 pub struct Log {
     io: Arc<dyn Io>,
@@ -80,7 +63,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens a log, or makes an empty one, and gives back what it holds. A torn tail is cut.
+    /// Opens or creates a log, truncates a torn tail, and returns the records.
     ///
     /// # Errors
     /// [`LogError`].
@@ -149,10 +132,10 @@ impl Log {
         Ok((log, records))
     }
 
-    /// Writes the log anew with these frames only; they are on disk then.
+    /// Durably replaces the log with these frames.
     ///
     /// # Errors
-    /// The disk's; the old log is still in place.
+    /// An I/O error; the old log is still in place.
     pub fn rewrite(&mut self, frames: &[u8]) -> io::Result<()> {
         let (io, path) = (&*self.io, &self.path);
         (self.file, self.length) = replace(io, path, &self.folder, &self.mark, frames)?;
@@ -160,10 +143,10 @@ impl Log {
         Ok(())
     }
 
-    /// Appends a frame; it is not on disk before [`Log::sync`], and nothing may be appended until then.
+    /// Appends a frame. Call [`Log::sync`] before the next append.
     ///
     /// # Errors
-    /// The disk's: it is as if nothing had been appended, and it may be tried again.
+    /// The write failed. It can be retried.
     pub fn append(&mut self, frame: &[u8]) -> io::Result<()> {
         self.io.write(&self.file, frame, self.length)?;
         let end = self.length + frame.len() as u64;
@@ -178,16 +161,16 @@ impl Log {
         Ok(())
     }
 
-    /// Brings everything appended to disk.
+    /// Makes the appended frame durable.
     ///
     /// # Errors
-    /// The disk's: what was appended may be lost, and the log must not be used any more.
+    /// The frame may be lost, and the log must not be used again.
     pub fn sync(&self) -> io::Result<()> {
         self.io.sync(&self.file)?;
         set_mark(&*self.io, &self.mark, self.length)
     }
 
-    /// How long it is, in bytes.
+    /// The length in bytes, without padding.
     pub fn length(&self) -> u64 {
         self.length
     }
@@ -208,7 +191,7 @@ fn cut_tail(file: &File, path: &Path, bytes: &[u8], length: usize) -> io::Result
     Ok(())
 }
 
-/// Locks the folder of a log. An agent that ends may still be writing its last frames.
+/// Locks the log's directory. It waits briefly, because a stopping agent may still be writing.
 fn lock(path: &Path) -> Result<File, LogError> {
     let disk = |error| LogError::Disk {
         path: path.to_owned(),
@@ -230,8 +213,8 @@ fn lock(path: &Path) -> Result<File, LogError> {
     }
 }
 
-/// How long the log was when it was last synced. Without a mark the last frame cannot be missed; with a
-/// wrong one a log would be refused in vain, so it has a sum.
+/// The log's length at its last sync, or 0 without a valid mark. The checksum keeps a corrupt mark from rejecting an
+/// intact log.
 fn synced(mark: &File) -> u64 {
     let mut bytes = [0; MARK];
     let read = mark.read_exact_at(&mut bytes, 0);
@@ -251,7 +234,7 @@ fn mark_of(length: u64) -> [u8; MARK] {
     bytes
 }
 
-/// Notes how long the log is on disk. It is a hint: a full disk is no reason to stop.
+/// Records the synced length. The mark is only a hint, so a full disk is ignored.
 fn set_mark(io: &dyn Io, mark: &File, length: u64) -> io::Result<()> {
     match io.write(mark, &mark_of(length), 0) {
         Err(error) if is_full(&error) => Ok(()),
@@ -259,7 +242,7 @@ fn set_mark(io: &dyn Io, mark: &File, length: u64) -> io::Result<()> {
     }
 }
 
-/// Replaces a log by one that holds these frames only, atomically; the file, and how long it is.
+/// Atomically replaces a log, and returns the new file with its length.
 fn replace(
     io: &dyn Io,
     path: &Path,
@@ -272,7 +255,7 @@ fn replace(
     let bytes = [MAGIC, frames].concat();
     io.write(&file, &bytes, 0)?;
     io.sync(&file)?;
-    // What the mark says is of the old log, which may have been longer.
+    // Reset the mark first, because the old log may be longer than the new one.
     io.write(mark, &mark_of(0), 0)?;
     io.sync(mark)?;
     std::fs::rename(&next, path)?;
@@ -367,7 +350,7 @@ mod tests {
             let expected: &[u128] = if length < first { &[] } else { &[1, 2] };
             assert_eq!(read(&path).unwrap(), expected, "{length}");
         }
-        // As when the file grew and its last pages were not written.
+        // Simulates a file that was extended without its last pages being written.
         let mut zeroed = whole.clone();
         zeroed[first..].fill(0);
         unmarked(&zeroed);

@@ -1,11 +1,10 @@
-//! What tasks write to standard output and error, cut where it grows too long.
+//! Limits the size of the stdout and stderr of tasks.
 //!
-//! A task without an image or a terminal writes straight to its files, so its output continues
-//! while the agent and the keeper are down. To bound such a file, the disk under its oldest part is given
-//! back: a hole, as file systems call it. What is left stays where it was, so that whoever reads on by offset
-//! misses nothing and sees nothing twice, and no line is lost between two steps, as by copying and truncating.
+//! A task without an image or a terminal writes straight to its files, so its output continues while the agent and
+//! the keeper are down. The agent punches a hole over the oldest part of a file. Offsets stay valid, so a reader
+//! neither skips nor repeats output, and no line is lost as with copy-and-truncate.
 //!
-//! How long the files were at which time is remembered here, too, for whoever wants the last minutes of them.
+//! It also samples each file's size, to map times to offsets.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -25,32 +24,31 @@ use super::sandbox::Sandboxes;
 use super::storage::Running;
 use crate::limits;
 
-/// The files, and the variable by which a task says how much of each is kept. Source: Mesos' container logger.
+/// Each log file, with the variable in which a task sets its size limit. Source: Mesos' container logger.
 const FILES: [(&str, &str); 2] = [
     ("stdout", "CONTAINER_LOGGER_MAX_STDOUT_SIZE"),
     ("stderr", "CONTAINER_LOGGER_MAX_STDERR_SIZE"),
 ];
 
-/// The output of tasks.
+/// The size limits and the size history of task logs.
 #[derive(Debug)]
 pub struct Logs {
-    /// Bytes that are kept of each file, unless the task says otherwise; all without it.
+    /// The default size limit of each file. `None` is unlimited.
     most: Option<u64>,
     known: BTreeMap<ContainerId, [Marks; 2]>,
     handles: Arc<LogHandles>,
 }
 
-/// What is known of a file.
+/// The history of one log file.
 #[derive(Clone, Debug, Default)]
 struct Marks {
-    /// How long it was at which times, in order; the older, the fewer.
+    /// Size samples in order of time. Older ones are sparser.
     sizes: Vec<(Timestamp, u64)>,
-    /// It cannot be cut, and that was said.
+    /// Whether the last truncation failed, so that a failure is logged once.
     is_lost: bool,
 }
 
 impl Logs {
-    /// Of tasks of which so much is kept.
     pub(super) fn new(most: Option<u64>, handles: Arc<LogHandles>) -> Logs {
         Logs {
             handles,
@@ -59,7 +57,7 @@ impl Logs {
         }
     }
 
-    /// Looks at the output of the tasks that run, and cuts it.
+    /// Samples and truncates the logs of running tasks.
     pub fn look(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
         self.cut(sandboxes, now, running);
         for one in running {
@@ -69,7 +67,7 @@ impl Logs {
         self.forget(running);
     }
 
-    /// Cuts the files that a task started with, wherever they are now.
+    /// Truncates the files that a task started with, even if they were renamed or deleted.
     pub(super) fn cut_handles(&self, task: &Assignment, handles: &Handles) {
         for ((_, variable), file) in FILES.iter().zip(handles.iter()) {
             let Some((file, most)) = file.as_ref().zip(asked(task, variable).or(self.most)) else {
@@ -85,7 +83,7 @@ impl Logs {
         }
     }
 
-    /// The same of any tasks, such as those that have just ended.
+    /// Samples and truncates the log files at their usual paths.
     pub fn cut(&mut self, sandboxes: &Sandboxes, now: Timestamp, tasks: &[Running]) {
         for Running {
             task, container, ..
@@ -95,7 +93,7 @@ impl Logs {
             let known = self.known.entry(*container).or_default();
             for ((name, variable), marks) in FILES.iter().zip(known) {
                 let path = sandbox.join(name);
-                // A task may do with its files what it likes; those that are not there are not cut.
+                // A task may delete its log files.
                 let Ok(found) = fs::symlink_metadata(&path) else {
                     continue;
                 };
@@ -111,7 +109,7 @@ impl Logs {
         }
     }
 
-    /// Keeps the marks of some tasks that have ended: those that were launched last.
+    /// Bounds the histories of ended tasks. It keeps the most recently launched.
     fn forget(&mut self, running: &[Running]) {
         let most = running.len() + limits::LOGS_ENDED;
         if self.known.len() <= most {
@@ -129,8 +127,7 @@ impl Logs {
         }
     }
 
-    /// Where in a file what was written since then begins; rather too early than too late. The beginning, if
-    /// nothing is known of that time.
+    /// An offset at or before the first output written since `then`. It is 0 without an earlier sample.
     pub fn since(&self, container: ContainerId, file: &str, then: Timestamp) -> u64 {
         let at = FILES.iter().position(|(name, _)| *name == file);
         let marks = at.and_then(|at| Some(&self.known.get(&container)?[at]));
@@ -162,7 +159,7 @@ fn modified(file: &fs::Metadata) -> Timestamp {
     Timestamp::from_nanos(nanos.saturating_add(file.mtime_nsec()))
 }
 
-/// How much the task itself wants to be kept.
+/// The size limit that the task requests.
 fn asked(task: &Assignment, variable: &str) -> Option<u64> {
     let asked = size::parse(task.spec.environment.get(variable)?).ok()?;
     Some(asked.max(crate::limits::TASK_LOG_LEAST))
@@ -171,9 +168,9 @@ fn asked(task: &Assignment, variable: &str) -> Option<u64> {
 impl Marks {
     fn put(&mut self, now: Timestamp, size: u64) {
         match self.sizes.last() {
-            // What counts is since when it is as long.
+            // Keep the time at which the file first reached this size.
             Some((_, last)) if *last == size => return,
-            // It was truncated: offsets mean something else from here on.
+            // The file has shrunk, so the earlier offsets are invalid.
             Some((_, last)) if *last > size => self.sizes.clear(),
             Some(_) | None => {}
         }
@@ -193,7 +190,7 @@ impl Marks {
     }
 }
 
-/// Leaves the newest part of a file. A bit less than may be kept, so that it is not cut at every look.
+/// Keeps the newest 7/8 of the limit, so that the file is not truncated in every round.
 fn cut_at(sandbox: &Path, path: &Path, most: u64) -> io::Result<()> {
     keep_newest(&open(sandbox, path, OpenOptions::new().write(true))?, most)
 }
@@ -203,17 +200,17 @@ fn keep_newest(file: &File, most: u64) -> io::Result<()> {
     cut(file, begin / BLOCK * BLOCK)
 }
 
-/// Opens a file in a sandbox that belongs to the task.
+/// Opens a log file that belongs to the sandbox's owner.
 ///
 /// # Errors
-/// The disk's, or it is another file by now.
+/// It cannot be opened, or has been replaced.
 pub fn open(sandbox: &Path, path: &Path, options: &mut OpenOptions) -> io::Result<File> {
-    // The task owns the folder: what stands there by now may be somebody else's.
+    // The task owns the directory, and could link another user's file there.
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let flags = i32::try_from(flags.bits()).expect("flags fit");
     let file = options.custom_flags(flags).open(path)?;
     let found = file.metadata()?;
-    // What belongs to its user the task could read and cut itself, by whatever name.
+    // A file of the task's user is safe: the task could read and truncate it itself.
     let own = found.uid() == fs::symlink_metadata(sandbox)?.uid();
     match found.is_file() && own {
         true => Ok(file),
@@ -223,7 +220,7 @@ pub fn open(sandbox: &Path, path: &Path, options: &mut OpenOptions) -> io::Resul
     }
 }
 
-/// What file systems give back at least.
+/// The granularity of holes.
 const BLOCK: u64 = 4096;
 
 fn cut(file: &File, begin: u64) -> io::Result<()> {
@@ -232,12 +229,12 @@ fn cut(file: &File, begin: u64) -> io::Result<()> {
     }
     let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     match rustix::fs::fallocate(file, hole, 0, begin) {
-        // Such a file system cannot have holes. The task goes on at the new end.
+        // The file system has no holes. The task appends at the new end.
         Err(Errno::OPNOTSUPP) => return file.set_len(0),
         done => done?,
     }
     if begin >= limits::LOG_OFFSET_MOST {
-        // Some file systems have an end, and a file that reaches it can be written no more.
+        // Writes would fail at the file system's maximum file size.
         match rustix::fs::fallocate(file, FallocateFlags::COLLAPSE_RANGE, 0, begin) {
             Ok(()) | Err(Errno::OPNOTSUPP) => {}
             Err(error) => return Err(error.into()),
@@ -246,11 +243,11 @@ fn cut(file: &File, begin: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Where the first byte is that a file still has, from an offset on; the offset itself if nothing is missing.
+/// The first offset, from `offset` on, that is not in a hole.
 pub fn begins(file: &File, offset: u64) -> u64 {
     match rustix::fs::seek(file, SeekFrom::Data(offset)) {
         Ok(begins) => begins,
-        // At the end, or no such question can be asked.
+        // At the end of the file, or without support for `SEEK_DATA`.
         Err(_) => offset,
     }
 }
@@ -286,7 +283,7 @@ mod tests {
         assert_eq!(fs::read(&path).unwrap()[begin..], written[begin..]);
         let end = written.len() as u64;
         assert_eq!((begins(&read, end), begins(&read, end - 1)), (end, end - 1));
-        // Whoever has it open goes on at its end.
+        // An open writer keeps appending.
         file.write_all(b"more\n").unwrap();
         assert!(fs::read(&path).unwrap().ends_with(b"9\nmore\n"));
     }
@@ -326,7 +323,7 @@ mod tests {
         } else {
             shoal_testkit::skip("the check of another user's file needs root");
         }
-        // Another name does not save what is.
+        // A hard link does not exempt the task's own file.
         assert!(cut_at(folder.path(), &path, 4096).is_ok() && !intact());
     }
 

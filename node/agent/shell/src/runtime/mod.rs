@@ -128,30 +128,31 @@ pub use task_connection::TaskAddress;
 pub use usage::measure;
 pub use window::{Seen, Window};
 
-/// What an executor is given.
+/// The settings that are fixed when an agent starts.
 #[derive(Debug)]
 pub struct ExecutorConfig {
-    /// The agent's own folder, absolute: checkpoint, keeper and sandboxes are in it. Made if missing.
+    /// The absolute path of the directory for the checkpoint, the keeper and the sandboxes. It is created if
+    /// missing.
     pub data: PathBuf,
-    /// What the agent is and has.
+    /// The addresses, resources and attributes with which the agent registers.
     pub info: AgentInfo,
-    /// How much it lends of what its tasks hold and do not use; nothing without it.
+    /// The share of allocated but unused resources that is offered as revocable. `None` disables oversubscription.
     pub lends: Option<Share>,
-    /// The node's life.
+    /// Distinguishes this run of the node from earlier ones.
     pub generation: Generation,
-    /// For everything left to chance; other than in the node's earlier lives.
+    /// Seeds the state machine's RNG. It must differ between generations.
     pub seed: u64,
-    /// How this node introduces itself to masters.
+    /// Authenticates this node to masters.
     pub identity: Identity,
-    /// How a keeper is started where none runs.
+    /// Started if no keeper runs.
     pub keeper: KeeperProgram,
-    /// By what tasks are held.
+    /// The isolators, and what tasks may request of the host.
     pub isolation: Arc<Isolation>,
-    /// Whether executors of frameworks must prove who they are.
+    /// Whether custom executors must authenticate.
     pub asks_executors: bool,
-    /// Whether it tells what tasks have used.
+    /// Whether the usage of exited tasks is reported.
     pub ends: Ends,
-    /// How it looks after its disk.
+    /// Log limits, disk quotas and garbage collection.
     pub storage: Storage,
     /// Forwards the logs of its tasks to other machines.
     pub output_observer: Option<Arc<dyn OutputObserver>>,
@@ -172,14 +173,14 @@ impl ExecutorConfig {
     }
 }
 
-/// How the agent is, for whoever shows it.
+/// A summary of the agent's state, for metrics and health endpoints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// Its id, once it has one.
     pub agent: Option<AgentId>,
-    /// Whether a master commands it.
+    /// Whether it has a session with a master.
     pub connected: bool,
-    /// Whether its keeper is reached.
+    /// Whether it is connected to its keeper.
     pub keeper: bool,
     /// Whether it can write to its disk.
     pub room: Room,
@@ -189,35 +190,29 @@ pub struct Status {
     pub is_shutting_down: bool,
     /// Whether it has stopped its tasks for the machine's shutdown.
     pub is_ready_for_power_off: bool,
-    /// Tasks that are not forgotten.
+    /// The tasks that it tracks, including terminal ones.
     pub tasks: usize,
-    /// Those of them that have not ended.
+    /// The tasks that are not terminal.
     pub running: usize,
-    /// What the machine counted.
     pub counters: Counters,
 }
 
-/// Why an agent does not run, or runs no more. Its tasks do.
+/// Why an agent failed to start or has stopped. Its tasks keep running.
 #[derive(Debug, Error)]
 pub enum ExecutorError {
-    /// Its folder cannot be used.
+    /// Its directory cannot be used.
     #[error("cannot use the agent's directory {path}: {error}")]
-    Folder {
-        /// Which.
-        path: PathBuf,
-        /// Why.
-        error: io::Error,
-    },
-    /// What it wrote down cannot be relied on.
+    Folder { path: PathBuf, error: io::Error },
+    /// The checkpoint log cannot be recovered.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The disk failed while it ran.
+    /// A write to the checkpoint log failed.
     #[error("cannot write the agent's checkpoint: {0}")]
     Disk(io::Error),
-    /// The cluster does not take it as it is.
+    /// A master has permanently refused the session.
     #[error("the cluster rejected this agent: {0}")]
     Refused(SessionRefusal),
-    /// The loop ended by a bug.
+    /// The event loop panicked.
     #[error("the agent's loop ended unexpectedly")]
     Broken,
 }
@@ -225,12 +220,11 @@ pub enum ExecutorError {
 /// A running agent.
 #[derive(Debug)]
 pub struct Executor {
-    /// How it is.
+    /// Updated after each round of the event loop.
     pub status: watch::Receiver<Status>,
-    /// For whoever looks at it.
+    /// The handle for the agent's API.
     pub window: Window,
-    /// Connections to masters who want to ask something; for one who answers. Where nobody takes them they are
-    /// closed.
+    /// Connections on which masters send requests. If the receiver is dropped, they are closed.
     pub tunnels: Option<mpsc::Receiver<Stream>>,
     /// The networks of its tasks.
     pub networks: Arc<network::Networks>,
@@ -239,11 +233,11 @@ pub struct Executor {
 }
 
 impl Executor {
-    /// Starts the agent: reads what it wrote down, finds its keeper and its tasks, and then dials one
-    /// of `masters`, the first being its home. It stops when `stop` is set; its tasks go on.
+    /// Recovers the checkpoint, connects to the keeper, and dials one of `masters`, preferring the first. The agent
+    /// stops when `stop` is set, and its tasks keep running.
     ///
     /// # Errors
-    /// [`ExecutorError`] if it must not or cannot start.
+    /// Its directory or its checkpoint log is unusable.
     pub fn start(
         config: ExecutorConfig,
         masters: watch::Receiver<Vec<HostPort>>,
@@ -311,13 +305,13 @@ impl Executor {
         })
     }
 
-    /// Has it hold its clock against those of other members, for as long as it runs.
+    /// Compares the agent's clock with the times of other members, until the agent stops.
     pub fn compare_clocks(&self, mut times: broadcast::Receiver<(NodeId, Timestamp)>) {
         let events = self.events.clone();
         tokio::spawn(async move {
             while !events.is_closed() {
                 match times.recv().await {
-                    // One that had to wait would be wrong by then.
+                    // Drop the sample if the queue is full, because waiting would make it stale.
                     Ok((node, time)) => drop(events.try_send(Input::Witness { node, time })),
                     Err(broadcast::error::RecvError::Lagged(_)) => {}
                     Err(broadcast::error::RecvError::Closed) => return,
@@ -343,10 +337,10 @@ impl Executor {
         drop(self.ended().await);
     }
 
-    /// Waits until it has stopped.
+    /// Waits until the agent has stopped.
     ///
     /// # Errors
-    /// [`ExecutorError`] if nobody asked it to.
+    /// It stopped without a request.
     pub async fn ended(&mut self) -> Result<(), ExecutorError> {
         (&mut self.drive)
             .await
@@ -361,7 +355,7 @@ fn folder(path: &Path, error: io::Error) -> ExecutorError {
     }
 }
 
-/// The agent's own folder.
+/// Creates and syncs the agent's directory.
 fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
     let home = make_folder(path, 0o755)?;
     shoal_disk::sync_path(&home)?;
@@ -378,7 +372,7 @@ fn make_keeper_directory(data: &Path) -> Result<PathBuf, ExecutorError> {
     make_folder(&path, 0o700).map_err(|error| folder(&path, error))
 }
 
-/// The folder, made if missing, by the name that its tasks see.
+/// Creates a directory if necessary, and returns its canonical path.
 fn make_folder(path: &PathBuf, mode: u32) -> io::Result<PathBuf> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(mode).create(path)?;

@@ -1,8 +1,7 @@
-//! What a task finds at paths of its own: folders and files of the machine that its operator allows, folders of its
-//! sandbox, memory, and secrets.
+//! The mounts of a task: allowed host paths, sandbox paths, tmpfs volumes and secrets.
 //!
-//! What lives here: what may be had, and places in the sandbox for it. The keeper mounts it, in the task's own
-//! namespace, so that it is gone with the task.
+//! The agent validates them and creates the mount points. The keeper mounts them in the task's namespace, so they
+//! disappear with the task.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -23,7 +22,7 @@ use super::volumes::inside;
 use super::weigh::bytes_of;
 use crate::settings::isolation::HostPath;
 
-/// What a task has mounted, and which of it may be written to.
+/// A task's mounts, and the targets that are writable.
 #[derive(Debug, Default)]
 pub struct Mounts {
     pub fixtures: Vec<Fixture>,
@@ -50,20 +49,20 @@ matches!(it, Fixture::Bind { target, .. } | Fixture::Memory { target, .. } if Pa
     }
 }
 
-/// A place that is there, as the kernel names it, and whether that is a folder.
+/// A resolved source or target.
 struct Found {
     path: PathBuf,
     is_folder: bool,
 }
 
-/// Where secrets are before each is put where its task wants it: a folder in memory.
+/// The tmpfs from which secret files are bind-mounted to their targets.
 const SECRETS: &str = "secrets";
 
 impl Isolation {
-    /// What a task finds at paths of its own, with places made for it in its sandbox.
+    /// Resolves a task's mounts, and creates their mount points in the sandbox.
     ///
     /// # Errors
-    /// For people: which of it cannot be had, and why.
+    /// Names the mount that is not possible, and the cause.
     pub fn mounts(
         &self,
         spec: &TaskSpec,
@@ -117,7 +116,7 @@ impl Isolation {
         Ok(mounts)
     }
 
-    /// Adds what it takes to mount one of them, and says where it will be.
+    /// Adds the steps for one mount, and returns its target.
     fn mount(
         &self,
         spec: &TaskSpec,
@@ -168,7 +167,7 @@ impl Isolation {
         Ok(target)
     }
 
-    /// A path of the machine, if tasks may have it so.
+    /// Resolves a host path, and checks it against `host_paths`.
     fn allowed(&self, path: &str, read_only: bool) -> Result<Found, String> {
         let found = find(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
         let is_within = |host: &&HostPath| {
@@ -190,7 +189,7 @@ fn text(path: &Path) -> Result<String, String> {
     text.ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }
 
-/// Over all links, so that the keeper has none to follow.
+/// Resolves all links, because the keeper follows none.
 fn find(path: &Path) -> io::Result<Found> {
     let path = fs::canonicalize(path)?;
     let is_folder = fs::metadata(&path)?.is_dir();
@@ -250,7 +249,7 @@ fn target(
     }
 }
 
-/// Where something is to be seen: made in the sandbox, found on the machine.
+/// The mount point of a task without an image. A relative one is created in the sandbox; an absolute one must exist.
 fn place(
     at: &str,
     is_folder: bool,
@@ -274,8 +273,8 @@ fn place(
     }
 }
 
-/// Makes a folder or an empty file in a sandbox, with the folders around it, or finds it made. Nobody can lead this
-/// elsewhere by a link, though the task's user may own the sandbox by now.
+/// Creates a directory or an empty file in a sandbox, with its parents, unless it exists. It follows no link,
+/// because the task's user may own the sandbox.
 pub(super) fn make(
     sandbox: &Path,
     inside: &Path,
@@ -293,7 +292,7 @@ pub(super) fn make(
                 let file = rustix::fs::openat(&folder, *part, flags, Mode::from_raw_mode(0o600))?;
                 let found = rustix::fs::fstat(&file)?;
                 return match FileType::from_raw_mode(found.st_mode) {
-                    // Its other name may be anywhere. It is covered, whosever it is.
+                    // A hard link may lead to any user's file, so keep its owner. The mount covers it anyway.
                     FileType::RegularFile if found.st_nlink > 1 => Ok(()),
                     FileType::RegularFile => own(&file, owner),
                     _ => Err(Errno::EXIST),
@@ -336,10 +335,10 @@ fn file(path: String, bytes: Vec<u8>, mode: Option<u32>, owner: Option<&Identity
     }
 }
 
-/// Of a folder in memory.
+/// The mount options of a tmpfs.
 fn options(bytes: u64, mode: Option<u32>, owner: Option<&Identity>) -> Vec<(String, String)> {
     let option = |name: &str, value: String| (name.to_owned(), value);
-    // The kernel takes none for no limit.
+    // A size of 0 would mean unlimited.
     let mut all = vec![
         option("size", bytes.max(1).to_string()),
         option("mode", format!("{:04o}", mode.unwrap_or(0o755))),
@@ -351,7 +350,7 @@ fn options(bytes: u64, mode: Option<u32>, owner: Option<&Identity>) -> Vec<(Stri
     all
 }
 
-/// The folder for secrets, made with the first of them.
+/// The tmpfs for secret files, which is added on first use.
 fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, String> {
     let folder = sandbox.join(private::FOLDER).join(SECRETS);
     let target = text(&folder)?;
@@ -366,7 +365,7 @@ fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, Strin
     Ok(folder)
 }
 
-/// All secrets of a task together. Ours: what a task is has a bound that is much lower.
+/// The size of that tmpfs. Ours: far above the limit of a task's definition.
 const SECRET_BYTES: u64 = 16 * 1024 * 1024;
 
 #[cfg(test)]

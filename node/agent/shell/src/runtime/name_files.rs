@@ -26,10 +26,10 @@ pub fn of_network(place: &Place, spec: &TaskSpec, sandbox: &Path) -> Result<Vec<
         .map_err(|error| format!("cannot set up name resolution for the task's network: {error}"))
 }
 
-/// Puts the files into a sandbox, and says how the task sees them where the machine has its own.
+/// Writes the files into a sandbox, and returns the bind mounts over the host's files.
 ///
 /// # Errors
-/// The disk's, or something else stands in their place.
+/// An I/O error, or another entry is in the way.
 fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
     let own = sandbox.join(private::FOLDER);
     private::folder(&own, 0o755)?;
@@ -41,14 +41,14 @@ fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        // What was fetched may have put a link there.
+        // A fetched archive may have put a link there.
         let mut new = OpenOptions::new();
         let mut file = new.write(true).create_new(true).open(&source)?;
         let stamped = (*path == RESOLV_CONF).then(|| resolv_conf::stamped(text));
         file.write_all(stamped.as_ref().unwrap_or(text).as_bytes())?;
-        // Whatever the agent's files are like, a task reads these.
+        // The task must be able to read the file under any umask of the agent.
         file.set_permissions(Permissions::from_mode(0o644))?;
-        // Nothing can be seen where the machine has nothing; an image has places of its own.
+        // A file that the host lacks has no mount point. A container with an image mounts it separately.
         let Ok(target) = fs::canonicalize(path) else {
             continue;
         };

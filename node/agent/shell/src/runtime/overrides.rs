@@ -165,7 +165,7 @@ impl Workshop {
 /// Puts the sandbox of a task's release in place. Returns whether its files must be fetched, if that follows from it.
 ///
 /// # Errors
-/// The disk's. The next start completes an interrupted exchange.
+/// An I/O error. The next start completes an interrupted exchange.
 pub(super) fn select_sandbox(spawn: &Spawn, sandbox: &Path) -> io::Result<Option<bool>> {
     let Some(fallback) = spawn
         .assignment

@@ -1,4 +1,4 @@
-//! What lending needs of the machine: what tasks use, and that who borrows processors lets others pass.
+//! Supports oversubscription: measures the usage of tasks, and lowers the priority of those on revocable CPUs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,13 +11,13 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::usage;
 
-/// The lowest priority that a process can have.
+/// The highest nice value.
 const LAST: i32 = 19;
 
-/// One measures at a time.
+/// Allows one measurement at a time.
 static MEASURING: Semaphore = Semaphore::const_new(1);
 
-/// Measures tasks by their first processes and says what they use, unless that is being done.
+/// Measures tasks on a blocking thread and reports their usage, unless a measurement is in progress.
 pub fn measure(pids: BTreeMap<TaskKey, u32>, events: mpsc::Sender<Input>) {
     let Ok(turn) = MEASURING.try_acquire() else {
         return;
@@ -36,13 +36,13 @@ pub fn measure(pids: BTreeMap<TaskKey, u32>, events: mpsc::Sender<Input>) {
     });
 }
 
-/// Has a task's processes run only when no other wants to. Each task is a session, and kernels that group
-/// by session weigh the group, not the processes in it.
+/// Gives a task the lowest CPU priority. Each task is a session, and with autogroup scheduling the kernel weighs the
+/// session, not its processes.
 pub fn stand_back(pid: u32) {
     let Some(group) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
         return;
     };
-    // It may have ended by now, and without groups there is no such file.
+    // The task may have exited, and a kernel without autogroups lacks the file.
     let _ended = setpriority_pgrp(Some(group), LAST);
     let _absent = fs::write(format!("/proc/{pid}/autogroup"), LAST.to_string());
 }

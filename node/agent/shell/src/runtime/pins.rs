@@ -1,8 +1,7 @@
-//! On which processors tasks run that are not to wander: as many as each may use, near each other, and those that
-//! others use least.
+//! The isolator `cgroups/cpuset`: pins each task to the least loaded CPUs, on one NUMA node if possible.
 //!
-//! What deliberately does not live here: which memory they have. The kernel takes what is near as long as there is
-//! some, and a task that could have nothing else would end while there is plenty.
+//! Memory is not pinned. The kernel prefers local memory anyway, and a pinned task could be OOM-killed while other
+//! nodes have plenty.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -16,39 +15,34 @@ use shoal_keeper::protocol::Group;
 
 use super::controllers;
 
-/// The controller that keeps a process to processors.
 const CONTROLLER: &str = "cpuset";
-/// Where the kernel tells which processors share memory.
+/// The kernel's list of NUMA nodes.
 const NEAR: &str = "/sys/devices/system/node";
-/// A whole processor.
+/// One CPU, in thousandths.
 const WHOLE: u64 = 1000;
 
-/// Who runs where.
+/// The CPU assignments of all tasks.
 #[derive(Debug)]
 pub struct Pins {
-    /// The group around those of all tasks.
+    /// The parent of all task cgroups.
     parent: PathBuf,
     unified: bool,
-    /// The processors that the agent may use; those of one list are near each other.
+    /// The agent's allowed CPUs, by NUMA node.
     near: Vec<Vec<u32>>,
-    /// The memory that it may use, as the kernel writes that.
+    /// The agent's allowed memory nodes, in the kernel's list format.
     memory: String,
     pinned: Mutex<BTreeMap<LaunchIndex, Pin>>,
 }
 
-/// The place of one task.
+/// The CPUs of one task.
 #[derive(Clone, Debug)]
 struct Pin {
     processors: Vec<u32>,
-    /// Thousandths that it may use of each of them.
+    /// The task's share of each CPU, in thousandths.
     load: u64,
 }
 
 impl Pins {
-    /// Of this machine.
-    ///
-    /// # Errors
-    /// It has no such control groups.
     pub fn find(mounted: &[Hierarchy]) -> Result<Pins, String> {
         let (parent, unified) = controllers::parent(CONTROLLER, mounted)?;
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
@@ -72,7 +66,7 @@ impl Pins {
         self.near.concat()
     }
 
-    /// The group of a task with these resources and limits, which keeps its place as long as it may use as much.
+    /// Assigns CPUs to a task, and returns its cgroup. The task keeps its CPUs while their count is unchanged.
     pub fn group(
         &self,
         node: NodeId,
@@ -113,7 +107,7 @@ impl Pins {
         self.parent.join(controllers::group_name(node, launch))
     }
 
-    /// So many that are used least: near each other, if so many are.
+    /// The `count` least loaded CPUs, from one NUMA node if any is large enough.
     fn choose(&self, pinned: &BTreeMap<LaunchIndex, Pin>, count: usize) -> Vec<u32> {
         let mut loads: BTreeMap<u32, u64> = BTreeMap::new();
         for pin in pinned.values() {
@@ -145,7 +139,7 @@ impl Pins {
         let around = match self.unified {
             true => vec![value("cgroup.subtree_control", format!("+{CONTROLLER}"))],
             false => {
-                // Version 1 lets nobody in before both are said, and gives nothing that the group around lacks.
+                // A v1 cpuset accepts no process until both files are set, and must be a subset of its parent.
                 values.push(value("cpuset.mems", self.memory.clone()));
                 vec![
                     value("cpuset.cpus", text(&self.all())),
@@ -161,13 +155,12 @@ impl Pins {
         }
     }
 
-    /// A task is over.
     pub fn leave(&self, launch: LaunchIndex) {
         self.pinned().remove(&launch);
     }
 
-    /// All tasks of this node but these are over. Where those run that an earlier life of the agent started, their
-    /// groups say; they count as if they used all of it.
+    /// Releases the CPUs of all tasks but `living`. Assignments from before a restart are recovered from the
+    /// cgroups, and count as fully loaded.
     pub fn keep(&self, node: NodeId, living: &BTreeSet<LaunchIndex>) {
         let mut pinned = self.pinned();
         pinned.retain(|launch, _| living.contains(launch));
@@ -198,7 +191,7 @@ fn list(text: &str) -> Vec<u32> {
     text.split(',').filter_map(range).flatten().collect()
 }
 
-/// These processors, those together that share memory.
+/// Groups the allowed CPUs by NUMA node.
 fn near(allowed: &[u32], nodes: &Path) -> Vec<Vec<u32>> {
     let mut left: BTreeSet<u32> = allowed.iter().copied().collect();
     let mut near: Vec<Vec<u32>> = Vec::new();

@@ -1,7 +1,6 @@
-//! Ports that tasks listen on and do not have.
+//! The isolator `network/ports`: finds tasks that listen on ports that are not allocated to them.
 //!
-//! What lives here: who waits for connections where, as the kernel tells it. What deliberately does not: tasks with a
-//! network of their own, whose ports nobody else wants.
+//! It ignores tasks with their own network namespace, whose ports cannot conflict.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -14,13 +13,13 @@ use super::usage;
 
 /// The kernel's tables of TCP sockets; the second is missing where there is no IPv6.
 const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
-/// The state of a socket that waits for connections. Source: the kernel's table of TCP states.
+/// `TCP_LISTEN`. Source: the kernel's table of TCP states.
 const LISTENS: &str = "0A";
 
-/// Whether it can be seen who listens.
+/// Checks that the host exposes its TCP sockets.
 ///
 /// # Errors
-/// What is missing.
+/// The table cannot be read.
 pub fn possible() -> Result<(), String> {
     match fs::metadata(TABLES[0]) {
         Ok(_) => Ok(()),
@@ -28,7 +27,7 @@ pub fn possible() -> Result<(), String> {
     }
 }
 
-/// What a task is told that listens on such a port.
+/// The status message for a violation.
 pub fn why(port: u16) -> String {
     format!(
         "The task listens on port {port}, which its agent offers but did not allocate to it: add \
@@ -36,19 +35,18 @@ pub fn why(port: u16) -> String {
     )
 }
 
-/// Looks for them.
+/// Scans the listening sockets of tasks.
 #[derive(Debug)]
 pub struct Watch {
     node: NodeId,
-    /// What the agent offers.
+    /// The agent's port resources.
     offered: Vec<Range>,
-    /// Who listened where it may not when it was looked last. What a task has may have changed just then: who is found
-    /// twice does it.
+    /// The violations of the previous scan. Only a repeated one counts, because a scan can race with a change of
+    /// resources.
     suspects: BTreeSet<(TaskKey, u16)>,
 }
 
 impl Watch {
-    /// On this agent.
     pub fn of(info: &AgentInfo) -> Watch {
         Watch {
             node: info.node,
@@ -57,7 +55,7 @@ impl Watch {
         }
     }
 
-    /// The tasks that go on listening on ports which they do not have.
+    /// The violations that both this scan and the previous one have found.
     pub fn look(&mut self, running: &[Running]) -> Vec<(TaskKey, u16)> {
         let tables = TABLES.map(|table| fs::read_to_string(table).unwrap_or_default());
         let listening: BTreeMap<u64, u16> = (tables.iter())
@@ -73,7 +71,7 @@ impl Watch {
         again
     }
 
-    /// Who has one of these sockets, and not its port.
+    /// The tasks that own one of these sockets without holding its port.
     fn trespassers(
         &self,
         listening: &BTreeMap<u64, u16>,
@@ -87,7 +85,7 @@ impl Watch {
                 leaders.insert(pid, task);
             }
             groups.insert(format!("{}.{}", self.node, task.key.launch.0), task);
-            // Tasks of one executor share its network, and what they have there.
+            // The tasks of an executor share its network and their ports.
             let holds = one.holds.as_ref().unwrap_or(&task.spec.resources);
             let whose = task.host().unwrap_or_else(|| task.key.clone());
             held.entry(whose).or_default().extend(ports(holds));
@@ -96,7 +94,7 @@ impl Watch {
         for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
             let process = process.path();
             let text = |name: &str| fs::read_to_string(process.join(name)).unwrap_or_default();
-            // Who left its task's process group is still in its control groups.
+            // A process that has left the task's process group is still in its cgroups.
             let leader = usage::group(&text("stat")).and_then(|group| leaders.get(&group));
             let task = leader.or_else(|| {
                 text("cgroup")
@@ -136,7 +134,7 @@ fn has(ranges: &[Range], port: u16) -> bool {
         .any(|range| (range.begin..=range.end).contains(&port))
 }
 
-/// The sockets of a table that wait for connections, by their numbers, and their ports.
+/// The inode and the port of each listening socket in a table.
 fn listeners(table: &str) -> impl Iterator<Item = (u64, u16)> {
     table.lines().filter_map(|line| {
         let fields: Vec<&str> = line.split_ascii_whitespace().collect();
@@ -147,7 +145,7 @@ fn listeners(table: &str) -> impl Iterator<Item = (u64, u16)> {
     })
 }
 
-/// The numbers of the sockets that a process has open; none of one that has ended.
+/// The inodes of a process's open sockets. Empty if it has exited.
 fn sockets(process: &Path) -> Vec<u64> {
     let open = fs::read_dir(process.join("fd"));
     let open = open.into_iter().flatten().flatten();
@@ -184,7 +182,7 @@ mod tests {
         let port = listener.local_addr().unwrap().port();
         let (own, free) = (format!("ports:[{port}-{port}]"), "cpus:1");
         let stat = fs::read_to_string("/proc/self/stat").unwrap();
-        // The test plays the first process of a task.
+        // The test process stands in for a task.
         let running = |holds: &str| {
             vec![Running {
                 task: Arc::new(sample::assignment(None, &[])),

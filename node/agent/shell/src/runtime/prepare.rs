@@ -1,4 +1,4 @@
-//! What stands between the decision to start a task and its process: its sandbox, its files, its volumes.
+//! Turns a launch into a keeper request: provisions the image, the sandbox, fetched files, volumes and networks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::chown;
@@ -44,16 +44,16 @@ use crate::exec::enter::Entry;
 use crate::exec::fork_server::ForkServer;
 use crate::limits;
 
-/// Prepares tasks and orders their processes.
+/// Runs the preparation of tasks outside the event loop, at most one at a time for each task.
 #[derive(Debug)]
 pub struct Preparer {
     pub workshop: Workshop,
-    /// Tasks whose files are being fetched, and some for which that is over.
+    /// Preparations in progress. Finished ones are removed at the next start.
     fetches: BTreeMap<TaskKey, Fetch>,
     turns: Arc<Turns>,
 }
 
-/// What it takes to prepare a task.
+/// Prepares tasks. Cheap to clone, for use on blocking threads.
 #[derive(Clone, Debug)]
 pub struct Workshop {
     pub sandboxes: Sandboxes,
@@ -61,16 +61,16 @@ pub struct Workshop {
     pub events: mpsc::Sender<Input>,
     pub around: Surroundings,
     limits: Arc<Limits>,
-    /// The caretaker sets it.
+    /// The housekeeper sets it.
     pub(super) trash: Arc<OnceLock<super::trash::VolumeTrash>>,
 }
 
-/// What executors may use, as it is to be from now on. Only the newest word counts: an older one that is written
-/// later would hold an executor to less than its tasks were given.
+/// The pending cgroup updates of executors. Only the newest is written: a delayed older one would limit an executor
+/// to less than its tasks were allocated.
 #[derive(Debug, Default)]
 struct Limits {
     wanted: Mutex<BTreeMap<LaunchIndex, Vec<Group>>>,
-    /// Whoever writes has it.
+    /// Serializes the writes.
     turn: Mutex<()>,
 }
 
@@ -91,35 +91,30 @@ impl Limits {
     }
 }
 
-/// What a task finds on its agent.
+/// The configuration and the host resources that all tasks of an agent share. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Surroundings {
     /// The agent's HTTP address, as its tasks see it.
     pub http: HostPort,
     pub node: NodeId,
     pub isolation: Arc<Isolation>,
-    /// By which executors prove who they are.
+    /// Authenticates executors.
     pub tokens: Arc<Tokens>,
-    /// This program, as a command goes by it to where a task is.
+    /// The `shoal` binary, for `shoal enter`.
     pub(super) program: Arc<Path>,
     /// Starts command checks and hooks.
     pub fork_server: Arc<ForkServer>,
-    /// Whether a task fails that takes more of the disk than it has.
+    /// Whether a task fails when it exceeds its `disk` resource.
     enforces_quota: bool,
-    /// What was fetched for earlier tasks.
+    /// The fetcher cache.
     pub(super) cache: Arc<Cache>,
-    /// The images of tasks.
     pub images: Arc<Images>,
-    /// Those that tasks have for themselves.
     pub networks: Arc<Networks>,
-    /// The same.
     pub gpus: Arc<Gpus>,
-    /// Who runs containers of type DOCKER, if the agent does not.
+    /// Runs containers of type DOCKER. With `None`, the agent does.
     pub(super) docker: Option<Arc<Docker>>,
-    /// The IPC namespaces of pods.
     ipc: Arc<IpcSpaces>,
     pub(super) nfs: Arc<super::nfs::NfsMounts>,
-    /// The open log files of tasks.
     pub(super) log_handles: Arc<LogHandles>,
     pub(super) output_observer: Option<Arc<dyn super::OutputObserver>>,
     /// The cluster's secrets, if the agent uses TLS.
@@ -130,10 +125,10 @@ pub struct Surroundings {
 }
 
 impl Surroundings {
-    /// On an agent with this folder.
+    /// Recovers the state that is stored in `data`.
     ///
     /// # Errors
-    /// The folder cannot be used.
+    /// The directory cannot be used.
     pub fn of(config: &ExecutorConfig, data: &Path) -> Result<Surroundings, ExecutorError> {
         let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
         let tokens = Tokens::of(data, config.asks_executors);
@@ -166,7 +161,7 @@ impl Surroundings {
 }
 
 impl Surroundings {
-    /// A task is over: others may have the GPUs and processors that were its.
+    /// Releases the GPUs, CPUs, mounts and secrets of a terminated task.
     pub fn free(&self, task: &TaskKey) {
         self.gpus.leave(task);
         self.launch_secrets.lock().remove(task);
@@ -180,7 +175,7 @@ impl Surroundings {
         }
     }
 
-    /// All tasks but these are over.
+    /// Releases those of all tasks but `living`.
     pub fn free_others(&self, living: &BTreeSet<&TaskKey>) {
         self.gpus.keep(living);
         (self.launch_secrets.lock()).retain(|task, _| living.contains(task));
@@ -201,11 +196,11 @@ impl Surroundings {
 struct Fetch {
     cancel: Cancel,
     work: JoinHandle<()>,
-    /// There while it waits for the word that its task may start.
+    /// Set while the preparation waits for permission to start the process.
     go: Option<oneshot::Sender<(Spawn, Life)>>,
 }
 
-/// What the keeper is to be asked for, or why a task cannot start.
+/// The keeper request, or the reason why the task cannot start.
 type Prepared = Result<Request, String>;
 
 impl Preparer {
@@ -230,9 +225,9 @@ impl Preparer {
         }
     }
 
-    /// Makes the sandboxes away from the agent's loop, and orders each process as soon as its own is
-    /// there. The tasks of one user share a thread: they would only wait for each other's directories, and a slow
-    /// lookup of that user delays no other task. Tasks that fetch files have threads of their own.
+    /// Prepares tasks, and orders each process as soon as its sandbox is ready. The tasks of one user share a
+    /// thread: they would only wait for each other's directories, and a slow lookup of that user delays no other
+    /// task. Tasks that fetch files have threads of their own.
     pub fn start(&mut self, spawns: Vec<Spawn>, life: Life) {
         let has_cluster_secrets = self.workshop.around.secrets.is_some();
         let fetches = |spawn: &Spawn| {
@@ -266,8 +261,8 @@ impl Preparer {
         }
     }
 
-    /// Has all of a task ready but its process while its launch is being written, unless it takes what others may have.
-    /// Nothing of it outlasts the launch if that is lost: it is collected as what an ended task had.
+    /// Prepares a task while its launch is being checkpointed, unless it needs shared resources. If the launch is
+    /// lost, its files are garbage-collected like those of a terminated task.
     pub fn expect(&mut self, spawn: Spawn) {
         let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
         let (task, cancel) = (spawn.task.clone(), Cancel::default());
@@ -276,7 +271,7 @@ impl Preparer {
         let (go, word) = oneshot::channel();
         let wanted = cancel.clone();
         let work = tokio::spawn(async move {
-            // One of an earlier life of the keeper would write to the same sandbox.
+            // A preparation from an earlier keeper epoch would write to the same sandbox.
             if let Some((cancel, work)) = earlier {
                 cancel.supersede();
                 let _ended = work.await;
@@ -319,7 +314,7 @@ impl Preparer {
         }
     }
 
-    /// Nobody wants this task any more: what is being fetched for it fails.
+    /// Cancels a task's preparation, including its downloads.
     pub fn give_up(&mut self, task: &TaskKey) {
         if let Some(fetch) = self.fetches.get_mut(task) {
             fetch.cancel.cancel();
@@ -329,7 +324,7 @@ impl Preparer {
 }
 
 impl Workshop {
-    /// What an executor's processes may use changed. Who runs without limits goes on without.
+    /// Updates an executor's cgroups after a change of its resources. One that runs without cgroups stays unlimited.
     pub fn hold(&self, executor: &TaskKey, resources: &Resources, limits: ResourceLimits) {
         let around = &self.around;
         let groups = (around.isolation).groups(around.node, executor.launch, resources, limits);
@@ -340,7 +335,7 @@ impl Workshop {
         }
     }
 
-    /// How a command gets to a task with this first process; none if it can run beside it.
+    /// The exec request for a check or a hook. `None` if the agent can spawn the command directly.
     pub fn way(
         &self,
         task: &Assignment,
@@ -356,7 +351,7 @@ impl Workshop {
         Ok(goes.then_some(entry))
     }
 
-    /// Removes the files that a task had of an image, and has ready for the next such task what takes the disk longest.
+    /// Removes a task's root file system, and prepares a spare sandbox and overlay for the next launch.
     pub fn leave_image(&self, task: TaskKey, container: ContainerId, life: Option<Life>) {
         let Some((folder, layers)) = self.around.images.leave(container) else {
             return;
@@ -374,7 +369,7 @@ impl Workshop {
         }
     }
 
-    /// Prepares a task on a thread of its own, once it is its turn, and orders its process at the word.
+    /// Prepares a task in a fetch slot, and orders its process once the state machine permits it.
     async fn await_start(
         &self,
         expected: Spawn,
@@ -408,8 +403,8 @@ impl Workshop {
         }
     }
 
-    /// Whether all that is made for a task is its own. One that is killed before its launch is written is over at once:
-    /// its ports, devices and volumes may be another's while it is still being prepared.
+    /// Whether preparing a task touches no shared resource. A task that is killed before its launch is durable
+    /// terminates at once, so its ports, devices and volumes can be reassigned during the preparation.
     fn takes_nothing(&self, spawn: &Spawn) -> bool {
         let (spec, isolation) = (&spawn.assignment.spec, &self.around.isolation);
         let has_devices = !isolation.gpus.is_empty() || isolation.pins.is_some();
@@ -424,7 +419,7 @@ impl Workshop {
             && docker::of(&self.around, &spawn.assignment).is_none()
     }
 
-    /// Orders the process of a task, or tells why there will be none.
+    /// Sends the request to the keeper, or reports the failure to the state machine.
     async fn start(&self, task: TaskKey, prepared: Prepared, life: Life, cancel: &Cancel) {
         match prepared {
             Ok(request) => {
@@ -446,13 +441,13 @@ impl Workshop {
         }
     }
 
-    /// Makes all that a task has for itself. Only its sandbox is left if it cannot start.
+    /// Prepares a task, and blocks. After a failure, only its sandbox remains.
     pub(super) fn prepare(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
         let prepared = self.make(spawn, cancel);
         prepared.inspect_err(|_| self.release(spawn))
     }
 
-    /// Takes away what was made for a task that does not start, its sandbox apart.
+    /// Undoes a preparation, except for the sandbox.
     fn release(&self, spawn: &Spawn) {
         self.around.networks.leave(&spawn.task);
         self.around.free(&spawn.task);
@@ -476,12 +471,11 @@ impl Workshop {
         let identity = means.owner(own)?;
         self.provide_named(spawn, identity.as_ref(), root.as_ref(), cancel)?;
         let with = (&means, root.as_ref(), cancel);
-        // Other processes of its user may run, or what its last one left behind: the sandbox is the agent's until all is
-        // in place.
+        // Other processes of the task's user may be running, so the agent owns the sandbox until it is complete.
         let failed = |error| format!("cannot create the sandbox: {error}");
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
         let lacks_files = super::overrides::select_sandbox(spawn, &sandbox).map_err(failed)?;
-        // Also a first start may have been prepared before, for a keeper that never heard of it.
+        // Even a first start may have been prepared before, for a keeper that never got the request.
         sandbox::take_back(&sandbox).map_err(failed)?;
         let is_first = durability::recover(spawn, &sandbox).map_err(failed)? == Start::First;
         let is_first = lacks_files.unwrap_or(is_first);
@@ -502,7 +496,7 @@ impl Workshop {
         Ok(request)
     }
 
-    /// Puts into a task's sandbox what it finds there, and makes what else it has for itself.
+    /// Populates the sandbox, sets up volumes and networks, and builds the keeper request.
     fn furnish(
         &self,
         spawn: &Spawn,
@@ -523,7 +517,7 @@ impl Workshop {
         shared.extend(self.sandboxes.linked(&assignment.spec));
         let link = |sandbox: &Path| {
             if assignment.spec.image().is_some() {
-                // They are mounted: no link of the machine leads anywhere in an image.
+                // Volumes are mounted into an image, where links to the host would dangle.
                 return Ok(());
             }
             let (resources, owner) = (&assignment.spec.resources, identity.as_ref());
@@ -536,10 +530,10 @@ impl Workshop {
             let sandbox = self.sandboxes.path(agent, task, container);
             fetch::empty(&sandbox).map_err(failed)?;
             make()?;
-            // First: a volume is not linked where something stands.
+            // Link before fetching, because an existing entry prevents the link.
             link(&sandbox)?;
             if let Err(why) = self.fetch(spawn, &sandbox, identity.as_ref(), cancel) {
-                // What has come of it may be much, and no process will use it.
+                // Partial downloads can be large, and no process will use them.
                 fetch::empty(&sandbox).map_err(failed)?;
                 make()?;
                 return Err(why);
@@ -581,7 +575,7 @@ impl Workshop {
         Ok(volumes)
     }
 
-    /// Brings what a task's URIs name into its sandbox.
+    /// Fetches a task's URIs into its sandbox.
     pub(super) fn fetch(
         &self,
         spawn: &Spawn,
@@ -617,7 +611,7 @@ impl Workshop {
         fetch::fetch(spec.uris(), sandbox, order, cancel.clone())
     }
 
-    /// The networks of its own that a task asks for.
+    /// Attaches a task to its container networks.
     fn network(&self, assignment: &Assignment) -> Result<Option<Place>, String> {
         let is_executor = assignment.key.task.is_executor();
         let agent = self.around.http.ip();
@@ -634,7 +628,7 @@ impl Workshop {
         self.around.networks.attach(assignment)
     }
 
-    /// What the keeper is to be asked for.
+    /// Builds the keeper request for a task that the Docker daemon does not run.
     fn request(
         &self,
         spawn: &Spawn,
@@ -823,7 +817,7 @@ mod tests {
             let data = tempfile::tempdir().unwrap();
             let workshop = workshop(data.path());
             assert_eq!(workshop.takes_nothing(&spawn), is_early, "{spawn:?}");
-            // It is killed before its launch is written.
+            // The task is killed before its launch is durable.
             let (_, word) = oneshot::channel();
             let (turns, cancel) = (Turns::new(1, 1), Cancel::default());
             workshop.await_start(spawn, word, &turns, &cancel).await;

@@ -1,5 +1,7 @@
-//! How often the kernel had trouble to find memory for a task: groups of version 1 tell who listens, and only while it
-//! does. So the agent counts from when it finds a task, at its start or at the task's.
+//! Counts the memory pressure events of tasks under cgroups v1.
+//!
+//! The kernel notifies only registered listeners, so a count begins at the start of the task or of the agent,
+//! whichever is later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -16,28 +18,27 @@ use super::storage::Running;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
-/// From where it takes some work to where tasks are about to be ended. Source: the kernel's `memory.pressure_level`.
+/// From ordinary reclaim to an imminent OOM kill. Source: the kernel's `memory.pressure_level`.
 const LEVELS: [&str; 3] = ["low", "medium", "critical"];
 
-/// What is heard of the tasks that run.
+/// The pressure counters of running tasks.
 #[derive(Debug)]
 pub struct Pressures {
-    /// Where the groups are, if this machine has such.
+    /// The v1 memory hierarchy, if it is mounted.
     memory: Option<Hierarchy>,
-    /// At most [`limits::PRESSURES`]; nothing of a task without a group.
+    /// At most [`limits::PRESSURES`]. A task without a cgroup has no levels.
     tasks: BTreeMap<TaskKey, Vec<Level>>,
 }
 
 #[derive(Debug)]
 struct Level {
-    /// The kernel adds one each time.
+    /// An eventfd that the kernel increments.
     counter: OwnedFd,
-    /// What was read from there so far.
+    /// The sum of the values read so far.
     count: u64,
 }
 
 impl Pressures {
-    /// Of this machine.
     pub fn new() -> Pressures {
         let mut mounted = cgroups::mounted().into_iter();
         Pressures {
@@ -46,21 +47,20 @@ impl Pressures {
         }
     }
 
-    /// Whether it listens for some task.
     pub fn is_listening(&self) -> bool {
         !self.tasks.is_empty()
     }
 
-    /// Listens for these tasks, and for no others any more.
+    /// Registers listeners for these tasks, and drops all others.
     pub fn look(&mut self, running: &[Running]) {
         let Some(memory) = &self.memory else {
             return;
         };
-        // One that is started again has other groups.
+        // A restarted task gets new cgroups.
         let run = running.iter().filter(|one| one.pid.is_some());
         let run: BTreeSet<&TaskKey> = run.map(|one| &one.task.key).collect();
         self.tasks.retain(|task, _| run.contains(task));
-        // Most of the descriptors are for who calls.
+        // Leave most descriptors for connections.
         let most = limits::PRESSURES.min(descriptors::limit() / (4 * LEVELS.len()));
         for Running { task, pid, .. } in running {
             let Some(pid) = pid.filter(|_| self.tasks.len() < most) else {
@@ -78,7 +78,7 @@ impl Pressures {
         }
     }
 
-    /// How often it was so for a task, by level; none if nobody tells.
+    /// A task's event count for each level. `None` if it is not monitored.
     pub fn of(&mut self, task: &TaskKey) -> Option<[u64; 3]> {
         let levels = self.tasks.get_mut(task)?;
         let counts: Vec<u64> = levels.iter_mut().map(Level::read).collect();
@@ -89,7 +89,7 @@ impl Pressures {
 impl Level {
     fn read(&mut self) -> u64 {
         let mut bytes = [0; 8];
-        // It has nothing to read if nothing has happened since.
+        // The read fails if no event has occurred since the last one.
         if let Ok(8) = rustix::io::read(&self.counter, &mut bytes) {
             self.count += u64::from_ne_bytes(bytes);
         }
@@ -139,7 +139,7 @@ mod tests {
         assert_eq!(pressures.of(&key), Some([0, 6, 0]));
         pressures.look(&[]);
         assert!(!pressures.is_listening() && pressures.of(&key).is_none());
-        // One without a group of its own is asked once, and says nothing.
+        // A task without its own cgroup is examined once, and has no counters.
         let own = Running {
             task: Arc::new(sample::assignment(None, &[])),
             container: ContainerId(1),

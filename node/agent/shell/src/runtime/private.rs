@@ -1,5 +1,5 @@
-//! What a task sees of the machine if it has namespaces of its own: temporary files, shared memory and processes
-//! that are nobody else's, and of its agent's folder what it may use.
+//! The private mounts of a task with namespaces but no image: its own `/tmp`, `/dev/shm` and `/proc`, and only its
+//! own part of the agent's directory.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -13,33 +13,32 @@ use shoal_keeper::protocol::{Fixture, Mount};
 
 use super::mounts;
 
-/// The folder of a sandbox in which its task's own things are: they count as the task's and go with it.
+/// The sandbox directory that backs these mounts, so that they count against the task's quota and are removed with
+/// it.
 pub const FOLDER: &str = shoal_images::fetch::PRIVATE_DIRECTORY;
-/// What the task sees as others than the machine has, and their names in that folder.
+/// The host's temporary directories, and the names of their private replacements.
 const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
-/// What a task sees of its agent's folder.
+/// The parts of the agent's directory that a task can see.
 #[derive(Debug)]
 pub struct View<'a> {
-    /// The agent's folder.
     pub data: &'a Path,
-    /// The task's own in it.
     pub sandbox: &'a Path,
-    /// What else it may use, there and elsewhere.
+    /// The task's volumes, inside or outside `data`.
     pub volumes: Vec<PathBuf>,
 }
 
 impl View<'_> {
-    /// Makes the folders that this takes, and says what to mount.
+    /// Creates the backing directories, and returns the mounts.
     ///
     /// # Errors
-    /// The disk's, or something else stands in the folders' place.
+    /// An I/O error, or another entry is in the way.
     pub fn mounts(&self) -> io::Result<Vec<Mount>> {
         let own = self.sandbox.join(FOLDER);
         folder(&own, 0o755)?;
         let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
         let bind = MountFlags::BIND | MountFlags::REC;
-        // What the machine takes away goes here, too; nothing that is mounted here is seen there.
+        // The host's unmounts propagate to the task, and nothing propagates back.
         let mut mounts = vec![mount("none", "/", "", propagation.bits(), "")];
         let (mut inside, mut covers) = (None, Vec::new());
         for (machines, name) in temporary() {
@@ -48,7 +47,7 @@ impl View<'_> {
             // The keeper follows no link.
             let machines = fs::canonicalize(machines)?;
             covers.push(mount(text(&tmp)?, text(&machines)?, "", bind.bits(), ""));
-            // An agent's folder below the machine's own is to be found there still.
+            // An agent's directory below a temporary directory must stay reachable.
             if let Ok(rest) = self.data.strip_prefix(machines) {
                 inside = Some(Path::new(name).join(rest));
             }
@@ -82,10 +81,10 @@ impl View<'_> {
         Ok(mounts)
     }
 
-    /// Whether all that is to be mounted afterwards is still there then.
+    /// Checks that the private mounts hide no source of a later bind mount.
     ///
     /// # Errors
-    /// For people: what is not.
+    /// Names the hidden source.
     pub fn check(&self, fixtures: &[Fixture]) -> Result<(), String> {
         let sources = fixtures.iter().filter_map(|fixture| match fixture {
             Fixture::Bind { source, .. } => Some(Path::new(source)),
@@ -106,7 +105,7 @@ impl View<'_> {
         Ok(())
     }
 
-    /// What is seen of the agent's folder.
+    /// The visible directories below `data`.
     fn shown(&self) -> impl Iterator<Item = &Path> {
         let volumes = self.volumes.iter().map(PathBuf::as_path);
         let volumes = volumes.filter(|volume| volume.starts_with(self.data));
@@ -114,14 +113,14 @@ impl View<'_> {
     }
 }
 
-/// Those of [`TEMPORARY`] that the machine has. The second may be a link to the first.
+/// The entries of [`TEMPORARY`] that exist. `/var/tmp` may be a link to `/tmp`.
 fn temporary() -> impl Iterator<Item = (&'static str, &'static str)> {
     let is_folder = |path: &str| fs::symlink_metadata(path).is_ok_and(|found| found.is_dir());
     let [tmp, lasting] = TEMPORARY;
     std::iter::once(tmp).chain(is_folder(lasting.0).then_some(lasting))
 }
 
-/// Makes a folder, or finds it made.
+/// Creates a directory unless it exists, and sets its mode. Rejects a link.
 pub(super) fn folder(path: &Path, mode: u32) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}

@@ -1,7 +1,6 @@
-//! Probes: one look at a running task, within its time.
+//! Runs one command, HTTP or TCP probe within its timeout.
 //!
-//! What deliberately does not live here: when a task is looked at and what a result means; those are the
-//! agent machine's to decide.
+//! The state machine schedules probes and interprets their results.
 
 use std::fmt::Display;
 use std::fs;
@@ -46,7 +45,7 @@ use crate::limits;
 /// The exit codes of common shells that cannot fork or load a program.
 const FORK_FAILURES: [i32; 5] = [2, 126, 127, 128, 254];
 
-/// A task, as far as its probes need it.
+/// The task under a probe.
 #[derive(Clone, Copy, Debug)]
 pub struct Subject<'a> {
     pub assignment: &'a Assignment,
@@ -56,7 +55,7 @@ pub struct Subject<'a> {
     pub identity: Option<&'a Identity>,
     /// Its first process, if that is known.
     pub pid: Option<u32>,
-    /// How a command gets to it, and the server that forks it; none if it can run beside it.
+    /// The fork server and the exec request. `None` if the agent spawns the command directly.
     pub way: Option<(&'a ForkServer, &'a Entry)>,
     /// Receives what a command prints, or the body of an error response.
     pub output: &'a CheckOutput,
@@ -238,7 +237,6 @@ async fn ask_server(
     Ok((found, fallback))
 }
 
-/// How a listener is spoken to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Scheme {
     Http,
@@ -246,7 +244,7 @@ enum Scheme {
 }
 
 impl Scheme {
-    /// As it stands in a URL, with the port that is meant where none stands there.
+    /// The URL scheme and its default port.
     fn parts(self) -> (&'static str, u16) {
         match self {
             Scheme::Http => ("http", 80),
@@ -255,8 +253,7 @@ impl Scheme {
     }
 }
 
-/// Asks and follows where the answer points to, as long as that is the same listener; an answer that
-/// points elsewhere counts by its own status.
+/// Sends a GET, and follows redirects to the same listener. Any other redirect counts by its own status.
 async fn get(
     first: Connection,
     path: &str,
@@ -361,7 +358,7 @@ async fn send(
         .map_err(|error| bad(ended.err().unwrap_or(error)))
 }
 
-/// Runs a command where the task is.
+/// Runs a command in the task's namespaces.
 async fn run_inside(
     control: UnixStream,
     entry: &Entry,
@@ -420,8 +417,8 @@ async fn try_fork() -> io::Result<()> {
     }
 }
 
-/// Runs a command beside the task: in its sandbox, held as it is, with its environment and under its
-/// user, though without that user's further groups.
+/// Runs a command as a child of the agent, with the task's sandbox, cgroups, environment and user, but without
+/// supplementary groups.
 async fn run(
     subject: Subject<'_>,
     what: &Command,
@@ -455,7 +452,7 @@ async fn run(
         shoal_host::descriptors::restore(id);
     }
     hold.begin(&mut child).await.map_err(not_run)?;
-    // What it left behind ends with it, before it is reaped and its number may be another's.
+    // Kill the process group before reaping its leader, after which the id could be reused.
     if let Some(leader) = group.leader() {
         exited(leader).await;
     }
@@ -577,7 +574,7 @@ mod tests {
         }
     }
 
-    /// A server that nobody would trust: its certificate ran out long ago, is for another name, and signed by nobody.
+    /// A server whose certificate is expired, untrusted and for another name.
     fn shady() -> TlsAcceptor {
         let pem = include_bytes!("probe_test.pem");
         let certificate = CertificateDer::from_pem_slice(pem).unwrap();
@@ -606,7 +603,7 @@ mod tests {
                     Scheme::Https => {
                         let mut stream = shady().accept(stream).await.unwrap();
                         answer(&mut stream, to, &head).await;
-                        // Who has the answer may be gone.
+                        // The client may have disconnected.
                         let _gone = stream.shutdown().await;
                     }
                 }
@@ -672,7 +669,7 @@ mod tests {
         let path = Arc::from("/a");
         let (status, why) = found(Probe::Https { to, path }, LONG).await;
         assert_eq!(status, Found::Http(Some(204)), "{why}");
-        // What points away from TLS is not followed, and who speaks none is told so.
+        // A redirect to plain HTTP is not followed, and a plain server causes a handshake error.
         let heads = vec!["/a 302 There\r\nlocation: http://ME/b".to_owned()];
         let to = serve(heads, Scheme::Https).await;
         let path = Arc::from("/a");

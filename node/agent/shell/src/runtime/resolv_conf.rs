@@ -21,7 +21,7 @@ pub fn stamped(text: &str) -> String {
 /// Writes a configuration in place, because the file is mounted. It keeps the edits of a task that `can_edit` it.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O error.
 pub fn update(file: &File, text: &str, can_edit: bool) -> io::Result<()> {
     let mut bytes = Vec::new();
     file.take(RESOLV_CONF_BYTES).read_to_end(&mut bytes)?;

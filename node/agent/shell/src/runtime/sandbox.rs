@@ -1,8 +1,8 @@
-//! Where tasks live on disk, in the layout that Mesos' tools know:
-//! `slaves/AGENT/frameworks/FRAMEWORK/executors/TASK/runs/CONTAINER`, with a link `runs/latest`.
+//! The sandbox directories, in Mesos' layout: `slaves/AGENT/frameworks/FRAMEWORK/executors/TASK/runs/CONTAINER`,
+//! with a link `runs/latest`.
 //!
-//! The container's id follows from the launch, so that the files of a task are found long after the agent has
-//! forgotten it.
+//! The container id is derived from the launch, so a task's files can be found after the agent has forgotten the
+//! task.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, OpenOptions};
@@ -26,24 +26,23 @@ use super::files::read_at;
 use super::{logs, privacy, private};
 use crate::settings::isolation::SandboxAccess;
 
-/// The folder of an executor that is yet to come, beside `slaves`.
+/// A pre-created executor directory, beside `slaves`.
 const SPARE: &str = "spare";
-/// Its sandbox, within it.
+/// The sandbox within [`SPARE`].
 const NEXT: &str = "runs/next";
 
 /// All sandboxes of an agent.
 #[derive(Clone, Debug)]
 pub struct Sandboxes {
     pub(super) root: PathBuf,
-    /// Held while folders are made one in the other, and while empty ones are removed.
+    /// Serializes the creation of nested directories with the removal of empty ones.
     pub(super) folders: Arc<Mutex<()>>,
-    /// Whether [`SPARE`] is there.
+    /// Whether [`SPARE`] exists.
     has_spare: Arc<AtomicBool>,
     pub(super) access: SandboxAccess,
 }
 
 impl Sandboxes {
-    /// Those under this folder.
     pub fn new(root: &Path) -> Sandboxes {
         Sandboxes {
             root: root.to_owned(),
@@ -69,16 +68,16 @@ impl Sandboxes {
             .join(component(task.task.executor().as_str()))
     }
 
-    /// Where a task's sandbox is, if it was made.
+    /// The path of a sandbox, which need not exist.
     pub fn path(&self, agent: AgentId, task: &TaskKey, container: ContainerId) -> PathBuf {
         let executor = self.executor(&agent.to_string(), task);
         executor.join("runs").join(container.to_string())
     }
 
-    /// Makes a task's sandbox, or finds it made, and points the link to it.
+    /// Creates a sandbox unless it exists, and points `runs/latest` to it.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub fn make(
         &self,
         agent: AgentId,
@@ -113,19 +112,19 @@ impl Sandboxes {
         self.make(agent, task, container)
     }
 
-    /// Makes the next sandbox, for a task that then only has to give its folders their names.
+    /// Pre-creates a sandbox, which the next launch only has to rename.
     pub fn make_spare(&self) {
         let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
         if !self.has_spare.load(Ordering::Relaxed) {
             let spare = self.root.join(SPARE);
-            // Without them that task makes its own, and says why if it cannot.
+            // After a failure, the next launch creates its own sandbox and reports any error.
             let sandbox = spare.join(NEXT);
             let made = make_folders(&spare, &sandbox).map(|()| make_output(&sandbox));
             self.has_spare.store(made.is_ok(), Ordering::Relaxed);
         }
     }
 
-    /// Fails for an executor that has a folder, and for the first one of its framework.
+    /// Fails for an executor that has a directory, and for the first one of its framework.
     fn take_spare(&self, executor: &Path, sandbox: &Path) -> io::Result<()> {
         let spare = self.root.join(SPARE);
         // Sandboxes are swept by their age.
@@ -134,7 +133,7 @@ impl Sandboxes {
         fs::rename(executor.join(NEXT), sandbox)
     }
 
-    /// Reads a piece of `stdout` or `stderr`.
+    /// Reads a chunk of `stdout` or `stderr`.
     ///
     /// # Errors
     /// [`FileError`].
@@ -152,7 +151,7 @@ impl Sandboxes {
             io::ErrorKind::NotFound => FileError::NoSuchFile(Arc::clone(&read.file)),
             _ => FileError::Unreadable(Arc::from(error.to_string())),
         };
-        // The task owns the folder: what stands there may be a link or a FIFO by now.
+        // The task owns the directory, and may have replaced the file with a link or a FIFO.
         let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
         let flags = i32::try_from(flags.bits()).expect("flags fit");
         let file = OpenOptions::new()
@@ -160,7 +159,7 @@ impl Sandboxes {
             .custom_flags(flags)
             .open(&path);
         let file = match file {
-            // Who follows the log of a task that never ran would wait for ever.
+            // Otherwise a client would follow the log of a task that never ran indefinitely.
             Err(error) if complete && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(FilePiece {
                     bytes: Bytes::new(),
@@ -176,7 +175,7 @@ impl Sandboxes {
         if !metadata.is_file() || privacy::is_foreign_link(&metadata, owner) {
             return Err(FileError::Unreadable(Arc::from("not a regular file")));
         }
-        // What was cut off for its length is not there any more.
+        // Skip the part that the size limit has removed.
         let offset = logs::begins(&file, read.offset);
         let left = metadata.len().saturating_sub(offset);
         let length = usize::try_from(left.min(u64::from(read.length))).expect("a piece is small");
@@ -191,7 +190,7 @@ impl Sandboxes {
         })
     }
 
-    /// A task's sandbox, by its launch; also of an earlier id of this agent.
+    /// Finds a task's sandbox, also under an earlier id of this agent.
     fn find(&self, agent: Option<AgentId>, task: &TaskKey) -> Option<PathBuf> {
         let of = |agent: AgentId| {
             let sandbox = self.path(agent, task, ContainerId::of(agent, task.launch));
@@ -206,8 +205,8 @@ impl Sandboxes {
             .find_map(of)
     }
 
-    /// Removes the sandboxes of tasks that are not among `known` and did not change for `age`.
-    /// What cannot be removed stays for the next time; gives back how many are gone.
+    /// Removes the sandboxes that are not `known` and have been unchanged for `age`, and returns their count. The
+    /// next sweep retries failures.
     pub fn sweep(&self, known: &BTreeSet<ContainerId>, age: Duration) -> usize {
         let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
         let old = SystemTime::now().checked_sub(age);
@@ -222,7 +221,7 @@ impl Sandboxes {
                     }
                     removed += gone;
                     remove_dangling_links(&executor);
-                    // Each only if nothing is left in it, and nothing is about to be made in it.
+                    // Only empty directories are removed, and the lock excludes a concurrent launch.
                     let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
                     for empty in ["runs", ""] {
                         let _kept = fs::remove_dir(executor.join(empty));
@@ -240,30 +239,29 @@ impl Sandboxes {
 fn make_folders(executor: &Path, sandbox: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o755);
-    // From the outside in: as a rule the first is new, and the others could not be made before it.
+    // Parents first: they are usually missing, so starting with the sandbox would waste system calls.
     builder.create(executor)?;
     builder.create(executor.join("runs"))?;
     builder.mode(0o700).create(sandbox)
 }
 
-/// Makes the files for a task's output, so that the keeper only has to open them: it starts one process after the other,
-/// and all wait for what it does. Where something stands already nothing is done.
+/// Creates `stdout` and `stderr` unless they exist. That saves time in the keeper, which starts processes serially.
 pub(super) fn make_output(sandbox: &Path) {
     for name in ["stdout", "stderr"] {
         let (kind, mode) = (FileType::RegularFile, Mode::from_raw_mode(0o644));
-        // The keeper tries again, and says why it cannot.
+        // The keeper retries, and reports the error.
         let _later = mknodat(CWD, sandbox.join(name), kind, mode, 0);
     }
 }
 
-/// Makes a sandbox the agent's, and fit for a further process of its task. The last one owned it, and may have put
-/// anything in the place of what the agent and its keeper write to.
+/// Returns a sandbox to the agent before a restart. The previous process owned it, and may have replaced the files
+/// that the agent and the keeper write.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O error.
 pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
     match chown(sandbox, Some(rustix::process::geteuid().as_raw()), None) {
-        // The machine may have lost its power before that was on disk.
+        // A power cut may have lost the sandbox.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         owned => owned?,
     }
@@ -281,9 +279,8 @@ pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether no sandbox can be made below an agent's folder, for want of rights. The kernel is asked first, as a
-/// try would keep an idle disk busy; its no is about the user only, who may be allowed more, so that then a
-/// try has the last word.
+/// Whether permissions prevent the creation of sandboxes. It calls access(2) first, because a trial write would wake
+/// an idle disk. A denial ignores capabilities, so a trial confirms it.
 pub(super) fn is_closed(root: &Path) -> bool {
     let closed = |folder: &Path| {
         let asked = rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK);
@@ -333,7 +330,7 @@ fn remove_dangling_links(executor: &Path) {
     }
 }
 
-/// The folders in a folder, links apart.
+/// The subdirectories, excluding links.
 fn folders(path: &Path) -> Vec<PathBuf> {
     fs::read_dir(path)
         .into_iter()
@@ -345,7 +342,7 @@ fn folders(path: &Path) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Makes a link point somewhere, atomically; nearly always there is none before.
+/// Creates or atomically replaces a symbolic link. Creation is the common case.
 fn point(link: &Path, target: &str) -> io::Result<()> {
     match symlink(target, link) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -366,8 +363,8 @@ fn point(link: &Path, target: &str) -> io::Result<()> {
     fs::rename(&next, link)
 }
 
-/// An id as the name of one folder. The rules of ids see to that: no slash, no control characters,
-/// not `.` or `..`, and no longer than a name may be.
+/// Asserts that an id is a single path component. Id validation excludes slashes, control characters, `.`, `..` and
+/// overlong names.
 pub(super) fn component(id: &str) -> &str {
     let safe = !id.is_empty() && id != "." && id != ".." && !id.contains(['/', '\0']);
     assert!(safe, "an id is not a valid directory name: {id:?}");
@@ -414,7 +411,7 @@ mod tests {
         let slaves = dir.path().join("slaves");
         fs::create_dir(&slaves).unwrap();
         fs::set_permissions(&slaves, fs::Permissions::from_mode(0o555)).unwrap();
-        // Root may write there all the same.
+        // Root ignores the mode.
         let root = rustix::process::geteuid().is_root();
         assert_eq!(is_closed(dir.path()), !root);
         assert_eq!(fs::read_dir(&slaves).unwrap().count(), 0);
@@ -595,7 +592,7 @@ mod tests {
         let keep = BTreeSet::from([ContainerId(1)]);
         assert_eq!(sandboxes.sweep(&keep, Duration::from_secs(3600)), 0);
         assert!(gone.is_dir());
-        // Both were made in the past, by now.
+        // Both sandboxes are older than zero seconds.
         assert_eq!(sandboxes.sweep(&keep, Duration::ZERO), 1);
         assert!(known.is_dir() && !gone.exists());
         assert!(

@@ -1,4 +1,4 @@
-//! What tasks do without beside their control groups: capabilities, system calls, and most places to write to.
+//! The capabilities, the seccomp filter and the Landlock rules of a task.
 
 use std::fs;
 use std::path::Path;
@@ -13,9 +13,9 @@ use super::mounts::Mounts;
 use super::private::View;
 use crate::settings::isolation::Isolator;
 
-/// Where every program may write that may write at all.
+/// The directories that Landlock leaves writable for every task.
 const FOLDERS: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/dev/pts"];
-/// The same, of files.
+/// The files that it leaves writable.
 const FILES: [&str; 5] = [
     "/dev/null",
     "/dev/zero",
@@ -25,10 +25,10 @@ const FILES: [&str; 5] = [
 ];
 
 impl Isolation {
-    /// What a task does without that sees so much of the agent's folder, and these, by these means.
+    /// A task's restrictions other than cgroups and rlimits.
     ///
     /// # Errors
-    /// For people: the task asks for what this agent does not give.
+    /// The task requests something that the agent does not allow.
     pub fn seclusion(
         &self,
         spec: &TaskSpec,
@@ -71,10 +71,10 @@ impl Isolation {
         })
     }
 
-    /// The rights of root that a task's container is to have; what its daemon gives it without.
+    /// The capabilities of a Docker container. `None` keeps the daemon's default.
     ///
     /// # Errors
-    /// For people: the task asks for more than this agent allows.
+    /// The task asks for more than this agent allows.
     pub fn rights(&self, spec: &TaskSpec) -> Result<Option<CapabilitySet>, String> {
         let found = capabilities(self.grants, spec.capabilities())?;
         Ok(found.map(|found| CapabilitySet(found.effective.unwrap_or(found.bounding))))
@@ -92,7 +92,7 @@ fn known_to_kernel(set: CapabilitySet, last: u32) -> Result<(), String> {
     }
 }
 
-/// What a task gets that asks for some, by the agent's rules. Source: Mesos' isolator `linux/capabilities`.
+/// Combines the requested capabilities with the agent's. Source: Mesos' isolator `linux/capabilities`.
 fn capabilities(
     granted: Capabilities,
     asked: Capabilities,
@@ -146,8 +146,8 @@ fn writes(view: &View<'_>) -> Vec<Place> {
     folders.chain(files.map(Place::File)).collect()
 }
 
-/// The same for what runs beside a task, whose first process has this status: that may have been started by an agent
-/// that was told something else.
+/// Adds the restrictions in a running task's `/proc/PID/status`, because the agent's configuration may have changed
+/// since its launch.
 pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
     let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
     if seclusion.filter.is_empty() && has_own_filter(status, &own) {

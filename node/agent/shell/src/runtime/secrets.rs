@@ -29,20 +29,20 @@ use super::prepare::Surroundings;
 use super::volumes::inside;
 use super::{command, image, templates};
 
-/// To read a file, in the bits of its mode for everybody.
+/// The read bit for other users.
 const READ: u32 = 0o4;
-/// The same, to get to what is in a folder.
+/// The search bit for other users.
 const SEARCH: u32 = 0o1;
 
-/// A task with its secrets among its mounts, and those that are variables.
+/// A task whose mounts include its secret files, and its secret variables.
 pub type Revealed<'a> = (Cow<'a, TaskSpec>, Vec<(String, String)>);
 
 impl Surroundings {
-    /// Looks up the secrets of a task that runs as this user, or as the agent's own, and renders its templates. It may
-    /// wait for a master.
+    /// Loads a task's secrets and renders its templates. Without an `owner`, the task runs as the agent's user. It
+    /// may wait for a master.
     ///
     /// # Errors
-    /// For people: which of them it cannot have, and why.
+    /// Names the secret or the template that failed, and the cause.
     pub fn reveal<'a>(
         &self,
         task: &'a Assignment,
@@ -228,7 +228,7 @@ impl Isolation {
         }
     }
 
-    /// One that has `room` bytes at most.
+    /// Reads a secret of at most `room` bytes from `secrets_dir`.
     fn secret(&self, name: &str, owner: Option<&Identity>, room: usize) -> Result<Vec<u8>, String> {
         let folder = self.secrets.as_ref();
         let folder = folder.ok_or(
@@ -265,7 +265,7 @@ impl Isolation {
     }
 }
 
-/// Opens a file and says where it is, whatever links lead there. A pipe has nobody wait for its other end.
+/// Opens a file without blocking on a FIFO, and returns it with its resolved path.
 fn open(path: &Path) -> io::Result<(File, PathBuf)> {
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::openat(CWD, path, flags, Mode::empty())?);
@@ -273,7 +273,7 @@ fn open(path: &Path) -> io::Result<(File, PathBuf)> {
     Ok((file, path))
 }
 
-/// As the kernel would say it of the file or the folder alone.
+/// Checks the mode bits of one inode, as the kernel would.
 fn may(user: &Identity, right: u32, file: &Metadata) -> bool {
     let is_member = user.gid == file.gid() || user.groups.contains(&file.gid());
     let bit = match (user.uid == file.uid(), is_member) {

@@ -1,9 +1,7 @@
-//! What an agent does for the room on its disk: cuts what tasks write to their standard output and error, sends it on,
-//! ends who takes more than its share or listens where it may not, and removes sandboxes that nobody looks at any more,
-//! and images that no task wants.
+//! Schedules the agent's periodic work: log truncation and forwarding, the enforcement of disk quotas and ports, and
+//! the garbage collection of sandboxes and images.
 //!
-//! What lives here: when that is done, and by which rule. How it is done is told by `logs`, `forward`, `weigh`,
-//! `ports` and `sandbox`.
+//! The mechanisms are in `output`, `sandbox` and `isolators::ports`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -33,20 +31,20 @@ use crate::limits;
 use crate::settings::isolation::Isolator;
 use crate::settings::storage::MachineLog;
 
-/// The rules.
+/// The agent's disk policy.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Storage {
-    /// Bytes that are kept of each file that a task writes its output to; all without it.
+    /// The size limit of each task log. `None` is unlimited.
     pub log_bytes: Option<u64>,
-    /// Where what they write is sent on to.
+    /// The destination for forwarded task logs.
     pub machine_log: Option<MachineLog>,
-    /// Whether a task fails that takes more of the disk than its resource `disk` says.
+    /// Whether a task fails when it exceeds its `disk` resource.
     pub enforces_quota: bool,
-    /// How long a sandbox is kept after its last change, on a disk with nothing else on it.
+    /// The maximum age of a sandbox on an empty disk. Source: Mesos, `gc_delay`.
     pub kept: Duration,
-    /// How much of the disk is to stay free, in thousandths.
+    /// The share of the disk to keep free, in thousandths.
     pub headroom: u16,
-    /// Bytes of fetched files that are kept for later tasks.
+    /// The size of the fetcher cache.
     pub fetched_bytes: u64,
     /// How long the volumes of removed services stay in the trash.
     pub trash_retention: Duration,
@@ -67,27 +65,25 @@ impl Default for Storage {
 }
 
 impl Storage {
-    /// How old a sandbox may be while so many thousandths of the disk are in use. Source: Mesos.
+    /// The maximum age of a sandbox when `used` thousandths of the disk are full. Source: Mesos.
     fn age(&self, used: u16) -> Duration {
         let left = 1000_u32.saturating_sub(u32::from(self.headroom) + u32::from(used));
         self.kept * left / 1000
     }
 }
 
-/// A task that runs.
+/// A snapshot of a task, for work outside the event loop.
 #[derive(Clone, Debug)]
 pub struct Running {
-    /// Which, and what it may have.
     pub task: Arc<Assignment>,
-    /// Its sandbox.
     pub container: ContainerId,
-    /// What it may have with all that it does for other tasks, if it does.
+    /// For an executor, its resources including those of its tasks.
     pub holds: Option<Resources>,
     /// Its first process, if that is known.
     pub pid: Option<u32>,
 }
 
-/// Does it, each thing on a thread of its own and one at a time.
+/// Runs each kind of periodic work on a blocking thread, at most one round at a time.
 #[derive(Clone, Debug)]
 pub struct Caretaker {
     rules: Storage,
@@ -98,20 +94,19 @@ pub struct Caretaker {
     logs: Arc<Mutex<Logs>>,
     log_handles: Arc<LogHandles>,
     names: Arc<tokio::sync::Mutex<NameWatch>>,
-    /// Sends on what tasks write, if it is to.
+    /// Set with `task_log_forward`.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
     observer: Option<Arc<dyn OutputObserver>>,
-    /// Tasks that have ended since the last look; at most [`limits::LAST_WORDS`].
+    /// Tasks that have ended since the last round. At most [`limits::LAST_WORDS`].
     ended: Arc<Mutex<Vec<(Running, Handles)>>>,
-    /// Hears when tasks lack memory.
     pressures: Arc<Mutex<Pressures>>,
-    /// Whether it still does, and should stop once no task runs.
+    /// Whether pressure listeners remain, which need one more round after the last task exits.
     listens: Arc<AtomicBool>,
-    /// Looks for ports that tasks take, if it is to.
+    /// Set with the isolator `network/ports`.
     ports: Option<Arc<Mutex<Watch>>>,
-    /// When it is looked next for tasks that take more than they have.
+    /// The earliest time of the next scan of quotas and ports.
     examines: Arc<Mutex<Instant>>,
-    /// When old sandboxes were removed last, and from which age on.
+    /// The time of the last sandbox collection, and the maximum age that it used.
     swept: Arc<Mutex<Option<(Instant, Duration)>>>,
     /// Whether the sandboxes of the tasks that ran when the agent started were synced.
     adopted: Arc<AtomicBool>,
@@ -120,7 +115,7 @@ pub struct Caretaker {
 }
 
 impl Caretaker {
-    /// One that tells the agent machine who has to go.
+    /// Violations are reported to the state machine through the launcher's event queue.
     pub fn new(rules: Storage, info: &AgentInfo, workshop: &Workshop) -> Caretaker {
         workshop.sandboxes.record_volumes(&info.resources);
         let isolators = workshop.around.isolation.isolators();
@@ -154,7 +149,6 @@ impl Caretaker {
         }
     }
 
-    /// The trash of volumes.
     pub fn trash(&self) -> VolumeTrash {
         self.trash.clone()
     }
@@ -164,17 +158,15 @@ impl Caretaker {
         (self.rules.trash_retention).clamp(limits::DISK_WATCH_LEAST, limits::DISK_WATCH)
     }
 
-    /// What is known of the output of tasks.
     pub fn logs(&self) -> Arc<Mutex<Logs>> {
         Arc::clone(&self.logs)
     }
 
-    /// What is known of tasks that lack memory.
     pub fn pressures(&self) -> Arc<Mutex<Pressures>> {
         Arc::clone(&self.pressures)
     }
 
-    /// Whether it has something to look after also while no task runs.
+    /// Whether a round is needed even without running tasks.
     pub fn has_more(&self) -> bool {
         self.forwarder.is_some()
             || self.observer.is_some()
@@ -209,7 +201,7 @@ impl Caretaker {
             .store(pressures.is_listening(), Ordering::Relaxed);
     }
 
-    /// A task ends; what it wrote last is cut and sent on at the next look.
+    /// Queues an exited task, so that the next round truncates and forwards its last output.
     pub fn leave(&self, task: Running) {
         let handles = self.log_handles.close(task.container);
         let mut ended = self.ended();
@@ -244,7 +236,7 @@ impl Caretaker {
         }
     }
 
-    /// Looks at what the tasks that run have written, unless it still does.
+    /// Starts a round over the running tasks, unless one is in progress.
     pub fn look(&self, running: Vec<Running>) {
         let Ok(turn) = Arc::clone(&self.looking).try_acquire_owned() else {
             // A slow disk must not delay name resolution, and this thread must not read files.
@@ -254,7 +246,7 @@ impl Caretaker {
         let own = self.clone();
         tokio::task::spawn_blocking(move || {
             own.follow_names(&running, NameWatch::is_current);
-            // Whoever says that a task ends does not wait for this look.
+            // Release the lock at once, because the event loop takes it.
             let ended = std::mem::take(&mut *own.ended());
             let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
             let cut = |(one, handles): (Running, Handles)| {
@@ -277,7 +269,7 @@ impl Caretaker {
         });
     }
 
-    /// Looks for tasks that take more than they have, if the last time is long enough ago for what it took.
+    /// Enforces ports and disk quotas. The pause between scans is proportional to their duration.
     fn examine(&self, running: &[Running]) {
         let mut next = self.examines.lock().unwrap_or_else(PoisonError::into_inner);
         let started = Instant::now();
@@ -303,7 +295,7 @@ impl Caretaker {
         let _stopped = self.events.blocking_send(input);
     }
 
-    /// Weighs what the tasks have on the disk.
+    /// Reports the tasks that exceed a disk quota.
     fn weigh(&self, running: &[Running]) {
         let groups = running.iter().filter_map(|one| one.pid).collect();
         let nameless = weigh::nameless(&groups, &self.sandboxes.root);
@@ -320,7 +312,8 @@ impl Caretaker {
         }
     }
 
-    /// Removes old sandboxes of tasks that are not `known`, and old images that are not `kept`, unless it still does.
+    /// Collects old sandboxes that are not `known` and old images that are not `kept`, unless a sweep is in
+    /// progress.
     pub fn sweep(&self, known: BTreeSet<ContainerId>, kept: BTreeSet<String>) {
         // Not on another thread: `known` would miss the tasks that start meanwhile.
         self.log_handles.sweep(&known);
@@ -333,7 +326,7 @@ impl Caretaker {
             own.images.sweep(&known);
             own.images.collect_kept(age, Instant::now());
             let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
-            // The disk fills slowly as a rule, and each look at all sandboxes costs something.
+            // Disks usually fill slowly, and scanning all sandboxes is expensive.
             let soon = swept.is_some_and(|(at, before)| may_wait(at.elapsed(), before, age));
             if !soon {
                 *swept = Some((Instant::now(), age));
@@ -356,13 +349,13 @@ impl Caretaker {
     }
 }
 
-/// Whether a sweep may wait so long after the last one, by the age from which on sandboxes went then, and do now: none
-/// stays much longer than it should.
+/// Whether a collection can be skipped, `since` after the last one, without keeping a sandbox much beyond `age`. The
+/// last one used the maximum age `before`.
 fn may_wait(since: Duration, before: Duration, age: Duration) -> bool {
     since < limits::SWEEP.min(age / 20) && age >= before / 20 * 19
 }
 
-/// Source: Mesos' isolator of disks.
+/// Source: Mesos' isolator `disk/du`.
 fn excess(quota: Amount, used: u64) -> String {
     format!(
         "Disk usage ({}) exceeds quota ({})",
@@ -371,13 +364,13 @@ fn excess(quota: Amount, used: u64) -> String {
     )
 }
 
-/// How many thousandths of a folder's disk are in use; none if it does not say.
+/// The usage of a directory's file system in thousandths, or 0 if unknown.
 fn used(folder: &Path) -> u16 {
     let Ok(disk) = rustix::fs::statvfs(folder) else {
         return 0;
     };
     let taken = disk.f_blocks.saturating_sub(disk.f_bfree);
-    // What is kept for root is free for nobody here. Source: df(1).
+    // Blocks that are reserved for root do not count as free. Source: df(1).
     let all = taken + disk.f_bavail;
     let part = u128::from(taken) * 1000 / u128::from(all.max(1));
     u16::try_from(part).unwrap_or(1000)

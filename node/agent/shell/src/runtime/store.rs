@@ -1,4 +1,4 @@
-//! The thread that writes the checkpoint log: many records, one sync.
+//! The thread that writes the checkpoint log, with group commit, and monitors the free disk space.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -17,14 +17,14 @@ use super::log::{Log, LogError};
 use super::{reserve, sandbox};
 use crate::limits;
 
-/// What the thread tells.
+/// A report from the writer thread.
 #[derive(Debug)]
 pub enum StoreEvent {
     /// All records up to this one are on disk.
     Written(Ticket),
-    /// Sandboxes and records cannot be written, or can again.
+    /// The disk has become unwritable, or writable again.
     Room(Room),
-    /// The disk failed in a way that leaves open what is on it.
+    /// A write failed, and the log's contents are unknown.
     Failed(io::Error),
 }
 
@@ -34,13 +34,13 @@ enum Order {
     Rewrite { frames: Vec<u8>, last: Ticket },
 }
 
-/// The sending end. The thread ends when it is dropped, once all is written.
+/// The handle of the writer thread, which finishes its write and exits when this is dropped.
 #[derive(Debug)]
 pub struct Store {
     orders: SyncSender<Order>,
     busy: bool,
     length: u64,
-    /// What the log would have if it were written anew, when that was last known.
+    /// The log's length after its last compaction.
     shortest: u64,
 }
 
@@ -75,30 +75,30 @@ impl Store {
         Ok((store, records))
     }
 
-    /// Whether an order is being carried out: no other may be given before it is done.
+    /// Whether a write is in flight. There can be only one.
     pub fn is_busy(&self) -> bool {
         self.busy
     }
 
-    /// The order was carried out.
+    /// Acknowledges [`StoreEvent::Written`].
     pub fn done(&mut self) {
         self.busy = false;
     }
 
-    /// Has frames appended.
+    /// Starts appending the records up to `last`.
     pub fn append(&mut self, frames: Vec<u8>, last: Ticket) {
         self.length += frames.len() as u64;
         self.order(Order::Append { frames, last });
     }
 
-    /// Has the log replaced by frames that stand for all records up to this one.
+    /// Starts replacing the log with a snapshot that covers the records up to `last`.
     pub fn rewrite(&mut self, frames: Vec<u8>, last: Ticket) {
         self.length = frames.len() as u64;
         self.shortest = self.length;
         self.order(Order::Rewrite { frames, last });
     }
 
-    /// Whether the log is so long that it should be written anew.
+    /// Whether the log is due for compaction.
     pub fn is_long(&self) -> bool {
         self.length > limits::LOG_BYTES.max(4 * self.shortest)
     }
@@ -106,7 +106,7 @@ impl Store {
     fn order(&mut self, order: Order) {
         assert!(!self.busy, "the store takes one order at a time");
         self.busy = true;
-        // The thread ends early only after it has told of a failure, which ends the agent.
+        // The thread exits early only after reporting a failure, which stops the agent.
         let _ended = self.orders.send(order);
     }
 }
@@ -141,11 +141,11 @@ fn write(
 }
 
 fn tell(events: &mpsc::Sender<StoreEvent>, event: StoreEvent) {
-    // Nobody listens once the agent has stopped.
+    // An error means that the agent has stopped.
     let _stopped = events.blocking_send(event);
 }
 
-/// Looks whether the disk takes what tasks need, and tells what is other than it told last.
+/// Checks that the disk is writable, and reports changes.
 #[derive(Debug)]
 struct Lookout<'a> {
     folder: PathBuf,
@@ -155,7 +155,7 @@ struct Lookout<'a> {
 }
 
 impl Lookout<'_> {
-    /// Tells if there is less than any task needs, before one finds that out.
+    /// Detects a shortage before a launch fails on it.
     fn look(&mut self) {
         self.looked = Instant::now();
         if sandbox::is_closed(&self.folder) {
@@ -167,10 +167,10 @@ impl Lookout<'_> {
             Room::Free | Room::ReadOnly | Room::ShuttingDown => limits::ROOM_LEAST,
             Room::Full => limits::ROOM_AGAIN,
         };
-        // A disk that cannot even say what it has is judged by the next write.
+        // If `statvfs` fails, the next write decides.
         if let Ok(about) = rustix::fs::statvfs(&self.folder) {
             let bytes = about.f_bavail.saturating_mul(about.f_frsize);
-            // File systems without a table of files count none.
+            // File systems with dynamic inodes report a total of 0.
             let no_files = about.f_files > 0 && about.f_favail < limits::FILES_LEAST;
             self.set(match bytes < least || no_files {
                 true => Room::Full,
@@ -201,8 +201,8 @@ impl Lookout<'_> {
     }
 }
 
-/// Carries an order out: all of it is on disk then. Each frame is before the next one is written, so
-/// that a restart can tell a torn one from damage.
+/// Executes a write durably. Each frame is synced before the next is written, so that recovery can distinguish a
+/// torn write from corruption.
 fn carry_out(log: &mut Log, order: &Order, room: &mut Lookout<'_>) -> io::Result<Ticket> {
     match order {
         Order::Append { frames, last } => {
@@ -224,7 +224,7 @@ fn carry_out(log: &mut Log, order: &Order, room: &mut Lookout<'_>) -> io::Result
     }
 }
 
-/// Tries again while the disk is full, which is told; any other error is final.
+/// Reports a full disk, and retries until it has space. Any other error is final.
 fn once_there_is_room(
     room: &mut Lookout<'_>,
     mut attempt: impl FnMut() -> io::Result<()>,

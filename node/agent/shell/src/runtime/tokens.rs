@@ -1,7 +1,7 @@
-//! How an executor of a framework proves that it is the one that it says to be: by a token in its environment.
+//! Authenticates custom executors by a token in their environment.
 //!
-//! A token is made of the executor's container and a key in the agent's folder. So it holds for as long as the
-//! executor runs, however often its agent restarts, and nobody keeps a list of tokens.
+//! A token is an HMAC of the executor's ids under a key in the agent's directory. It therefore survives restarts of
+//! the agent, and no tokens are stored.
 
 use std::path::Path;
 use std::{fmt, fs, io};
@@ -15,12 +15,12 @@ use shoal_host::entropy;
 
 /// Where an executor finds its token. Source: Mesos.
 const VARIABLE: &str = "MESOS_EXECUTOR_AUTHENTICATION_TOKEN";
-/// The key's file in the agent's folder.
+/// The key's file in the agent's directory.
 const FILE: &str = "executor-key";
-/// As long as what is made with it.
+/// The output size of SHA-256.
 const KEY_BYTES: usize = 32;
 
-/// What somebody sent as an executor's token.
+/// An unverified token from a request.
 #[derive(Clone)]
 pub struct Token(pub String);
 
@@ -30,7 +30,7 @@ impl fmt::Debug for Token {
     }
 }
 
-/// Makes the tokens of an agent's executors, and knows them again.
+/// Issues and verifies executor tokens.
 #[derive(Debug)]
 pub struct Tokens {
     key: hmac::Key,
@@ -39,7 +39,7 @@ pub struct Tokens {
 }
 
 impl Tokens {
-    /// With the key in the agent's folder, which is made if there is none.
+    /// Loads the key from `data`, or generates it.
     ///
     /// # Errors
     /// It cannot be read, or is damaged.
@@ -62,7 +62,7 @@ impl Tokens {
         })
     }
 
-    /// Puts an executor's token into its environment, whatever else has that name there.
+    /// Sets the token in an executor's environment, replacing any previous value.
     pub fn give(
         &self,
         executor: &TaskKey,
@@ -75,8 +75,7 @@ impl Tokens {
         environment.push((VARIABLE.to_owned(), URL_SAFE_NO_PAD.encode(tag)));
     }
 
-    /// Whether a caller may speak for an executor, which is in this container if the agent has it. Takes equally long
-    /// for every wrong token.
+    /// Verifies a token in constant time. `container` is `None` if the agent has no such executor.
     pub fn know(
         &self,
         framework: &FrameworkId,
@@ -88,7 +87,7 @@ impl Tokens {
             return !self.required;
         };
         let Some(container) = container else {
-            // There is nobody to speak for, as the caller will hear.
+            // The state machine rejects calls for an unknown executor.
             return true;
         };
         let whose = text(framework, executor, container);
@@ -97,7 +96,7 @@ impl Tokens {
     }
 }
 
-/// A new key. Without room for it on the disk it holds until the agent restarts.
+/// Generates a key. If it cannot be saved, it is valid until the agent restarts.
 fn made(file: &Path) -> Vec<u8> {
     let key = [entropy::bits(), entropy::bits()]
         .map(u128::to_le_bytes)
@@ -110,7 +109,7 @@ fn made(file: &Path) -> Vec<u8> {
     key
 }
 
-/// No id has such a byte.
+/// The signed message. No id contains NUL.
 fn text(framework: &FrameworkId, executor: &ExecutorId, container: ContainerId) -> Vec<u8> {
     format!("{framework}\0{executor}\0{container}").into_bytes()
 }

@@ -68,7 +68,7 @@ impl VolumeTrash {
     /// Returns false for a diverged volume that is missing. The caller repeats the request until its disk is back.
     ///
     /// # Errors
-    /// The disk's. The volume is whole.
+    /// An I/O error. The volume is whole.
     pub(super) fn discard(&self, volume: &OwnedVolume, disposal: Disposal) -> io::Result<bool> {
         let reason = match disposal {
             Disposal::Removed => Reason::Removed,
@@ -188,7 +188,7 @@ impl VolumeTrash {
     /// Makes the final pass of a fence the contents of a volume. Repeating it changes nothing.
     ///
     /// # Errors
-    /// The fence is superseded or has no final pass, a task uses the volume, or the disk's. No data was lost.
+    /// The fence is superseded or has no final pass, a task uses the volume, or I/O fails. No data was lost.
     pub fn install(
         &self,
         fence: Fence,

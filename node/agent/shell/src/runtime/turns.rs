@@ -1,15 +1,15 @@
-//! How many tasks have their files fetched at one time, so that a server that trickles holds up nobody else's.
+//! Limits concurrent fetches, without letting a slow server block the other tasks.
 
 use shoal_host::cancel::Cancel;
 use tokio::sync::Semaphore;
 
 use crate::limits;
 
-/// Places for work whose end others decide.
+/// Slots for work whose duration depends on other machines.
 #[derive(Debug)]
 pub struct Turns {
     places: Semaphore,
-    /// Beside these, for what takes long.
+    /// Long-running work moves here, which frees its ordinary slot.
     slow: Semaphore,
 }
 
@@ -21,7 +21,7 @@ impl Turns {
         }
     }
 
-    /// Carries this out once there is a place for it. Cancelled work skips the queue, because it fails at once.
+    /// Runs `work` once a slot is free. Cancelled work skips the queue, because it fails at once.
     pub async fn take<T>(&self, cancel: &Cancel, work: impl Future<Output = T>) -> T {
         let place = cancel.interrupt(self.places.acquire()).await;
         tokio::pin!(work);

@@ -1,5 +1,4 @@
-//! What the processes of tasks use: out of their control groups, and out of `/proc` where there are none.
-//! Each task has a process group of its own.
+//! Measures tasks by their cgroups, or else by their process groups in `/proc`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,8 +10,7 @@ use shoal_mesos::agent::Usage;
 
 use super::gauge::Gauge;
 
-/// Measures the groups that these processes lead; what has ended meanwhile is left out. One look at all
-/// processes of the machine.
+/// Measures the tasks with these first processes in one scan of `/proc`. Exited tasks are omitted.
 pub fn measure(pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
     let mut groups: BTreeMap<u32, Stat> = BTreeMap::new();
     let leads: BTreeSet<u32> = pids.values().copied().collect();

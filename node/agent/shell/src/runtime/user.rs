@@ -30,7 +30,6 @@ pub enum LookupError {
     Unknown {
         /// `user` or `group`.
         kind: &'static str,
-        /// The name that was looked up.
         name: String,
     },
     /// `getent` failed or timed out.
@@ -38,7 +37,6 @@ pub enum LookupError {
     Unavailable {
         /// Its arguments.
         query: String,
-        /// What went wrong.
         problem: String,
     },
 }

@@ -1,9 +1,8 @@
-//! Persistent volumes on disk: `volumes/roles/ROLE/ID/NUMBER` below the agent's data or the disk's root,
-//! with a link to each in the sandbox of a task that uses it. A role's slashes are spaces here, which no
-//! role has.
+//! Persistent volumes on disk: `volumes/roles/ROLE/ID/NUMBER` below the agent's data or the disk's root, linked into
+//! the sandboxes that use them. Slashes in a role become spaces, which no role contains.
 //!
-//! A folder is made with the first task that uses the volume, and removed when the ledger says that the
-//! volume was destroyed, never because it is missing from a list. A missing volume directory is never recreated.
+//! A volume's directory is created at its first use. It is removed when the ledger records its destruction, never
+//! because it is absent from a list. A missing volume directory is never recreated.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -22,17 +21,16 @@ use super::sandbox::{Sandboxes, component};
 /// Where sized volumes are, below the agent's data or the root of a disk.
 const ROLES: &str = "volumes/roles";
 
-/// A folder that a task has in common with others.
+/// A directory that several tasks use.
 #[derive(Debug)]
 pub(super) struct Shared {
-    /// Where it is.
     pub folder: PathBuf,
-    /// Where the task sees it in its sandbox.
+    /// Its path in the task's sandbox.
     pub at: Arc<str>,
 }
 
 impl Sandboxes {
-    /// Where a volume's data is; nothing if these are no terms of a volume.
+    /// The directory of a volume. `None` if the resource is not a volume.
     pub(super) fn volume(&self, terms: &Terms) -> Option<PathBuf> {
         let (volume, role) = (terms.volume()?, terms.role()?);
         let source = terms.disk.as_ref().and_then(|disk| disk.source.as_ref());
@@ -48,27 +46,27 @@ impl Sandboxes {
         Some(id.join(volume.created.to_string()))
     }
 
-    /// The folders of the volumes that a task uses.
+    /// The directories of the volumes that a task uses.
     pub(super) fn volumes(&self, resources: &Resources) -> Vec<PathBuf> {
         let terms = resources.iter().filter_map(|one| one.terms.as_ref());
         terms.filter_map(|terms| self.volume(terms)).collect()
     }
 
-    /// The folders that a task that runs uses beside its sandbox.
+    /// All volumes and shared directories of a running task.
     pub(super) fn folders(&self, task: &Assignment) -> Vec<PathBuf> {
         let mut folders = self.volumes(&task.spec.resources);
         folders.extend(task.spec.named_volumes().iter().map(|it| self.named(it)));
-        // They are there, as the task is.
+        // They were created when the task started.
         let shared = self.shared(task).unwrap_or_default();
         folders.extend(shared.into_iter().map(|shared| shared.folder));
         folders
     }
 
-    /// The folders that a task shares, in the sandbox of its executor, which is made with the first of them. That
-    /// is the agent's own, so that no task can put a link in the place of a folder.
+    /// A task's shared directories in its executor's sandbox, which is created on first use. The agent owns that
+    /// sandbox, so no task can replace a directory with a link.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub(super) fn shared(&self, assignment: &Assignment) -> io::Result<Vec<Shared>> {
         let folders = assignment.spec.shared();
         let Some(host) = assignment.host().filter(|_| !folders.is_empty()) else {
@@ -87,10 +85,10 @@ impl Sandboxes {
         shared.collect()
     }
 
-    /// Puts links to the volumes of a task's executor into the sandbox of that, as far as the task shares them.
+    /// Links the executor's volumes that a task shares into the executor's sandbox.
     ///
     /// # Errors
-    /// The disk's, or the task would find a volume only in part.
+    /// An I/O error, or a shared path contains a volume.
     pub(super) fn link_host_volumes(
         &self,
         assignment: &Assignment,
@@ -125,7 +123,7 @@ impl Sandboxes {
             let link = way(&links(&sandbox, &at), &at)?;
             let parent = link.parent().unwrap_or(&sandbox);
             let linked = symlink(self.as_seen_from(parent, &folder), &link);
-            // Another task of the executor may have been sooner.
+            // Another task of the executor may have created the link.
             if !link.is_symlink() {
                 linked?;
             }
@@ -133,10 +131,10 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// Makes the volumes that a task uses, where they are new, and links them into its sandbox.
+    /// Creates a task's new volumes, and links all of them into its sandbox.
     ///
     /// # Errors
-    /// The disk's, or a path that is not one in a sandbox.
+    /// An I/O error, or a path leaves the sandbox.
     pub(super) fn link_volumes(
         &self,
         sandbox: &Path,
@@ -148,7 +146,7 @@ impl Sandboxes {
         let mut want = |inside: PathBuf, folder: PathBuf| {
             let first = inside.components().next().map(Component::as_os_str);
             let first = sandbox.join(first.unwrap_or_default());
-            // The task may own what stands there by now, and all volumes were linked before that.
+            // An existing entry may belong to the task, and all volumes were linked before it started.
             if fs::symlink_metadata(&first).is_err() {
                 wanted.push((inside, folder));
             }
@@ -174,8 +172,8 @@ impl Sandboxes {
         Ok(())
     }
 
-    /// The way to a volume for who stands in a folder of a sandbox: up and down within the agent's data where
-    /// it leads there. A task's user may use all of that, but perhaps not the folders above.
+    /// The link target for a volume. It is relative within the agent's data, because the task's user may be unable
+    /// to search the directories above.
     fn as_seen_from(&self, stand: &Path, folder: &Path) -> PathBuf {
         let within = (
             stand.strip_prefix(&self.root),
@@ -188,7 +186,7 @@ impl Sandboxes {
         up.join(folder)
     }
 
-    /// The folder that a link of [`Sandboxes::as_seen_from`] leads to.
+    /// The directory that a link of [`Sandboxes::as_seen_from`] leads to.
     fn up_to(&self, link: &Path) -> PathBuf {
         let parts = link.components();
         let down: PathBuf = parts
@@ -223,7 +221,7 @@ impl Sandboxes {
     /// Creates a volume at its first use. Every start of a process calls it.
     ///
     /// # Errors
-    /// The volume is missing or went to the trash, or the disk's.
+    /// The volume is missing or went to the trash, or I/O fails.
     pub(super) fn make_volume(&self, folder: &Path, owner: Option<&Identity>) -> io::Result<()> {
         let held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
         if !folder.is_dir() {
@@ -244,10 +242,10 @@ impl Sandboxes {
         }
     }
 
-    /// Removes a volume with its data; one that no task ever used has none.
+    /// Deletes a volume. An unused one has no directory.
     ///
     /// # Errors
-    /// The disk's: some of it may be left.
+    /// An I/O error. Some data may remain.
     pub(super) fn remove_volume(&self, terms: &Terms) -> io::Result<()> {
         let Some(folder) = self.volume(terms) else {
             return Ok(());
@@ -258,7 +256,7 @@ impl Sandboxes {
             Ok(()) | Err(_) => {}
         }
         if let Some(id) = folder.parent() {
-            // Another volume of that id may have its own in there.
+            // Another volume with the same id may still be there.
             let _kept = fs::remove_dir(id);
         }
         self.known().forget(&folder)
@@ -276,8 +274,8 @@ fn is_within(path: &Path, around: &Path) -> bool {
     path != around && path.starts_with(around)
 }
 
-/// The folder of an executor's sandbox in which the link to a volume at this path stands. A folder on the way to it could
-/// be one that tasks share, and may put something else there: then it stands where none of them comes.
+/// The base for the link to an executor's volume. A nested path goes below the private directory, because tasks
+/// might share and modify its parents.
 fn links(sandbox: &Path, at: &Path) -> PathBuf {
     match at.iter().count() {
         1 => sandbox.to_owned(),
@@ -285,8 +283,8 @@ fn links(sandbox: &Path, at: &Path) -> PathBuf {
     }
 }
 
-/// Where the link to a volume is to stand, with the folders on the way made. What is in another volume is of tasks, and a
-/// link there could lead anywhere.
+/// Creates the parents of a volume's link, and returns its path. Rejects a path inside another volume, where tasks
+/// can plant links.
 fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
     let mut around = inside.ancestors().skip(1);
     if let Some(outer) = around.find(|part| base.join(part).is_symlink()) {
@@ -299,7 +297,7 @@ fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
     Ok(link)
 }
 
-/// In an executor's sandbox the agent has links to volumes there, which are no task's to choose.
+/// Rejects the private directory, which holds the agent's links to volumes.
 fn refuse_private(inside: &Path) -> io::Result<()> {
     match inside.starts_with(private::FOLDER) {
         true => {
@@ -310,12 +308,12 @@ fn refuse_private(inside: &Path) -> io::Result<()> {
     }
 }
 
-/// A folder in the sandbox of an executor, perhaps one in a volume. What is in its folders is of tasks, and a link there
-/// could lead anywhere.
+/// Resolves a shared directory in an executor's sandbox or volume. Rejects links in the components that tasks
+/// control.
 fn own(sandbox: &Path, inside: &Path) -> io::Result<PathBuf> {
     refuse_private(inside)?;
     let ways: Vec<&Path> = inside.ancestors().collect();
-    // From the shortest, which is nothing, to the whole.
+    // From the shortest prefix, which is empty, to the whole path.
     let linked = ways.iter().rev().skip(2).find(|part| {
         let link = links(sandbox, part).join(part);
         link.is_symlink()
@@ -448,7 +446,7 @@ pub(super) mod tests {
             folder.path().join("volumes/roles/a b/v/1"),
             folder.path().join("outside"),
         );
-        // An earlier task put that there.
+        // An earlier task has left a link in the volume.
         fs::create_dir_all(&data).unwrap();
         fs::create_dir(&outside).unwrap();
         symlink(&outside, data.join("x")).unwrap();
@@ -486,7 +484,7 @@ pub(super) mod tests {
         let volumes = volume("a/b/c", 7);
         let found = |path: &str| found_of(&volumes, path);
         let data = folder.path().join("volumes/roles/a b/v/7");
-        // The second task finds what the first one made.
+        // The second task reuses the link of the first.
         assert_eq!(found("a/b/c").unwrap(), data);
         assert_eq!(found("a/b/c").unwrap(), data);
         fs::create_dir(data.join("d")).unwrap();

@@ -1,4 +1,4 @@
-//! How much of the disk a task takes: its sandbox, its volumes, and files that it has deleted and keeps open.
+//! Measures a task's disk usage against its quotas: its sandbox, its volumes, and deleted files that it keeps open.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::CString;
@@ -15,14 +15,14 @@ use super::storage::Running;
 use super::usage;
 use crate::limits;
 
-/// What an amount of the resource `disk` is in bytes.
+/// Converts an amount in MiB to bytes.
 pub fn bytes_of(disk: Amount) -> u64 {
     let thousandths = u128::try_from(disk.0).unwrap_or(0);
     u64::try_from(thousandths * (1 << 20) / 1000).unwrap_or(u64::MAX)
 }
 
-/// The first quota that a task exceeds, and what it takes of that. The sandbox has all of the task's `disk`
-/// that is no volume, and each volume its own; a task without any has no quota. Source: Mesos.
+/// The first quota that a task exceeds, and the bytes used. Each volume has its own quota, and the sandbox has the
+/// remaining `disk`. A task without `disk` is unlimited. Source: Mesos.
 pub fn excess(
     sandboxes: &Sandboxes,
     Running {
@@ -40,7 +40,7 @@ pub fn excess(
     if let Some(quota) = own {
         let sandbox = sandboxes.path(task.agent, &task.key, *container);
         let nameless = pid.and_then(|pid| nameless.get(&pid));
-        // What it changes of its image takes as much room.
+        // The writable layer counts against the sandbox's quota.
         let changes = shoal_images::changes(&sandboxes.root, *container);
         let changed = weigh(&changes, bytes_of(quota), 0);
         folders.push((sandbox, quota, nameless.copied().unwrap_or(0) + changed));
@@ -51,7 +51,7 @@ pub fn excess(
     })
 }
 
-/// What these resources allow a sandbox, if they say, and each of their volumes.
+/// The quota of the sandbox, if any, and that of each volume.
 pub fn quotas(
     sandboxes: &Sandboxes,
     resources: &Resources,
@@ -73,11 +73,11 @@ pub fn quotas(
     (own, volumes)
 }
 
-/// Bytes of files on a folder's disk that were deleted and are kept open, by the process groups that do: nothing
-/// but the end of these gives their room back.
+/// The bytes of deleted but open files on a directory's file system, by process group. Only closing them frees the
+/// space.
 pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
     let (mut found, mut seen) = (BTreeMap::new(), BTreeSet::new());
-    // What lies in memory, or on another disk, takes no room here.
+    // Files on tmpfs or on another disk do not count.
     let Ok(disk) = fs::metadata(folder).map(|folder| folder.dev()) else {
         return found;
     };
@@ -92,7 +92,7 @@ pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
                 continue;
             };
             let is_here = file.is_file() && file.nlink() == 0 && file.dev() == disk;
-            // Many processes of a group may have it from the first.
+            // Several processes may have inherited the descriptor.
             if is_here && seen.insert((group, file.ino())) {
                 *found.entry(group).or_default() += file.blocks() * 512;
             }
@@ -101,8 +101,8 @@ pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
     found
 }
 
-/// Bytes on the disk of all that is below a folder, each file once, and `more`. It stops as soon as there are
-/// more than `most`, so that who fills a disk is not measured for long.
+/// The allocated bytes below a directory, plus `more`. Hard links count once. It stops above `most`, which bounds
+/// the scan of a task that fills the disk.
 fn weigh(folder: &Path, most: u64, more: u64) -> u64 {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let Ok(top) = rustix::fs::openat(CWD, folder, flags, Mode::empty()) else {
@@ -121,13 +121,13 @@ fn weigh(folder: &Path, most: u64, more: u64) -> u64 {
 struct Scale {
     most: u64,
     sum: u64,
-    /// Files with several names.
+    /// The device and inode of files with several links.
     seen: BTreeSet<(u64, u64)>,
     flags: OFlags,
 }
 
 impl Scale {
-    /// What cannot be read has gone meanwhile, or is nobody's that fills disks.
+    /// Skips entries that were deleted meanwhile or cannot be read.
     fn add_folder(&mut self, folder: &OwnedFd, depth: usize) {
         let Ok(entries) = Dir::read_from(folder) else {
             return;
@@ -155,7 +155,7 @@ impl Scale {
             }
         }
         if depth == limits::WEIGH_DEPTH && !below.is_empty() {
-            // Nobody needs so many, apart from who wants to hide something.
+            // Deeper nesting could hide data, so it counts as exceeding the quota.
             self.sum = self.sum.max(self.most.saturating_add(1));
             return;
         }
@@ -214,7 +214,7 @@ mod tests {
             std::io::Write::write_all(file, &vec![1; 1 << 23]).unwrap();
         }
         let bytes = weighed(group)[&group];
-        // Tests beside this one may have such files, too, if small ones.
+        // Concurrent tests may hold small deleted files too.
         assert!(
             ((1 << 24)..(1 << 24) + (1 << 22)).contains(&bytes),
             "{bytes}"

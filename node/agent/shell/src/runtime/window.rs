@@ -1,4 +1,4 @@
-//! What the API sees of a running agent.
+//! The interface of a running agent for the HTTP APIs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -32,49 +32,45 @@ use super::{Status, entry, usage};
 use crate::exec::enter::Entry;
 use crate::limits;
 
-/// A handle to look at an agent. Cheap to clone.
+/// Queries and controls a running agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Window {
-    /// What the agent is and has.
+    /// The addresses, resources and attributes with which the agent registers.
     pub info: AgentInfo,
-    /// The files of its tasks.
     pub files: Files,
-    /// The trash of its volumes.
     pub trash: VolumeTrash,
-    /// Its lanes.
     pub lanes: Lanes,
-    /// How it is.
+    /// Updated after each round of the event loop.
     pub status: watch::Receiver<Status>,
     /// Its site, once it has a plan.
     pub site: watch::Receiver<Option<Arc<shoal_site::View>>>,
     /// The notes that it exchanges with the other members of its site.
     pub notes: Notes,
-    /// What is known of the output of tasks.
+    /// Maps times to offsets in task logs.
     pub logs: Arc<Mutex<Logs>>,
     pressures: Arc<Mutex<Pressures>>,
     sandboxes: Sandboxes,
     around: Surroundings,
     asks: mpsc::Sender<oneshot::Sender<Seen>>,
-    /// Where executors of frameworks are heard.
+    /// Passes the calls of custom executors to the event loop.
     pub executors: mpsc::Sender<Visit>,
-    /// What callers have run within its tasks.
+    /// The nested containers.
     pub containers: Containers,
 }
 
-/// Where the agent's loop is asked.
+/// Requests to the event loop for a snapshot.
 pub type Asks = mpsc::Receiver<oneshot::Sender<Seen>>;
 
-/// What is seen of an agent at one moment.
+/// The agent's tasks at one moment.
 #[derive(Debug)]
 pub struct Seen {
-    /// What its machine shows.
     pub view: AgentView,
-    /// The first process of each task that runs, as its keeper said last.
+    /// The first process of each running task, as the keeper last reported it.
     pub pids: BTreeMap<TaskKey, u32>,
 }
 
 impl Window {
-    /// A window to an agent that works so, and the loop's sides of it.
+    /// Returns the handle, and the event loop's ends of its channels.
     pub fn new(
         info: AgentInfo,
         workshop: &Workshop,
@@ -108,12 +104,12 @@ impl Window {
         (window, asked, visits, streams)
     }
 
-    /// What the agent shows of its tasks; `None` if it has ended.
+    /// The agent's tasks. `None` if the agent has stopped.
     pub async fn view(&self) -> Option<AgentView> {
         self.look().await.map(|seen| seen.view)
     }
 
-    /// The same, with the tasks' processes.
+    /// Like [`Self::view`], with the pids.
     pub async fn look(&self) -> Option<Seen> {
         let (reply, seen) = oneshot::channel();
         self.asks.send(reply).await.ok()?;
@@ -138,8 +134,7 @@ impl Window {
         task_connection::connect(&self.around, &seen, task, to).await
     }
 
-    /// Measures tasks with these first processes, and says how often they lacked memory. It takes a look at all
-    /// processes of the machine.
+    /// Measures the usage and the memory pressure of tasks. It scans `/proc`, and blocks.
     pub fn measure(&self, pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
         let mut measured = usage::measure(pids);
         let mut pressures = self
@@ -173,7 +168,7 @@ impl Window {
         path.display().to_string()
     }
 
-    /// Reads a piece of a task's `stdout` or `stderr`. It blocks.
+    /// Reads a chunk of a task's `stdout` or `stderr`. It blocks.
     ///
     /// # Errors
     /// [`FileError`].
@@ -190,7 +185,7 @@ impl Window {
         logs.times(container, &sandbox, file)
     }
 
-    /// Whether a task is an executor of its framework, and this its token.
+    /// Whether a task is a custom executor, and `token` authenticates it.
     pub fn is_executor(&self, task: &TaskView, token: &Token) -> bool {
         let key = &task.assignment.key;
         let (executor, container) = (key.task.executor(), Some(task.container));
@@ -300,7 +295,7 @@ impl Window {
     /// Removes all images that no task uses, except those with these names and those in the site plan.
     ///
     /// # Errors
-    /// For people: some may be left.
+    /// Some may be left.
     pub async fn prune_images(&self, kept: Vec<String>) -> Result<(), String> {
         let images = Arc::clone(&self.around.images);
         let name = |name: &String| ImageName::parse(name).ok().map(|name| name.to_string());
@@ -311,10 +306,10 @@ impl Window {
         pruned.map_err(|error| format!("cannot remove the images: {error}"))
     }
 
-    /// How a command enters a task with this first process. It looks up the user, so it may block.
+    /// The exec request for the task whose first process is `pid`. It looks up the user, so it may block.
     ///
     /// # Errors
-    /// For people: the machine does not have the task's user any more, or the agent would not start such a task.
+    /// The task's user has been removed, or the agent's current configuration rejects the task.
     pub fn entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
         let sandbox = PathBuf::from(self.directory(task));
         let (sandboxes, around) = (&self.sandboxes, &self.around);

@@ -34,12 +34,11 @@ struct Writer {
     words: Backlog,
 }
 
-/// What each master said when it refused a connection, so that it is told once and not at each dial. As many as
-/// there are masters at a time; one that opens takes all away.
+/// The last refusal of each master, so that it is logged once. A successful connection clears all.
 type Refusals = Arc<Mutex<BTreeMap<HostPort, String>>>;
 
 impl Wires {
-    /// None yet; what happens on them is told as inputs of the agent machine.
+    /// Connection events and received messages go to `events`.
     pub fn new(me: Identity, events: mpsc::Sender<Input>) -> Wires {
         Wires {
             me,
@@ -50,13 +49,12 @@ impl Wires {
         }
     }
 
-    /// This node is part of that cluster, and says so from here on.
+    /// Sets the cluster id for future handshakes.
     pub fn belongs_to(&self, cluster: ClusterId) {
-        // Set once; the agent machine stays with the first cluster that took it.
+        // It is set once: an agent stays with the first cluster that admits it.
         let _known = self.me.cluster.set(cluster);
     }
 
-    /// Opens a connection.
     pub fn dial(&mut self, connection: ConnectionId, to: HostPort) {
         while self.tasks.try_join_next().is_some() {}
         let (queue, messages) = mpsc::channel(limits::MESSAGES);
@@ -80,14 +78,14 @@ impl Wires {
         });
     }
 
-    /// Opens a connection by which a master asks something, and hands it to who answers.
+    /// Opens a connection for a master's request, and passes it to the API server.
     pub fn open_tunnel(&mut self, tunnel: Tunnel, answers: &mpsc::Sender<Stream>) {
         let Ok(place) = answers.clone().try_reserve_owned() else {
             tracing::warn!("refused a request from a master: too many requests are in progress");
             return;
         };
         let me = self.me.clone();
-        // It does not keep the agent from ending.
+        // Not in `tasks`, so that it does not delay the agent's shutdown.
         tokio::spawn(async move {
             match tunnel::dial(&me, &tunnel).await {
                 Ok(stream) => drop(place.send(stream)),
@@ -96,14 +94,14 @@ impl Wires {
         });
     }
 
-    /// Sends a message; if that is not possible, the connection is broken, which comes back.
+    /// Queues a message. If that fails, closes the connection and returns the input that reports this.
     #[must_use]
     pub fn send(&mut self, connection: ConnectionId, message: &AgentMessage) -> Option<Input> {
         let writer = self.writers.get(&connection)?;
         let bytes = postcard::to_allocvec(message).expect("a message is always encodable");
         let mut bytes = Bytes::from(bytes);
         if matches!(message, AgentMessage::Words(_)) {
-            // Without room it is lost, as any such message may be.
+            // Framework messages are best effort, and are dropped if the backlog is full.
             bytes = writer.words.hold(bytes)?;
         }
         let why = if bytes.len() > words::SESSION_MESSAGE_BYTES {
@@ -131,31 +129,30 @@ impl Wires {
         self.writers.get(&connection)?.protocol.get().copied()
     }
 
-    /// Closes a connection once what was sent has left.
+    /// Closes a connection after its queued messages, or forgets a broken one.
     pub fn close(&mut self, connection: ConnectionId) {
         self.writers.remove(&connection);
     }
 
-    /// Forgets one that broke.
     pub fn broken(&mut self, connection: ConnectionId) {
         self.writers.remove(&connection);
     }
 
-    /// Closes all, and waits until what was sent has left.
+    /// Closes all connections, and waits for their queued messages.
     pub async fn finish(mut self) {
         self.writers.clear();
         let all = async { while self.tasks.join_next().await.is_some() {} };
-        // Who does not read until then has lost the last word.
+        // A master that does not read in time misses the last messages.
         let _late = tokio::time::timeout(limits::FAREWELL, all).await;
     }
 }
 
 async fn tell(events: &mpsc::Sender<Input>, event: Input) {
-    // Nobody listens once the agent has stopped.
+    // An error means that the agent has stopped.
     let _stopped = events.send(event).await;
 }
 
-/// A master that says no, and why, is somebody's mistake; one that cannot be reached is not news here.
+/// Logs a refusal, which indicates a misconfiguration. An unreachable master is not logged here.
 fn complain(to: &HostPort, error: &DialError, refusals: &Refusals) {
     match error {
         DialError::Unreachable { .. } | DialError::TooSlow { .. } => {}
@@ -174,7 +171,7 @@ fn complain(to: &HostPort, error: &DialError, refusals: &Refusals) {
     }
 }
 
-/// The whole life of a connection; says why it ended unless this side closed it.
+/// Dials and serves a connection. Returns why it broke, or `None` if the agent closed it.
 async fn live(
     me: &Identity,
     connection: ConnectionId,
@@ -209,7 +206,7 @@ async fn live(
     }
 }
 
-/// Returns once this side has closed; nothing is said before there is a connection.
+/// Waits until the agent abandons the dial. It sends nothing before it is connected.
 async fn closed(messages: &mut mpsc::Receiver<(Protocol, Bytes)>) {
     while messages.recv().await.is_some() {}
 }

@@ -2,18 +2,16 @@
 
 use std::path::PathBuf;
 
-/// What an agent is told of it.
+/// How the agent reaches the daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Daemon {
-    /// By which it is spoken to.
     pub client: DockerClient,
-    /// Where it listens.
     pub socket: DockerSocket,
-    /// The configuration of Docker with the agent's logins.
+    /// A Docker `config.json` with registry credentials.
     pub logins: Option<PathBuf>,
 }
 
-/// The command `docker`, which has no folder of its own: the keeper starts it elsewhere than the agent.
+/// The `docker` command. It must not be a relative path, because the keeper has another working directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DockerClient(pub String);
 

@@ -1,9 +1,8 @@
 //! The GPUs that an agent assigns to tasks.
 
-/// One GPU.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gpu {
-    /// Absolute paths, at least one. Who has one of several GPUs with the same device has that.
+    /// Absolute paths, at least one. A device that several GPUs share is visible to the holder of any of them.
     pub devices: Vec<String>,
 }
 

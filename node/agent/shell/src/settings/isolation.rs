@@ -15,36 +15,36 @@ use crate::limits;
 /// The parent of the cgroups of all tasks. It gives them one weight against the rest of the machine.
 pub const CGROUP_PARENT: &str = "shoal";
 
-/// How the tasks of an agent are held.
+/// The isolation settings of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Holding {
-    /// By what; by all that the machine allows without it.
+    /// `None` selects the defaults that the host supports.
     pub isolators: Option<Vec<Isolator>>,
-    /// Which rights of root they have, and may have.
+    /// The default and the maximum capabilities of tasks.
     pub capabilities: Capabilities,
-    /// Whether all of them run as the agent's user.
+    /// Whether all tasks run as the agent's user.
     pub ignores_users: bool,
-    /// The user of those that name none.
+    /// The user of tasks that name none.
     pub default_user: Option<UserName>,
     /// Which users of the host can read their sandboxes and volumes.
     pub sandbox_access: SandboxAccess,
-    /// How large their core dumps are at most; what the agent itself may without it.
+    /// The maximum size of a core dump. `None` inherits the agent's limit.
     pub core_bytes: Option<u64>,
-    /// What of the machine they may have as volumes.
+    /// The host paths that tasks may mount.
     pub host_paths: Vec<HostPath>,
     /// Their other access to the host.
     pub host_access: HostAccess,
-    /// The GPUs that they may have for themselves.
+    /// The GPUs that can be assigned.
     pub gpus: Vec<Gpu>,
-    /// Where the secrets are that they have by name.
+    /// `secrets_dir`.
     pub secrets: Option<PathBuf>,
     /// The directory of their seccomp profiles.
     pub seccomp_profiles: Option<PathBuf>,
-    /// Which networks of their own they may have.
+    /// The container networks that tasks may join.
     pub networks: Networking,
-    /// Where they have images from, if they may have any.
+    /// `None` disables images.
     pub images: Option<Sources>,
-    /// Who runs containers of the type DOCKER; the agent itself without it.
+    /// Runs containers of type DOCKER. With `None`, the agent does.
     pub daemon: Option<Daemon>,
 }
 
@@ -77,47 +77,47 @@ pub enum SandboxAccess {
     Everyone,
 }
 
-/// One means.
+/// One isolation mechanism.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolator {
-    /// None: tasks are plain processes, whose use is measured only.
+    /// No isolation. Usage is only measured.
     Posix,
-    /// Each gets processors by its share of them.
+    /// CPU shares in proportion to `cpus`.
     Cpu,
-    /// Each gets no more than its share, also while others are idle.
+    /// A CFS quota, which applies even if CPUs are idle.
     Quota,
-    /// Each ends that uses more memory than it has.
+    /// A memory limit, enforced by the OOM killer.
     Memory,
-    /// None has more processes and threads than this.
+    /// The maximum number of processes and threads.
     Pids(u32),
-    /// Each runs on as many processors as it may use, always the same.
+    /// Pins each task to a fixed set of CPUs.
     Processors,
-    /// What each reads from disks and writes to them is counted.
+    /// Block I/O accounting.
     Disks,
-    /// Each gets disks by its share of processors.
+    /// Block I/O weights in proportion to `cpus`.
     DiskWeights,
-    /// None gets more rights than it began with.
+    /// Sets `no_new_privs`.
     Privileges,
-    /// Each sees only its own processes, shared memory and `/tmp`.
+    /// Private processes, shared memory and `/tmp`.
     Namespaces,
-    /// Each has the rights of root that it is given, whoever its user is.
+    /// Sets the task's capabilities, independently of its user.
     Capabilities,
-    /// Each makes only the system calls that ordinary programs need.
+    /// Allows only the system calls that ordinary programs need.
     Seccomp,
-    /// Each writes only to its own places, whatever its user may.
+    /// Restricts writes to the task's own paths, regardless of its user.
     Landlock,
-    /// The users of each are those of the machine from this number on: root is nobody there.
+    /// A user namespace that maps to host ids from this one on, so root is unprivileged on the host.
     Users(u32),
-    /// None has a network but its own loopback.
+    /// A network namespace with only loopback.
     NoNetwork,
-    /// Each fails that listens on a port of the agent's which it does not have.
+    /// Fails a task that listens on an offered port that is not allocated to it.
     Ports,
-    /// Each that has an image sees its files, and none of the machine.
+    /// Runs a task with an image in that image's root file system.
     Images,
 }
 
 impl Isolator {
-    /// What an agent uses that is told nothing, as far as its machine allows it.
+    /// The defaults. Those that the host does not support are skipped.
     pub const STANDARD: [Isolator; 5] = [
         Isolator::Cpu,
         Isolator::Memory,
@@ -126,7 +126,7 @@ impl Isolator {
         Isolator::Images,
     ];
 
-    /// Its word.
+    /// The name in `isolation`.
     pub fn as_str(self) -> &'static str {
         match self {
             Isolator::Posix => "posix",
@@ -149,7 +149,7 @@ impl Isolator {
         }
     }
 
-    /// Whether a task can ask for it where its agent does not do it for all.
+    /// Whether a task can request it individually.
     pub fn is_for_one(self) -> bool {
         match self {
             Isolator::Privileges
@@ -172,10 +172,10 @@ impl Isolator {
         }
     }
 
-    /// Reads one.
+    /// Parses `NAME` or `NAME=NUMBER`.
     ///
     /// # Errors
-    /// What is wrong with it.
+    /// The name is unknown, or the number is invalid.
     pub fn parse(text: &str) -> Result<Isolator, String> {
         let (word, number) = match text.split_once('=') {
             Some((word, number)) => (word, Some(number)),
@@ -198,7 +198,7 @@ impl Isolator {
             "namespaces/user" => Isolator::Users(limits::TASK_USERS),
             "network/none" => Isolator::NoNetwork,
             "network/ports" => Isolator::Ports,
-            // Mesos has two, and needs both.
+            // Mesos needs both isolators to run images.
             "filesystem/linux" | "docker/runtime" => Isolator::Images,
             _ => {
                 return Err(format!("'{text}' is not a known isolator"));
@@ -249,11 +249,11 @@ impl fmt::Display for Isolator {
     }
 }
 
-/// A path of the machine that tasks may have as a volume, with all that is below it.
+/// A host path that tasks may mount, including everything below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostPath {
     /// Absolute.
     pub path: PathBuf,
-    /// Whether they may only read it.
+    /// Whether only read-only mounts are allowed.
     pub read_only: bool,
 }

@@ -9,7 +9,7 @@ use shoal_mesos::duration;
 
 use crate::limits;
 
-/// How much of one file that tasks write to is kept.
+/// The size limit of a task log, in bytes. `None` is unlimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogSize(pub Option<u64>);
 
@@ -37,15 +37,14 @@ impl fmt::Display for LogSize {
     }
 }
 
-/// How much of a kind is kept.
+/// A size in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size(pub u64);
 
-/// A time as Mesos writes it.
+/// A duration in Mesos' syntax, with its original text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     text: String,
-    /// What it says.
     pub time: Duration,
 }
 
@@ -65,7 +64,7 @@ impl fmt::Display for Span {
     }
 }
 
-/// A part of a whole as Mesos writes it, in thousandths.
+/// A number from 0 to 1, in thousandths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Fraction(pub u16);
 
@@ -74,7 +73,7 @@ impl Fraction {
         let part: Option<f64> = text.parse().ok();
         let part = part.filter(|part| (0.0..=1.0).contains(part));
         let part = part.ok_or_else(|| format!("'{text}' is not a number from 0 to 1"))?;
-        // It is at most 1000 by now.
+        // The range check bounds the result by 1000.
         Ok(Fraction((part * 1000.0).round() as u16))
     }
 }
@@ -85,21 +84,19 @@ impl fmt::Display for Fraction {
     }
 }
 
-/// The log of the machine, in which what tasks write stands, too.
+/// The system log to which task output is forwarded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MachineLog {
-    /// How it is spoken to.
     pub kind: LogKind,
-    /// Where it listens.
     pub socket: PathBuf,
 }
 
-/// Whose log it is.
+/// The protocol of a system log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogKind {
-    /// That of systemd, with fields.
+    /// systemd's native protocol, with structured fields.
     Journald,
-    /// Any that takes lines of syslog.
+    /// Plain syslog datagrams.
     Syslog,
 }
 
@@ -111,7 +108,7 @@ impl LogKind {
         }
     }
 
-    /// Where it listens as a rule.
+    /// The default socket.
     fn socket(self) -> &'static str {
         match self {
             LogKind::Journald => "/run/systemd/journal/socket",

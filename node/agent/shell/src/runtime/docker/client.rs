@@ -1,4 +1,4 @@
-//! What the daemon is asked, and told to do: each time one run of the command `docker`.
+//! Requests to the Docker daemon. Each runs the `docker` command.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -21,20 +21,20 @@ use crate::limits;
 use crate::runtime::network::{finish_within, search_path};
 use crate::settings::docker::Daemon;
 
-/// How long before the end of a container a lack of memory counts as its cause. Ours.
+/// An OOM event at most this long before a container's exit counts as its cause. Ours.
 const OOM_SECONDS: i64 = 30;
-/// How long its daemon may take to tell of that. Ours: the end waits meanwhile.
+/// The timeout of the query for OOM events. Ours: it delays the report of the exit.
 pub const OOM_PATIENCE: Duration = Duration::from_secs(3);
-/// By which the containers of a node are known from all others.
+/// The label with the id of the node that owns a container.
 pub const LABEL: &str = "shoal.node";
-/// By which it is known who could see the process that waits for a container: its agent's namespace of processes.
+/// The label with the agent's PID namespace, in which the container's attach process is visible.
 pub const PROCESSES: &str = "shoal.processes";
-/// What is asked of all containers of agents. No part has the sign between them.
+/// The format for `docker ps`. No field contains the separator.
 const LISTED: &str =
     r#"{{.Names}}|{{.Label "shoal.node"}}|{{.Label "shoal.processes"}}|{{.Status}}"#;
-/// What a container is sent that says nothing of it.
+/// The default stop signal.
 const TERM: &str = "TERM";
-/// What is asked of a container, as JSON.
+/// The format for `docker inspect`, which produces JSON.
 const ABOUT: &str =
     "[{{json .State.Pid}},{{json .Config.StopSignal}},{{json .NetworkSettings.Networks}}]";
 type About = (
@@ -43,20 +43,20 @@ type About = (
     Option<BTreeMap<String, Option<Endpoint>>>,
 );
 
-/// Speaks to the daemon.
+/// Runs the Docker CLI. Requests block.
 #[derive(Debug)]
 pub struct Client {
     program: String,
-    /// Which daemon, and with whose logins.
+    /// The global options, which select the daemon and the registry credentials.
     ahead: [String; 2],
 }
 
-/// A container as its daemon knows it.
+/// The result of `docker inspect`.
 #[derive(Debug)]
 pub struct Seen {
     /// Its first process, if it runs.
     pub process: Option<u32>,
-    /// What it is sent that is to end.
+    /// Its stop signal.
     pub signal: String,
     /// The networks in which it has addresses.
     pub networks: Vec<(String, Vec<IpAddr>)>,
@@ -65,17 +65,16 @@ pub struct Seen {
 /// A container of this agent or another one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listed {
-    /// Its name.
     pub name: String,
-    /// The node whose it is.
+    /// The value of [`LABEL`].
     pub node: String,
-    /// Among which processes its agent was; empty if that did not say.
+    /// The value of [`PROCESSES`], or empty.
     pub processes: String,
-    /// Whether it has begun, and not ended.
+    /// Whether it has started and not exited.
     pub runs: bool,
 }
 
-/// Where a container is in a network. Source: Docker, `EndpointSettings`.
+/// A container's addresses in one network. Source: Docker, `EndpointSettings`.
 #[derive(Debug, Deserialize)]
 struct Endpoint {
     #[serde(rename = "IPAddress", default)]
@@ -85,10 +84,10 @@ struct Endpoint {
 }
 
 impl Client {
-    /// One that has its configuration in this folder.
+    /// Creates a client that keeps its configuration in the given directory.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub fn of(folder: &Path, told: &Daemon) -> io::Result<Client> {
         let config = folder.join("config.json");
         match fs::remove_file(&config) {
@@ -132,12 +131,12 @@ impl Client {
         }
     }
 
-    /// Has the daemon pull an image, if it does not have it.
+    /// Pulls an image unless the daemon has it.
     ///
     /// # Errors
-    /// For people: why it cannot be had.
+    /// The name is invalid, or the pull fails.
     pub fn provide(&self, image: &Image, cancel: &Cancel) -> Result<(), String> {
-        // What is a name is no option.
+        // A valid name cannot be mistaken for an option.
         ImageName::parse(&image.name)?;
         let has_it = [
             "image",
@@ -198,10 +197,10 @@ impl Client {
         serde_json::from_str(&config).map_err(|error| error.to_string())
     }
 
-    /// Makes a container of that name, or finds it made.
+    /// Creates a container. It is idempotent.
     ///
     /// # Errors
-    /// For people: what the daemon complains about.
+    /// The daemon's message.
     pub fn create(
         &self,
         name: &str,
@@ -220,15 +219,15 @@ impl Client {
             return Err(why);
         }
         match self.look(name) {
-            // A keeper that is gone started it, and the next one finds it running.
+            // A previous keeper started it, and the next one attaches to it.
             Some(seen) if seen.process.is_some() => Ok(()),
-            // The agent was killed before it came to that.
+            // The agent was killed between creating and starting it.
             Some(_) => self.ask(&["rm", name]).and_then(|_| create()),
             None => Err(why),
         }
     }
 
-    /// The process that starts a container, writes what that writes and ends as it does.
+    /// The process that starts a container, copies its output and exits with its status.
     pub fn attach(&self, name: &str, sandbox: &Path) -> Spec {
         let file = |name: &str| sandbox.join(name).display().to_string();
         let words = ["start", "--attach", name].map(str::to_owned);
@@ -245,17 +244,17 @@ impl Client {
         }
     }
 
-    /// How a container is; nothing if there is none, or the daemon does not say.
+    /// `None` if the container does not exist or the daemon does not answer.
     pub fn look(&self, name: &str) -> Option<Seen> {
         let format = format!("--format={ABOUT}");
         let told = self.ask(&["inspect", "--type=container", &format, name]);
         parse(&told.ok()?)
     }
 
-    /// Sends a container KILL, or what it takes for a wish that it ends. Whether it runs at all.
+    /// Sends KILL or the container's stop signal. Returns whether the container was running.
     ///
     /// # Errors
-    /// For people: what the daemon complains about.
+    /// The daemon's message.
     pub fn signal(&self, name: &str, signal: Signal) -> Result<bool, String> {
         let word = match signal {
             Signal::Kill => "KILL".to_owned(),
@@ -277,16 +276,16 @@ impl Client {
         }
     }
 
-    /// Whether the kernel killed a process of a container for want of memory shortly before that ended. The container
-    /// is gone by then, so that only the daemon's last events tell.
+    /// Whether the container had an OOM kill shortly before its exit. It has been removed by then, so only the
+    /// daemon's recent events show that.
     pub fn ran_out_of_memory(&self, name: &str, ended: Timestamp) -> bool {
         const SECOND: i64 = 1_000_000_000;
         let since = format!("--since={}", ended.as_nanos() / SECOND - OOM_SECONDS);
         let which = format!("--filter=container={name}");
-        // Without an end, or with a later one, it would wait for more. One that is given as an age is cut to whole seconds.
+        // Without `--until`, or with a future time, the command blocks. A relative time is truncated to seconds.
         let now = shoal_host::clock::calendar().as_nanos();
         let until = format!("--until={}.{:09}", now / SECOND, now % SECOND);
-        // An earlier one may have had its name.
+        // An earlier container may have had the same name.
         let (start, oom) = ("--filter=event=start", "--filter=event=oom");
         let words = [
             "events",
@@ -301,10 +300,10 @@ impl Client {
         told.is_ok_and(|events| events.lines().last() == Some("oom"))
     }
 
-    /// All containers of agents.
+    /// Lists the containers of all agents.
     ///
     /// # Errors
-    /// For people: what the daemon complains about.
+    /// The daemon's message.
     pub fn all(&self) -> Result<Vec<Listed>, String> {
         let (filter, format) = (
             format!("--filter=label={LABEL}"),
@@ -314,16 +313,16 @@ impl Client {
         Ok(told.lines().filter_map(listed).collect())
     }
 
-    /// Ends a container and removes it, with the volumes that nobody else knows.
+    /// Kills a container, and removes it with its anonymous volumes.
     ///
     /// # Errors
-    /// For people: what the daemon complains about; that there is none is told by some, too.
+    /// The daemon's message. Some versions also fail if the container does not exist.
     pub fn remove(&self, name: &str) -> Result<(), String> {
         let removed = self.ask(&["rm", "--force", "--volumes", name]);
         removed.map(drop)
     }
 
-    /// Whether only this machine knows the way to the addresses of a network.
+    /// Whether a network's addresses are routable only from this host.
     pub fn is_local(&self, network: &str) -> bool {
         let driver = self.ask(&["network", "inspect", "--format={{.Driver}}", network]);
         driver.map_or(true, |driver| driver == "bridge")
@@ -358,7 +357,7 @@ fn parse(about: &str) -> Option<Seen> {
     })
 }
 
-/// What Docker complains about, without what it says of it beside.
+/// Extracts the error from Docker's stderr, without warnings and hints.
 fn complaint(text: &str) -> String {
     const HEAD: &str = "Error response from daemon: ";
     let lines = text.lines().map(str::trim);
@@ -373,7 +372,7 @@ fn complaint(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// A client of a script for the shell in the place of Docker; `$0` is what it is to do.
+    /// A client that runs a shell script in place of `docker`. `$0` is the subcommand.
     fn client(script: &str) -> Client {
         Client {
             program: "/bin/sh".to_owned(),

@@ -1,5 +1,5 @@
-//! How a command goes to where a container is. What that has and does without is read from its first process, as only
-//! its daemon knows what it was told and what its image says.
+//! Builds exec requests for containers of the Docker daemon. The settings are read from the container's first
+//! process, because only the daemon knows its options and its image.
 
 use std::fs;
 use std::path::Path;
@@ -14,10 +14,10 @@ use crate::runtime::nested::variables;
 use crate::runtime::prepare::Surroundings;
 use crate::runtime::sandboxing;
 
-/// How to enter the container of a task with this first process.
+/// The exec request for the container whose first process is `pid`.
 ///
 /// # Errors
-/// For people: the machine does not have the task's user any more.
+/// The task's user has been removed from the host.
 pub fn entry(
     task: &Assignment,
     pid: u32,
@@ -57,7 +57,7 @@ pub fn entry(
     })
 }
 
-/// As whom a process with this status runs; nobody in particular if that is root.
+/// The ids in a `/proc/PID/status` file. `None` for root.
 fn who(status: &str) -> Option<Identity> {
     let numbers = |name: &str| -> Vec<u32> {
         let mut lines = status.lines();
@@ -65,7 +65,7 @@ fn who(status: &str) -> Option<Identity> {
         let words = line.unwrap_or_default().split_whitespace();
         words.filter_map(|word| word.parse().ok()).collect()
     };
-    // Real, effective, saved, and for files.
+    // The fields are the real, effective, saved and file system ids.
     let identity = Identity {
         uid: *numbers("Uid").get(1)?,
         gid: *numbers("Gid").get(1)?,

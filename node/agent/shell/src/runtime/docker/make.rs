@@ -1,4 +1,4 @@
-//! What comes before a container starts: its image, and all that its agent gives it.
+//! Pulls the image of a Docker container, and creates the container.
 
 use std::path::Path;
 
@@ -23,10 +23,10 @@ use crate::runtime::private::View;
 use crate::runtime::{command, host_access, init, ipc, keeper};
 use crate::settings::isolation::Isolator;
 
-/// Has the image of a task that is held by these means, unless its agent or its daemon would not run it.
+/// Pulls a task's image, unless its options conflict with the isolators.
 ///
 /// # Errors
-/// For people: why it cannot be had.
+/// The conflict, or the failure of the pull.
 pub fn provide(
     docker: &Docker,
     isolation: &Isolation,
@@ -103,10 +103,10 @@ fn image_of(spec: &TaskSpec) -> &Image {
         .expect("only a task with an image is for a daemon")
 }
 
-/// Makes the container of a task. What the keeper is to be asked for starts it.
+/// Creates a task's container, and returns the keeper request that starts it.
 ///
 /// # Errors
-/// For people: what it cannot have, or what the daemon complains about.
+/// The task requests something unsupported, or the daemon fails.
 pub fn request(
     docker: &Docker,
     workshop: &Workshop,
@@ -130,7 +130,7 @@ pub fn request(
     options.add("label", format!("{LABEL}={}", docker.node));
     options.add("label", format!("{PROCESSES}={}", docker.processes));
     options.add("rm", true);
-    // The keeper has its output in files, and nobody would bound another copy.
+    // The keeper writes the output to files, and nothing would limit a second copy.
     options.add("log-driver", "none");
     options.add("env-file", "/dev/stdin");
     hold(&mut options, workshop, spawn, means)?;
@@ -178,7 +178,7 @@ fn granted(spawn: &Spawn) -> &shoal_api::Resources {
     of_pin.unwrap_or(&spawn.assignment.spec.resources)
 }
 
-/// By what it is held that its agent holds tasks by.
+/// Adds the resource limits of the agent's isolators.
 fn hold(
     options: &mut Options,
     workshop: &Workshop,
@@ -208,7 +208,7 @@ fn hold(
     options.limits(&isolation.process_limits(spec)?)
 }
 
-/// What it finds of the machine: its sandbox, volumes and devices.
+/// Adds the sandbox, the volumes and the devices.
 fn mount(
     options: &mut Options,
     workshop: &Workshop,
@@ -247,7 +247,7 @@ fn mount(
     Ok(())
 }
 
-/// What it finds in its environment beside what its image says.
+/// The variables that are added to those of the image.
 fn variables(
     task: &Assignment,
     container: &str,
@@ -257,7 +257,7 @@ fn variables(
     let own = &task.spec.environment;
     let is_own = |name: &str| own.get(name).is_some();
     let mut all = command::environment(task, &sandbox.display().to_string(), agent);
-    // Where the machine has its programs is nothing to an image.
+    // The host's paths do not apply in an image.
     all.retain(|(name, _)| is_own(name) || !["PATH", "MESOS_SANDBOX"].contains(&name.as_str()));
     // Source: Mesos.
     for (name, value) in [

@@ -1,13 +1,13 @@
-//! Containers of type DOCKER, which a Docker daemon runs for an agent that has one.
+//! The Docker containerizer: a Docker daemon, if configured, runs the containers of type DOCKER.
 //!
-//! The agent has the daemon make a container before its task starts. What the keeper starts is `docker start --attach`,
-//! which writes what the container writes and ends as that does. So what holds for tasks holds for these, with two
-//! exceptions: signals go to the container by its daemon, which knows it also once that process is gone; and the first
-//! process of the task is the container's, so that whoever looks at the task, or enters it, finds that.
+//! The agent creates the container, and the keeper runs `docker start --attach`, which copies its output and exits
+//! with its status. Such a task differs from others in two ways. Signals go through the daemon, which can deliver
+//! them after the attach process has exited. And the task's pid is that of the container's first process, so checks,
+//! statistics and `exec` reach the container.
 //!
-//! Each container is noted on disk before it is made. One that is there and not noted is of a task that is over, and
-//! removed. So is one of another agent on this machine for which nobody waits any more: its keeper has ended, and its agent
-//! did not come back. What deliberately does not live here: containers that the agent runs itself, as all others.
+//! Each container is recorded on disk before it is created, so one without a record is an orphan and is removed. So
+//! is another local agent's container that has no attach process: its keeper has exited and its agent has not
+//! returned.
 
 mod client;
 mod enter;
@@ -37,38 +37,38 @@ use client::{Client, Listed, Seen};
 pub use enter::entry;
 pub use make::{copy_directory, numeric_user, provide, request};
 
-/// Turns for those who ask whether a container runs: all of them do when an agent starts again.
+/// Limits concurrent inspections. After a restart, the agent inspects every container.
 static LOOKS: Semaphore = Semaphore::const_new(limits::CONTAINER_LOOKS);
 
-/// The daemon of an agent, and the containers that it runs for that.
+/// The agent's Docker daemon, and the containers that it runs for the agent.
 #[derive(Debug)]
 pub struct Docker {
     client: Client,
     node: NodeId,
-    /// Among which processes of the machine this one is.
+    /// The agent's PID namespace.
     processes: String,
     notes: PathBuf,
-    /// By their names.
+    /// By container name.
     containers: Mutex<BTreeMap<String, Known>>,
-    /// Held by whoever sweeps.
+    /// Held during a sweep.
     sweep: Mutex<()>,
 }
 
-/// What is known of a container.
+/// The state of a recorded container.
 #[derive(Debug)]
 struct Known {
     /// The key of its task.
     task: String,
     /// Its first process, once it runs.
     process: Option<u32>,
-    /// Who waits for that.
+    /// The future that polls for `process`.
     watch: Option<AbortHandle>,
-    /// Whether its daemon is being told to kill it.
+    /// Whether a `docker kill` is in progress.
     is_killed: bool,
 }
 
-/// The daemon that is to run a task's container; none if the agent does that. Executors and what they run are always
-/// the agent's.
+/// The daemon that runs a task's container, or `None` if the agent does. The agent always runs executors and their
+/// tasks.
 pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Docker>> {
     let image = task.spec.image()?;
     let is_alone = task.spec.host().is_none() && !task.key.task.is_executor();
@@ -83,11 +83,11 @@ pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Doc
     docker.filter(|_| is_alone && image.rules == Rules::Docker)
 }
 
-/// Those of these containers of other agents for which no process waits: whoever started them is gone, and nobody would
-/// hear of their end. Only root sees all processes everywhere.
+/// The containers among `names` that have no attach process, so that no keeper would report their exit. Empty unless
+/// the agent is root, because only root sees all processes.
 ///
 /// # Errors
-/// Not every process can be looked at, and the one that waits could be among the others.
+/// A process cannot be inspected, and might be an attach process.
 fn abandoned(mut names: BTreeSet<String>) -> io::Result<BTreeSet<String>> {
     if names.is_empty() || !rustix::process::getuid().is_root() {
         return Ok(BTreeSet::new());
@@ -110,13 +110,13 @@ fn abandoned(mut names: BTreeSet<String>) -> io::Result<BTreeSet<String>> {
     Ok(names)
 }
 
-/// Whether a process has ended before it could be looked at.
+/// Whether the error means that the process has exited.
 fn is_gone(error: &io::Error) -> bool {
     let ended = rustix::io::Errno::SRCH.raw_os_error();
     error.kind() == io::ErrorKind::NotFound || error.raw_os_error() == Some(ended)
 }
 
-/// What Docker calls a container.
+/// The container's name in Docker.
 fn name_of(container: ContainerId) -> String {
     format!("shoal-{container}")
 }
@@ -134,8 +134,8 @@ impl Surroundings {
         }
     }
 
-    /// The first process of a task that runs. After a restart of the agent it takes a moment until that of a container
-    /// is known again, which is waited for: whoever looked for it without would find the machine in its place.
+    /// The first process of a running task. After a restart of the agent, this waits until a Docker container's pid
+    /// is known again: without it, a check would run against the host.
     pub async fn first(&self, task: &Assignment, known: Option<u32>) -> Option<u32> {
         let container = task.container();
         let docker = self.docker.as_ref().filter(|_| known.is_none());
@@ -161,10 +161,10 @@ impl Docker {
         self.client.inspect_image(image)
     }
 
-    /// Of an agent with this folder, with the containers of its earlier lives; nothing if it is told of no daemon.
+    /// Recovers the recorded containers from `data`. `None` if no daemon is configured.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub fn of(data: &Path, node: NodeId, told: Option<&Daemon>) -> io::Result<Option<Docker>> {
         let Some(told) = told else {
             return Ok(None);
@@ -197,7 +197,7 @@ impl Docker {
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether this container is the daemon's. A task that was started before the agent had one is not.
+    /// Whether the daemon runs this container. False for a task that started before the daemon was configured.
     pub fn has(&self, container: ContainerId) -> bool {
         self.containers().contains_key(&name_of(container))
     }
@@ -215,14 +215,14 @@ impl Docker {
         self.containers().get(&name_of(container))?.process
     }
 
-    /// Takes note of whether the daemon is being told to kill a container, and says whether it was.
+    /// Sets whether a `docker kill` is in progress, and returns the previous value.
     fn set_killed(&self, name: &str, now: bool) -> bool {
         let mut containers = self.containers();
         let known = containers.get_mut(name);
         known.is_some_and(|known| std::mem::replace(&mut known.is_killed, now))
     }
 
-    /// Writes down that a container is about to be made for a task.
+    /// Records a container before it is created.
     fn note(&self, container: ContainerId, task: &TaskKey) -> io::Result<()> {
         let (name, task) = (name_of(container), task.to_string());
         let mut containers = self.containers();
@@ -234,13 +234,13 @@ impl Docker {
         Ok(())
     }
 
-    /// A task is over. Its container is as a rule; should it not be, it is found unnoted.
+    /// Forgets the container of a terminated task. If it still exists, the next sweep removes it.
     pub fn leave(&self, task: &TaskKey) {
         let task = task.to_string();
         self.forget(|other| *other == task);
     }
 
-    /// All tasks but these are over: what is left of them is removed, away from this thread.
+    /// Forgets all tasks but `living`, and removes their containers on a blocking thread.
     pub fn keep(self: &Arc<Docker>, living: &BTreeSet<&TaskKey>) {
         let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
         self.forget(|task| !living.contains(task));
@@ -253,14 +253,14 @@ impl Docker {
             let is_over = is_over(&known.task);
             if is_over {
                 known.stop_waiting();
-                // Should it stay, the next life finds that its task is over.
+                // A record that remains is removed after the next restart.
                 let _stays = fs::remove_file(self.notes.join(name));
             }
             !is_over
         });
     }
 
-    /// Removes the containers that are not noted, and those that other agents left behind.
+    /// Removes this agent's unrecorded containers, and those that other agents have abandoned.
     fn remove_others(&self) {
         let Ok(_turn) = self.sweep.try_lock() else {
             return;
@@ -274,13 +274,13 @@ impl Docker {
         let node = self.node.to_string();
         let (own, others): (Vec<Listed>, Vec<Listed>) =
             all.into_iter().partition(|one| one.node == node);
-        // Whatever is there by now was noted before it was made.
+        // Read the records after the listing: every listed container was recorded before its creation.
         let noted = self.containers();
         let own = own.into_iter().map(|one| one.name);
         let own: Vec<String> = own.filter(|name| !noted.contains_key(name)).collect();
         drop(noted);
         own.iter().for_each(|name| self.remove(name));
-        // What waits for one that was only made may be about to start.
+        // The attach process of a newly created container may be about to start.
         let others = others.into_iter();
         let others = others.filter(|one| one.runs && one.processes == self.processes);
         let left = match abandoned(others.map(|one| one.name).collect()) {
@@ -306,7 +306,7 @@ impl Docker {
         }
     }
 
-    /// A container runs no more, and is not waited for.
+    /// Forgets the pid of a stopped container, and stops polling for it.
     fn lose_process(&self, name: &str) {
         if let Some(known) = self.containers().get_mut(name) {
             known.stop_waiting();
@@ -314,8 +314,8 @@ impl Docker {
         }
     }
 
-    /// What the keeper started for a container has ended, or never began. The container has not, perhaps, if that did
-    /// not go well: nobody would hear it any more.
+    /// Handles the exit or the failed start of an attach process. After a failure the container may still run
+    /// unsupervised, so it is removed.
     fn ended(self: &Arc<Docker>, container: ContainerId, process: &Process) {
         let name = name_of(container);
         self.lose_process(&name);
@@ -332,7 +332,7 @@ impl Docker {
         }
     }
 
-    /// Waits until a container runs, and tells the agent so: where it is, and then that its task runs.
+    /// Polls until a container runs. Then reports its networks, followed by the running task.
     fn watch(
         self: &Arc<Docker>,
         task: &Arc<Assignment>,
@@ -341,7 +341,7 @@ impl Docker {
     ) {
         let (docker, events) = (Arc::clone(self), events.clone());
         let (task, name) = (Arc::clone(task), name_of(task.container()));
-        // Before it could have found anything.
+        // Lock first, so that the poll cannot record a pid before it is registered.
         let mut containers = self.containers();
         if let Some(known) = containers.get_mut(&name) {
             known.stop_waiting();
@@ -379,7 +379,7 @@ impl Docker {
         let _stopped = events.send(Input::Keeper(event)).await;
     }
 
-    /// Notes the process of a task's container, if that runs, and says in which networks it is.
+    /// If the task's container runs, records its pid and returns its networks.
     fn find(&self, task: &Assignment) -> Option<Vec<Joined>> {
         let name = name_of(task.container());
         let seen = self.client.look(&name)?;

@@ -1,4 +1,5 @@
-//! What the agent's loop does for containers: of them it hears from the daemon that they run, and not from the keeper.
+//! Corrects keeper events for Docker containers. The keeper sees only the attach process, so the start, the pid and
+//! an OOM kill come from the daemon.
 
 use std::slice;
 use std::sync::Arc;
@@ -14,11 +15,11 @@ use crate::runtime::drive::Driver;
 use crate::runtime::keeper::{KeeperNews, Order, key_text};
 use crate::runtime::oversubscription;
 
-/// How `docker start --attach` ends when its container got KILL: as a shell tells of that.
+/// The exit status of `docker start --attach` for a container that got KILL.
 const KILLED: End = End::Exit(Exit::Code(128 + 9));
 
 impl Driver {
-    /// The container of a task, if that is a daemon's.
+    /// The container of a task, if the daemon runs it.
     fn container_of(
         &self,
         task: &TaskKey,
@@ -28,8 +29,8 @@ impl Driver {
         docker.has(container).then_some((docker, task, container))
     }
 
-    /// Holds back the end of a container that was killed, until its daemon has said whether for want of memory. Other
-    /// news come back.
+    /// Holds back the exit of a killed container until the daemon has answered whether it ran out of memory. Returns
+    /// any other update unchanged.
     pub(in crate::runtime) fn inquire(&mut self, mut news: KeeperNews) -> Option<KeeperNews> {
         let KeeperEvent::Task(KeeperTask { task, process }) = &news.event else {
             return Some(news);
@@ -44,11 +45,11 @@ impl Driver {
         let Some(limit) = words::memory(&spec.resources, spec.resource_limits()) else {
             return Some(news);
         };
-        // Its number may be another's from here on.
+        // The pid can be reused from here on.
         docker.lose_process(&name_of(container));
         self.pids.remove(&task);
         self.inquests.spawn(async move {
-            // Others may hold all turns while the daemon hangs.
+            // A hung daemon may leave all permits taken.
             let turn = tokio::time::timeout(OOM_PATIENCE, LOOKS.acquire()).await;
             let ask = move || docker.client.ran_out_of_memory(&name_of(container), at);
             if turn.is_ok() && tokio::task::spawn_blocking(ask).await.unwrap_or(false) {
@@ -61,8 +62,8 @@ impl Driver {
         None
     }
 
-    /// Takes news of the keeper: what it started for a container is not the container, which has its own process.
-    /// Nothing is left of them if it is not known to run: that is told once it does.
+    /// Replaces the pids of attach processes with those of their containers. Drops an update about a single
+    /// container that is not running yet: the poll reports that one later.
     pub(in crate::runtime) fn dock(&self, mut news: KeeperNews) -> Option<KeeperNews> {
         (news.running).retain(|(task, _)| self.container_of(task).is_none());
         let told = match &news.event {
@@ -87,7 +88,7 @@ impl Driver {
                 }
             }
         }
-        // A list is told at once: it says what is not there, too.
+        // A listing is never dropped, because it also shows which tasks are absent.
         let is_one = matches!(news.event, KeeperEvent::Task(_));
         (!waits || !is_one).then_some(news)
     }
@@ -112,7 +113,7 @@ impl Driver {
         true
     }
 
-    /// Has a container's daemon send it a signal; false if the task has none.
+    /// Signals a container through the daemon. Returns false if the daemon does not run the task.
     pub(in crate::runtime) fn signal_container(&self, task: &TaskKey, signal: Signal) -> bool {
         let Some((docker, _, container)) = self.container_of(task) else {
             return false;
@@ -120,7 +121,7 @@ impl Driver {
         let (docker, name) = (Arc::clone(docker), name_of(container));
         let is_kill = signal == Signal::Kill;
         if is_kill && docker.set_killed(&name, true) {
-            // It is said again every few seconds, and a daemon that hangs takes far longer to hear one.
+            // The agent repeats KILL every few seconds, so requests would pile up at a hung daemon.
             return true;
         }
         let orders = self.preparer.workshop.orders.clone();
@@ -133,7 +134,7 @@ impl Driver {
         tokio::task::spawn_blocking(move || {
             match docker.client.signal(&name, signal) {
                 Ok(true) => {}
-                // Who waits for a container that is not there would do so for ever.
+                // The attach process of a missing container would never exit.
                 Ok(false) => {
                     if let Some(end) = end.filter(|_| is_kill) {
                         // An error means that the agent has stopped.

@@ -1,7 +1,7 @@
-//! The words of `docker create` for a task, and its variables.
+//! The arguments and the environment file of `docker create`.
 //!
-//! Each option is one word with its value, so that no value is ever taken for an option. What lives here decides what
-//! Docker is told; what deliberately does not: whether the agent lets the task have that.
+//! An option and its value form one argument, so a value is never mistaken for an option. The caller checks whether
+//! the task is allowed to have them.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -17,11 +17,11 @@ use crate::limits;
 use crate::runtime::controllers::{MEBIBYTE, PERIOD, thousandths};
 use crate::runtime::image::SANDBOX;
 
-/// What a container of type MESOS can have, and one of Docker's not.
+/// The hint for features that only containers of type MESOS support.
 pub const BY_AGENT: &str = "use the container type MESOS, which the agent runs itself";
-/// Parameters by which a task could get away from its agent.
+/// Parameters that would take a container out of the agent's control.
 const FOR_AGENTS: [&str; 4] = ["cidfile", "name", "restart", "rm"];
-/// What Docker calls the limits of the kernel, by their numbers.
+/// Docker's names for rlimits.
 const LIMITS: [(Resource, &str); 15] = [
     (Resource::Core, "core"),
     (Resource::Cpu, "cpu"),
@@ -40,17 +40,17 @@ const LIMITS: [(Resource, &str); 15] = [
     (Resource::Stack, "stack"),
 ];
 
-/// Options, each with its value.
+/// Arguments of the form `--name=value`.
 #[derive(Debug, Default)]
 pub struct Options(Vec<String>);
 
 impl Options {
-    /// Adds one; of most the last one counts.
+    /// For most options, the last occurrence wins.
     pub fn add(&mut self, name: &str, value: impl Display) {
         self.0.push(format!("--{name}={value}"));
     }
 
-    /// How much of the machine it may use. Source: Mesos, which tells Docker the same.
+    /// Adds the CPU and memory limits. Source: Mesos' Docker containerizer.
     pub fn resources(&mut self, resources: &Resources, limits: ResourceLimits, has_quota: bool) {
         let (cpus, mem) = (resources.scalar("cpus"), resources.scalar("mem"));
         self.add("cpu-shares", (thousandths(cpus) * 1024 / 1000).max(2));
@@ -68,10 +68,10 @@ impl Options {
         }
     }
 
-    /// The kernel's limits on each of its processes.
+    /// Adds the rlimits.
     ///
     /// # Errors
-    /// One that Docker does not know.
+    /// Docker does not support one of them.
     pub fn limits(&mut self, all: &[Limit]) -> Result<(), String> {
         let number = |limit: u64| match limit {
             u64::MAX => "-1".to_owned(),
@@ -89,10 +89,10 @@ impl Options {
         Ok(())
     }
 
-    /// In which network it is; in none if it is to have none.
+    /// Selects the network, or disables networking if `has_none`.
     ///
     /// # Errors
-    /// There are several, or one has no name.
+    /// The task has several networks, a private one or an invalid name.
     pub fn network(&mut self, spec: &TaskSpec, has_none: bool) -> Result<(), String> {
         if spec.private_networks().is_some() {
             return Err(format!("the task requests a private network: {BY_AGENT}"));
@@ -112,7 +112,7 @@ impl Options {
             }
         };
         let name = network.name.as_deref().unwrap_or("bridge");
-        // Other words are no names to Docker, but options, or the network of another container.
+        // Docker would read other characters as options, or as another container's network.
         let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
         if name.is_empty() || !name.chars().all(plain) {
             return Err(format!(
@@ -131,7 +131,7 @@ impl Options {
         Ok(())
     }
 
-    /// As whom it runs, and with which rights of root; as its image and Docker say without.
+    /// Sets the user and the capabilities. The defaults are those of the image and of Docker.
     pub fn rights(
         &mut self,
         spec: &TaskSpec,
@@ -146,7 +146,7 @@ impl Options {
         } else if let Some(name) = spec.settings().image_user.filter(|it| !it.is_empty()) {
             self.add("user", name);
         }
-        // An image has programs of root, which its makers chose and not this machine.
+        // An image may have setuid programs that the host's operator has not chosen.
         if identity.is_some() || keeps_rights || spec.settings().no_new_privileges {
             self.add("security-opt", "no-new-privileges");
         }
@@ -216,10 +216,10 @@ impl Options {
         }
     }
 
-    /// Something that it finds where others do not. What is in the sandbox of the machine is in that of the container.
+    /// Adds a mount or a sysctl. A target in the sandbox is translated to the container's sandbox path.
     ///
     /// # Errors
-    /// Docker cannot mount it so.
+    /// Docker does not support the mount.
     pub fn mount(&mut self, fixture: &Fixture, sandbox: &Path) -> Result<(), String> {
         let seen = |target: &str| match Path::new(target).strip_prefix(sandbox) {
             Ok(inside) if inside.as_os_str().is_empty() => SANDBOX.to_owned(),
@@ -261,10 +261,10 @@ impl Options {
         }
     }
 
-    /// What the task itself says to Docker.
+    /// Adds the task's own Docker parameters.
     ///
     /// # Errors
-    /// A parameter that is no option, or not for tasks to say.
+    /// A parameter is malformed or reserved.
     pub fn parameters(&mut self, asked: &DaemonOptions) -> Result<(), String> {
         if asked.is_privileged {
             self.add("privileged", true);
@@ -285,7 +285,7 @@ impl Options {
         Ok(())
     }
 
-    /// All words, with what runs in the container. Source: Mesos, for a shell in the place of the image's entrypoint.
+    /// The complete argument list. As in Mesos, a shell command replaces the image's entrypoint.
     pub fn finish(self, image: &Image, command: &Command) -> Vec<String> {
         let (program, arguments): (Option<&str>, Vec<&str>) = match command {
             Command::Shell(line) => (Some("/bin/sh"), vec!["-c", &**line]),
@@ -304,7 +304,7 @@ impl Options {
     }
 }
 
-/// A field of a line of values with commas between them, in quotes where that takes some.
+/// A CSV field of `--mount`, quoted if necessary.
 pub(super) fn field(name: &str, value: &str) -> String {
     match value.contains(['"', ',', '\n', '\r']) {
         true => format!("\"{name}={}\"", value.replace('"', "\"\"")),
@@ -312,8 +312,8 @@ pub(super) fn field(name: &str, value: &str) -> String {
     }
 }
 
-/// The variables of a task as the file that `--env-file` takes. What does not fit there becomes an option, which
-/// everybody on the machine can read as long as `docker create` runs.
+/// Returns the contents for `--env-file`. A variable that the format cannot hold becomes an option, which all users
+/// of the host can read while `docker create` runs.
 ///
 /// # Errors
 /// A secret does not fit.
@@ -339,7 +339,7 @@ pub fn variables(
     Ok(file)
 }
 
-/// Whether Docker reads a variable as it is written. Source: Docker, `--env-file`.
+/// Whether a variable survives the file format unchanged. Source: Docker, `--env-file`.
 fn is_line(name: &str, value: &str) -> bool {
     !name.is_empty()
         && !name.starts_with('#')
@@ -349,7 +349,7 @@ fn is_line(name: &str, value: &str) -> bool {
         && name.len() + value.len() < limits::CONTAINER_VARIABLE
 }
 
-/// How many bytes of memory a container may have, if it has a limit.
+/// A container's memory limit in bytes.
 pub fn memory(resources: &Resources, limits: ResourceLimits) -> Option<u64> {
     match limits.mem {
         None => Some(bytes(resources.scalar("mem"))),
@@ -373,7 +373,6 @@ mod tests {
     use super::*;
     use crate::runtime::sample;
 
-    /// What these options come to.
     fn said(say: impl FnOnce(&mut Options) -> Result<(), String>) -> Result<String, String> {
         let mut options = Options::default();
         say(&mut options).map(|()| options.0.join(" "))

@@ -1,6 +1,6 @@
-//! The folders of containers within tasks, below the sandbox of their task: `containers/NAME`, as in Mesos.
+//! The sandboxes of nested containers: `containers/NAME` below the parent's sandbox, as in Mesos.
 //!
-//! The task owns what is around them, and may put a link there at any time: no link is followed.
+//! No link is followed, because the task owns the parent directories.
 
 use std::fs::{self, File};
 use std::io;
@@ -12,28 +12,28 @@ use rustix::fs::{Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
 use shoal_keeper::protocol::Identity;
 
-/// The folder in which containers stand.
+/// The parent directory of nested sandboxes.
 const AROUND: &str = "containers";
 const FOLDER: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
-/// Where a container finds its folder, by where its task finds its sandbox.
+/// The path of a nested sandbox, given the sandbox path that the task sees.
 pub fn seen(sandbox: &str, names: &[Arc<str>]) -> String {
     let inner = |at: String, name: &Arc<str>| format!("{at}/{AROUND}/{name}");
     names.iter().fold(sandbox.to_owned(), inner)
 }
 
-/// Makes a container's folder, and in it the files for what it writes: standard output and standard error.
+/// Creates a nested sandbox, and returns its `stdout` and `stderr`.
 ///
 /// # Errors
-/// The disk's, or something stands in its place.
+/// An I/O error, or the path exists.
 pub fn make(sandbox: &Path, names: &[Arc<str>], owner: Option<&Identity>) -> io::Result<[File; 2]> {
     let Some((name, around)) = around(sandbox, names, true)? else {
         return Err(io::ErrorKind::NotFound.into());
     };
-    // Nobody else looks into it until its files are there.
+    // The directory stays private until its files exist.
     rustix::fs::mkdirat(&around, name, Mode::from_raw_mode(0o700))?;
     let folder = rustix::fs::openat(&around, name, FOLDER, Mode::empty())?;
     let file = |name: &str| {
@@ -57,10 +57,10 @@ fn give(what: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
     rustix::fs::fchown(what, Some(user), Some(group))
 }
 
-/// Removes a container's folder with all that is in it.
+/// Removes a nested sandbox recursively.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O error.
 pub fn remove(sandbox: &Path, names: &[Arc<str>]) -> io::Result<()> {
     let Some((name, around)) = around(sandbox, names, false)? else {
         return Ok(());
@@ -72,7 +72,7 @@ pub fn remove(sandbox: &Path, names: &[Arc<str>]) -> io::Result<()> {
     }
 }
 
-/// The name of a container's folder, and the folder around that; nothing if that is not there, and is not to be made.
+/// The name of a nested sandbox and its opened parent. `None` if the parent is missing and `make` is false.
 fn around<'a>(
     sandbox: &Path,
     names: &'a [Arc<str>],
@@ -121,7 +121,7 @@ mod tests {
         assert!(Path::new(&seen(text, &inner)).join("stderr").is_file());
         let written = fs::read(Path::new(&seen(text, &outer)).join("stdout"));
         assert_eq!(written.unwrap(), b"out");
-        // One that is there is somebody's.
+        // An existing sandbox is not reused.
         assert!(make(sandbox.path(), &outer, None).is_err());
         remove(sandbox.path(), &outer).unwrap();
         assert!(!Path::new(&seen(text, &outer)).exists());

@@ -1,4 +1,5 @@
-//! Containers that somebody hears: their output goes to all who listen, and one at a time may speak to them.
+//! The I/O switchboard of an interactive nested container, as in Mesos. Output goes to all attached clients, and one
+//! client at a time can send input.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -17,27 +18,26 @@ use super::kept::KILLED;
 use crate::exec::attend::{self, Begun, Input};
 use crate::limits;
 
-/// Who listens; nothing once there is nothing more to hear. Each of them is an HTTP connection, of which there are only
-/// so many.
+/// The clients attached to the output, or `None` after it has ended. The limit on HTTP connections bounds them.
 type Listeners = Arc<Mutex<Option<Vec<mpsc::Sender<Piece>>>>>;
 
-/// How a container is heard and spoken to.
+/// Attaches clients to a container's input and output.
 #[derive(Debug)]
 pub struct Talk {
     input: Arc<tokio::sync::Mutex<Input>>,
     listeners: Listeners,
 }
 
-/// The right to speak to a container, which one has at a time.
+/// Exclusive access to a container's input.
 #[derive(Debug)]
 pub struct Speaker(OwnedMutexGuard<Input>);
 
 impl Talk {
-    /// What it writes from now on, until it ends, or until nothing of it was read for long.
+    /// Subscribes to future output. The stream closes when the container exits or the reader stalls.
     pub fn listen(&self) -> mpsc::Receiver<Piece> {
         let (listener, pieces) = mpsc::channel(limits::EXEC_PIECES);
         if let Some(all) = lock(&self.listeners).as_mut() {
-            // A container may say nothing for long, while one after the other comes and goes.
+            // Closed subscriptions would accumulate while the container is silent.
             all.retain(|other| !other.is_closed());
             all.push(listener);
         }
@@ -48,7 +48,7 @@ impl Talk {
         Arc::clone(&self.input)
     }
 
-    /// Speaks to it; none while somebody else does.
+    /// `None` while another client is attached to the input.
     pub fn speak(&self) -> Option<Speaker> {
         let input = self.input().try_lock_owned();
         input.ok().map(Speaker)
@@ -56,7 +56,7 @@ impl Talk {
 }
 
 impl Speaker {
-    /// Gives it something to read; the end of that if it is nothing, but for a terminal. Waits while it reads slowly.
+    /// Writes input, with backpressure. Empty input means EOF, except on a terminal.
     pub async fn say(&mut self, bytes: Bytes) {
         let input: &mut Input = &mut self.0;
         if !bytes.is_empty() || !input.has_terminal() {
@@ -64,7 +64,7 @@ impl Speaker {
         }
     }
 
-    /// Gives its terminal another size; false if it has none.
+    /// Returns false if the container has no terminal.
     pub fn resize(&self, size: Size) -> bool {
         self.0.resize(size);
         self.0.has_terminal()
@@ -75,24 +75,24 @@ fn lock(listeners: &Listeners) -> MutexGuard<'_, Option<Vec<mpsc::Sender<Piece>>
     listeners.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What stands between a container and those who hear it.
+/// Copies a container's output to its clients.
 pub(super) struct Broker {
     child: Child,
     taken: mpsc::Receiver<()>,
     written: mpsc::Receiver<Frame>,
     control: UnixStream,
     listeners: Listeners,
-    /// For whom it runs: it ends with him.
+    /// The client of a session. The container stops when it disconnects.
     owner: Option<mpsc::Sender<Piece>>,
-    /// Gets all that it writes, too.
+    /// Receives a copy of all output.
     log: Option<Arc<File>>,
-    /// The process that it stands beside: it ends with that.
+    /// The first process of the parent container, whose exit stops this one.
     beside: u32,
     _room: OwnedSemaphorePermit,
 }
 
 impl Broker {
-    /// For a command that has begun beside this process; with how it is spoken to.
+    /// Takes over a started command, and returns the handle for attaching to it.
     pub fn new(
         begun: Begun,
         beside: u32,
@@ -126,7 +126,7 @@ impl Broker {
         (broker, talk)
     }
 
-    /// Hands on what it writes until it has ended; ends it once nobody is left for whom it runs.
+    /// Forwards output until the container exits. Stops the container if its session or its parent ends.
     pub async fn attend(mut self) -> Outcome {
         let over = attend::end_of(self.beside);
         tokio::pin!(over);
@@ -147,12 +147,12 @@ impl Broker {
                 break;
             }
         }
-        // Whoever stands over it ends it now, if it has not ended: first kindly, then by force.
+        // If the command still runs, the supervisor sends HUP and then KILL.
         let _closed = self.control.shutdown().await;
         let told = self.control.read_to_end(&mut result);
         let told = timeout(3 * limits::EXEC_GRACE, told).await;
         let most = if told.is_ok() { limits::EXEC_LAST } else { 0 };
-        // What it left behind may hold its output, and say nothing.
+        // An orphan may keep the output open without writing.
         for _ in 0..most {
             let last = timeout(limits::EXEC_GRACE, self.written.recv()).await;
             let Ok(Some(frame)) = last else {
@@ -167,7 +167,7 @@ impl Broker {
         serde_json::from_slice(&result).unwrap_or(KILLED)
     }
 
-    /// Gives all who listen what was written; false if it runs for somebody who is gone.
+    /// Sends output to all clients. Returns false if the session's client has disconnected.
     async fn hand_on(&mut self, frame: Frame) -> bool {
         let (from, bytes) = match frame {
             Frame::Output(bytes) => (Output::Stdout, bytes),
@@ -182,7 +182,7 @@ impl Broker {
         let piece = Piece { from, bytes };
         if let Some(log) = &self.log {
             let (log, bytes) = (Arc::clone(log), piece.bytes.clone());
-            // Without room on the disk it is heard all the same.
+            // Clients get the output even if the disk is full.
             let _full = tokio::task::spawn_blocking(move || (&*log).write_all(&bytes)).await;
         }
         if let Some(owner) = &self.owner
@@ -193,7 +193,7 @@ impl Broker {
         let all = lock(&self.listeners).as_mut().map(std::mem::take);
         let mut left = Vec::new();
         for listener in all.unwrap_or_default() {
-            // One who reads nothing must not hold up a container for ever.
+            // A stalled client must not block the container indefinitely.
             let sent = timeout(limits::UNREAD, listener.send(piece.clone())).await;
             if matches!(sent, Ok(Ok(()))) {
                 left.push(listener);
@@ -206,7 +206,7 @@ impl Broker {
     }
 }
 
-/// Comes back once somebody is gone for whom a container runs.
+/// Waits until the session's client disconnects. Without a session, it never completes.
 async fn gone(owner: Option<&mpsc::Sender<Piece>>) {
     match owner {
         Some(owner) => owner.closed().await,

@@ -1,8 +1,7 @@
-//! What is kept on disk of containers that go on without their agent: each has a folder with who it is, and, once it
-//! has ended, what became of it.
+//! The saved state of detached nested containers, which survive a restart of the agent.
 //!
-//! Nobody but the agent looks into these folders. What stands over a container writes the second file, which is why
-//! nothing is lost while there is no agent.
+//! Each has a private directory with its record and, after its exit, its outcome. The supervisor writes the outcome,
+//! so none is lost while the agent is down.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -15,50 +14,50 @@ use shoal_disk::atomic_write_private;
 use shoal_host::entropy;
 use shoal_host::process_stat::Stat;
 
-/// Who a container is.
+/// The file with the [`Kept`] record.
 const SELF: &str = "container";
-/// What became of it.
+/// The file with the outcome.
 const END: &str = "end";
-/// The end of what was killed before anybody could write that down.
+/// The outcome of a container whose supervisor recorded none.
 pub const KILLED: Outcome = Outcome::Signal(9);
 
-/// Who a container is.
+/// The record of a detached container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Kept {
-    /// Its name after those of the containers around it, the task's own first.
+    /// The path of container ids, starting with the task's.
     pub names: Vec<String>,
-    /// Under whom it runs, if that was said.
+    /// The user, if the launch named one.
     pub user: Option<String>,
-    /// Where it began, as it sees that.
+    /// The working directory, in its mount namespace.
     pub folder: String,
     /// Its first process.
     pub process: u32,
-    /// What stands over that.
+    /// The pid of its supervisor.
     pub parent: u32,
-    /// When that was started, as the kernel counts.
+    /// The supervisor's start time, which detects a reused pid.
     pub started: u64,
 }
 
 impl Kept {
-    /// Whether what stands over it is there still.
+    /// Whether the supervisor is still alive.
     pub fn is_held(&self) -> bool {
         Stat::of(self.parent).is_some_and(|stat| stat.lives && stat.started == self.started)
     }
 
-    /// Writes it into its folder.
+    /// Writes the record atomically.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub fn write(&self, place: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(self).expect("it is JSON");
         atomic_write_private(&place.join(SELF), &text)
     }
 }
 
-/// A folder for one more.
+/// Creates a state directory with a random name.
 ///
 /// # Errors
-/// The disk's.
+/// An I/O error.
 pub fn place(all: &Path) -> io::Result<PathBuf> {
     let place = all.join(format!("{:032x}", entropy::bits()));
     let mut builder = DirBuilder::new();
@@ -66,18 +65,18 @@ pub fn place(all: &Path) -> io::Result<PathBuf> {
     Ok(place)
 }
 
-/// The file that says what became of the container with this folder.
+/// The file to which the supervisor writes the outcome.
 pub fn end_file(place: &Path) -> PathBuf {
     place.join(END)
 }
 
-/// What became of it.
+/// The recorded outcome, or else [`KILLED`].
 pub fn end(place: &Path) -> Outcome {
     let text = fs::read(end_file(place)).unwrap_or_default();
     serde_json::from_slice(&text).unwrap_or(KILLED)
 }
 
-/// All that are kept; what is damaged, or never began, is removed.
+/// Recovers all records, and removes the directories without a valid one.
 pub fn all(folder: &Path) -> Vec<(PathBuf, Kept)> {
     let places = fs::read_dir(folder).into_iter().flatten().flatten();
     let known = places.filter_map(|entry| {
@@ -94,7 +93,7 @@ pub fn all(folder: &Path) -> Vec<(PathBuf, Kept)> {
     known.collect()
 }
 
-/// Nobody asks for it any more.
+/// Removes a state directory.
 pub fn forget(place: &Path) {
     if let Err(error) = fs::remove_dir_all(place) {
         tracing::debug!(%error, place = %place.display(), "cannot remove the saved state of a nested container");
@@ -122,7 +121,7 @@ mod tests {
         fs::create_dir(folder.path().join("begun")).unwrap();
         assert_eq!(all(folder.path()), [(place.clone(), kept.clone())]);
         assert!(kept.is_held());
-        // The number is another process' by now.
+        // Simulates a reused pid.
         assert!(!Kept { started: 1, ..kept }.is_held());
         assert_eq!(end(&place), KILLED);
         let text = serde_json::to_vec(&Outcome::Code(3)).unwrap();

@@ -1,9 +1,8 @@
-//! Containers within tasks: processes that callers of the agent's operator API have run where a task runs, held as that
-//! is.
+//! Nested containers: processes that the agent's operator API launches inside a task, with its isolation.
 //!
-//! Each is a command that goes to its task as those of `shoal exec` do. One that nobody hears goes on while there is no
-//! agent, and is found again by what is kept of it; one with a session or a terminal ends with the agent. All end with
-//! their task. What deliberately does not live here: who may do what, and the messages of callers.
+//! Each enters its task as a `shoal exec` command does. A detached one survives a restart of the agent and is
+//! recovered from disk. One with a session or a terminal stops with the agent. All stop with their task. The API
+//! layer decodes and authorizes the calls.
 
 mod folder;
 mod heard;
@@ -33,43 +32,43 @@ use kept::{KILLED, Kept};
 pub use heard::{Speaker, Talk};
 pub use start::{Started, variables};
 
-/// All containers within the tasks of one agent. Cheap to clone.
+/// The nested containers of one agent. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Containers(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    /// This one, which goes to tasks.
+    /// The `shoal` binary.
     program: Arc<Path>,
-    /// Where containers are kept.
+    /// The parent of the state directories.
     folder: PathBuf,
     all: Mutex<BTreeMap<ContainerPath, Place>>,
-    /// Room for those that are heard.
+    /// Limits the interactive containers.
     heard: Arc<Semaphore>,
 }
 
-/// What is at a path.
+/// The state of a container path.
 #[derive(Debug)]
 enum Place {
-    /// Somebody starts a container there.
+    /// A launch is in progress.
     Taken,
     Known(Arc<Container>),
 }
 
-/// A container within a task, until it is removed or its task ends.
+/// A nested container. It is tracked until it is removed or its task terminates.
 #[derive(Debug)]
 pub struct Container {
-    /// Under whom it runs, if that was said.
+    /// The user, if the launch named one.
     pub user: Option<Arc<str>>,
-    /// How it is heard and spoken to; absent of one whose output goes to files only.
+    /// `None` for a detached container, whose output goes only to files.
     pub talk: Option<Talk>,
-    /// Where it began, as it sees that.
+    /// The working directory, in its mount namespace.
     folder: String,
     /// Its first process.
     process: u32,
-    /// What stands over that.
+    /// The pid of its supervisor.
     parent: u32,
-    /// What became of it.
+    /// Set when it exits.
     end: watch::Receiver<Option<Outcome>>,
     kept: Option<PathBuf>,
     known_since: Instant,
@@ -78,19 +77,17 @@ pub struct Container {
 /// Why a container is not started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LaunchFault {
-    /// It runs.
     #[error("the container is already running")]
     Runs,
-    /// It ran, and is remembered.
+    /// A container with this path has exited and was not removed.
     #[error("a container with that name has ended: remove it first")]
     Ended,
-    /// Nothing runs that it could be in.
+    /// The parent container is not running.
     #[error("Parent container {0} does not exist")]
     NoParent(ContainerPath),
-    /// There is no room.
     #[error("too many nested containers are running on this agent")]
     Full,
-    /// Something failed; for people.
+    /// Any other failure, with a message for the caller.
     #[error("{0}")]
     Failed(String),
 }
@@ -101,19 +98,19 @@ impl From<io::Error> for LaunchFault {
     }
 }
 
-/// What somebody means by the path of a container.
+/// A container path, resolved to a running task.
 #[derive(Clone, Debug)]
 pub struct Meant {
-    /// The task that it is in, or its executor, if only that has processes.
+    /// The enclosing task, or its executor if only that has processes.
     pub task: TaskView,
-    /// The first process of that.
+    /// The first process of `task`.
     pub process: u32,
-    /// From the task's own container on; no more than that if the task is meant.
+    /// Starts with the task's own container.
     pub path: ContainerPath,
 }
 
 impl Meant {
-    /// By the tasks that run.
+    /// `None` if the path leads to no running task.
     pub fn of(seen: &Seen, path: &ContainerPath) -> Option<Meant> {
         let find = |name: &str| {
             let tasks = seen.view.tasks.iter();
@@ -124,7 +121,7 @@ impl Meant {
             })
         };
         let names = path.names();
-        // A task of a group is named within the container of its executor, which has no processes.
+        // A task of a group is nested in its executor's container, which has no processes.
         let is_in = |task: &TaskView, executor: &str| {
             let assignment = &task.assignment;
             let host = assignment.spec.host();
@@ -145,14 +142,14 @@ impl Meant {
         })
     }
 
-    /// Whether the task itself is meant, and no container within it.
+    /// Whether the path names the task's own container.
     pub fn is_task(&self) -> bool {
         self.path.names().len() == 1
     }
 }
 
 impl Container {
-    /// What became of it, once it has ended.
+    /// Waits for the container's outcome.
     pub async fn ended(&self) -> Outcome {
         let mut end = self.end.clone();
         let told = end.wait_for(Option::is_some).await;
@@ -160,25 +157,24 @@ impl Container {
         told.unwrap_or(KILLED)
     }
 
-    /// Whether it has ended.
     pub fn has_ended(&self) -> bool {
         self.end.borrow().is_some()
     }
 
-    /// Sends a signal to it and what it started; false if it has ended.
+    /// Signals the container's process group. Returns false if it has exited.
     pub fn signal(&self, signal: Signal) -> bool {
         let pid = i32::try_from(self.process).ok().and_then(Pid::from_raw);
-        // Its number may be another process' by now.
+        // The pid may have been reused.
         let is_own = |stat: Stat| stat.lives && stat.parent == self.parent;
         let Some(pid) = pid.filter(|_| Stat::of(self.process).is_some_and(is_own)) else {
             return false;
         };
-        // It leads a group soon after it was started, and none before.
+        // Just after the fork, the process group does not exist yet.
         let sent = kill_process_group(pid, signal).or_else(|_| kill_process(pid, signal));
         sent.is_ok()
     }
 
-    /// One that was kept, and that may have ended meanwhile.
+    /// Recovers a detached container, which may have exited meanwhile.
     fn found(place: PathBuf, kept: Kept) -> Container {
         let (tell, end) = watch::channel(None);
         let (parent, is_held) = (kept.parent, kept.is_held());
@@ -205,7 +201,7 @@ impl Container {
 }
 
 impl Containers {
-    /// Those of the agent with this folder, which may run since an earlier life of it. `program` is this one.
+    /// Recovers the detached containers from `data`. `program` is the `shoal` binary.
     pub fn find(data: &Path, program: Arc<Path>) -> Containers {
         let folder = data.join("nested");
         let known = kept::all(&folder).into_iter().filter_map(|(place, kept)| {
@@ -226,7 +222,7 @@ impl Containers {
         self.0.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The container with that path, from the task's own on.
+    /// `path` starts with the task's own container.
     pub fn get(&self, path: &ContainerPath) -> Option<Arc<Container>> {
         match self.all().get(path)? {
             Place::Known(container) => Some(Arc::clone(container)),
@@ -234,7 +230,7 @@ impl Containers {
         }
     }
 
-    /// Those that run.
+    /// The containers that have started and not exited.
     pub fn running(&self) -> Vec<Inner> {
         let all = self.all();
         let running = all.iter().filter_map(|(path, place)| match place {
@@ -263,10 +259,10 @@ impl Containers {
         forget(gone);
     }
 
-    /// Forgets a container that has ended, all that are in it, and their folder in the task's sandbox.
+    /// Removes an exited container, its descendants and their sandboxes.
     ///
     /// # Errors
-    /// The disk's.
+    /// An I/O error.
     pub async fn remove(&self, sandbox: PathBuf, path: &ContainerPath) -> io::Result<()> {
         let mut gone = Vec::new();
         self.all().retain(|other, place| match place {
@@ -282,8 +278,7 @@ impl Containers {
         removed.await.map_err(io::Error::other)?
     }
 
-    /// Takes the place of a container that is to be started. Where there is no room, one that has ended is forgotten:
-    /// the one that is known for longest.
+    /// Reserves a path for a launch. At the limit, it evicts the oldest exited container.
     fn take(&self, path: &ContainerPath) -> Result<(), LaunchFault> {
         let mut all = self.all();
         match all.get(path) {
@@ -306,7 +301,7 @@ impl Containers {
     }
 }
 
-/// Removes what is kept of containers, away from whoever waits.
+/// Removes state directories on a blocking thread.
 fn forget(kept: Vec<PathBuf>) {
     if !kept.is_empty() {
         tokio::task::spawn_blocking(move || kept.iter().for_each(|place| kept::forget(place)));
@@ -361,7 +356,7 @@ mod tests {
         let inner = Some(format!("{own}.inner"));
         assert_eq!(meant(&[own]), Some(own.to_owned()));
         assert_eq!(meant(&[own, "inner"]), inner);
-        // As the status of a task of a group has it.
+        // Status updates name a task of a group in this form.
         assert_eq!(meant(&[executor, own]), Some(own.to_owned()));
         assert_eq!(meant(&[executor, own, "inner"]), inner);
         for nowhere in [&["other", own][..], &[executor], &[executor, "inner"]] {

@@ -1,4 +1,4 @@
-//! How a container comes to be: who it is, where, with which variables, and what becomes of its output.
+//! Launches a nested container: its user, sandbox, environment and output.
 
 use std::fs::{self, File};
 use std::io;
@@ -23,15 +23,14 @@ use crate::exec::enter::{Entry, LET_GO};
 use crate::limits;
 use crate::runtime::{Window, command, image, privacy};
 
-/// What a terminal is to programs whose caller does not say. Ours: what all of them can do.
+/// The default `TERM`. Ours: every terminal supports it.
 const TERMINAL: &str = "xterm";
 
-/// A container that was started.
+/// The result of a launch.
 #[derive(Debug)]
 pub struct Started {
-    /// The container.
     pub container: Arc<Container>,
-    /// What a session writes: it ends once nobody holds this.
+    /// The output of a session. Dropping it stops the container.
     pub output: Option<mpsc::Receiver<Piece>>,
 }
 
@@ -44,10 +43,10 @@ struct Ready {
 }
 
 impl Containers {
-    /// Starts a container within a task of the agent with this window.
+    /// Launches a nested container.
     ///
     /// # Errors
-    /// [`LaunchFault`]; there is none then that was not there before.
+    /// [`LaunchFault`]. No container was created.
     pub async fn launch(
         &self,
         window: &Window,
@@ -69,7 +68,7 @@ impl Containers {
         let ready = ready.map_err(LaunchFault::Failed)?;
         self.take(&within.path)?;
         let all = self.clone();
-        // It comes to be, or not, whether or not somebody still waits for it.
+        // The launch must complete or roll back even if the caller is cancelled.
         let begun = tokio::spawn(async move {
             let begun = all.begin(&within, ready).await;
             let mut places = all.all();
@@ -90,7 +89,7 @@ impl Containers {
 
     async fn begin(&self, within: &Meant, ready: Ready) -> Result<Started, LaunchFault> {
         let (sandbox, names) = (ready.sandbox.clone(), within.path.names()[1..].to_vec());
-        // A session is where its parent is.
+        // A session uses its parent's sandbox.
         let has_folder = !ready.wanted.session;
         let is_heard = ready.wanted.session || ready.wanted.terminal.is_some();
         let mut files = None;
@@ -113,13 +112,13 @@ impl Containers {
         };
         if begun.is_err() && has_folder {
             let removed = move || folder::remove(&sandbox, &names);
-            // What cannot be removed goes with the sandbox of the task.
+            // Whatever remains is collected with the task's sandbox.
             let _removed = tokio::task::spawn_blocking(removed).await;
         }
         begun
     }
 
-    /// Starts one whose output goes to files.
+    /// Launches a detached container, whose output goes to files.
     async fn begin_alone(
         &self,
         within: &Meant,
@@ -134,7 +133,7 @@ impl Containers {
         begun
     }
 
-    /// Starts it, writes down who it is, and lets it go: it needs no agent from then on.
+    /// Starts the command, saves its record, and then detaches its supervisor from the agent.
     async fn let_go(
         &self,
         within: &Meant,
@@ -163,9 +162,9 @@ impl Containers {
         };
         let at = place.clone();
         let written = tokio::task::spawn_blocking(move || kept.write(&at)).await;
-        // An error lets go of what holds it, so that it ends.
+        // An error closes the control socket, which stops the command.
         written.map_err(io::Error::other)??;
-        // It may have ended.
+        // The supervisor may have exited.
         let _ended = control.write_all(&[LET_GO]).await;
         let (tell, end) = watch::channel(None);
         let at = place.clone();
@@ -189,7 +188,7 @@ impl Containers {
         })
     }
 
-    /// Starts one that can be heard and spoken to.
+    /// Launches a container to which clients can attach.
     async fn begin_heard(&self, ready: Ready, log: Option<File>) -> Result<Started, LaunchFault> {
         let Ready { wanted, entry, .. } = ready;
         let room = Arc::clone(&self.0.heard).try_acquire_owned();
@@ -214,7 +213,7 @@ impl Containers {
         let input = talk.input();
         tokio::spawn(async move {
             tell.send_replace(Some(broker.attend().await));
-            // Whoever speaks to it hears of its end by that.
+            // A client that is attached to the input sees the outcome, and releases the lock.
             input.lock().await.close();
         });
         let container = Container {
@@ -234,12 +233,12 @@ impl Containers {
     }
 }
 
-/// The number of a command's process, once it has one.
+/// Reads the command's pid from its supervisor.
 async fn announced(control: &mut UnixStream) -> Result<u32, LaunchFault> {
     let gone = || LaunchFault::Failed("the task has ended".to_owned());
     match control.read_u8().await {
         Ok(0) => control.read_u32().await.map_err(|_| gone()),
-        // Why there is none.
+        // The supervisor sent an outcome in place of a pid.
         Ok(first) => {
             let mut text = vec![first];
             control.read_to_end(&mut text).await?;
@@ -252,7 +251,7 @@ async fn announced(control: &mut UnixStream) -> Result<u32, LaunchFault> {
     }
 }
 
-/// How a container enters the task, or the container in that, which it is to be in.
+/// Builds the exec request for a container, within its task or its parent container.
 fn ready(
     window: &Window,
     within: &Meant,
@@ -262,7 +261,7 @@ fn ready(
     let mut task = within.task.clone();
     let mut assignment = Assignment::clone(&task.assignment);
     let spec = Arc::make_mut(&mut assignment.spec);
-    // What is in this one asks it in turn.
+    // The inherited user is stored, so that this container's children inherit it too.
     let around = || parent.and_then(|parent| parent.user.clone());
     wanted.user = wanted.user.or_else(around);
     if wanted.user.is_some() {
@@ -284,7 +283,7 @@ fn ready(
         admitted.map_err(|error| format!("cannot set the permissions of {error}"))?;
     }
     if wanted.session {
-        // It is where its parent is, with what that has.
+        // A session has its parent's working directory and environment.
         if let Some(parent) = parent {
             entry.folder.clone_from(&parent.folder);
             for variable in variables(parent.process) {
@@ -292,7 +291,7 @@ fn ready(
             }
         }
     } else {
-        // In an image a task may begin elsewhere.
+        // With an image, the task's working directory need not be its sandbox.
         let seen = match task.assignment.spec.image() {
             Some(_) => image::SANDBOX,
             None => sandbox.as_str(),
@@ -331,13 +330,13 @@ fn command_of(launch: &Launch) -> Wanted {
     }
 }
 
-/// Sets a variable, whatever else has its name.
+/// Sets a variable, replacing any previous value.
 fn put(environment: &mut Vec<(String, String)>, variable: (String, String)) {
     environment.retain(|(name, _)| *name != variable.0);
     environment.push(variable);
 }
 
-/// What a process found in its environment when it began.
+/// The initial environment of a process.
 pub fn variables(process: u32) -> Vec<(String, String)> {
     let path = Path::new("/proc").join(process.to_string()).join("environ");
     let bytes = fs::read(path).unwrap_or_default();

@@ -31,7 +31,7 @@ impl VolumeTrash {
     /// Receives a snapshot of volumes. They may be in use.
     ///
     /// # Errors
-    /// The stream breaks or is damaged, or the disk's.
+    /// The stream breaks or is damaged, or I/O fails.
     pub fn stage(&self, volumes: &[OwnedVolume], from: &mut dyn Read) -> io::Result<Staged> {
         self.copies.stage_whole(&self.locate_all(volumes)?, from)
     }
@@ -66,7 +66,7 @@ impl VolumeTrash {
     /// Installs staged trees as copies that no generation names yet. No task can use those, so it needs no journal.
     ///
     /// # Errors
-    /// The disk's. No data is lost.
+    /// An I/O error. No data is lost.
     pub fn install_spares(&self, volumes: &[OwnedVolume], staged: &Staged) -> io::Result<()> {
         let folders = self.sandboxes.folders.lock();
         let _held = folders.unwrap_or_else(PoisonError::into_inner);
