@@ -28,7 +28,7 @@ pub const PIECE_BYTES: usize = 64 * 1024;
 /// Entries in a directory listing. More: refused. Ours.
 pub const BROWSED: usize = 10_000;
 /// Attempts to find a file that is being moved. Ours.
-pub const LOOKS: usize = 16;
+pub const LOOKUP_ATTEMPTS: usize = 16;
 /// Tunnels that masters have requested and that wait for a handler. Full: the request is refused. Ours.
 pub const TUNNELS: usize = 64;
 /// Queued requests for the agent's state. Full: the next one waits. Ours.
@@ -38,7 +38,7 @@ pub const NOTES: usize = 4 * 1024;
 /// How long a local command waits for the agent to store it. Ours.
 pub const OVERRIDE_ANSWER: Duration = Duration::from_secs(20);
 /// Executor requests queued for the agent. Full: the next one waits. Ours.
-pub const VISITS: usize = 256;
+pub const EXECUTOR_CALLS: usize = 256;
 /// Events queued for one executor. Full: it is disconnected and subscribes again. Ours.
 pub const EXECUTOR_EVENTS: usize = 8 * 1024;
 /// Replies queued for one lane stream. Full: the stream is closed, and its placer reconnects. Ours.
@@ -48,20 +48,20 @@ pub const LANE_HANDOVER: usize = 64;
 /// Sandboxes of finished lane tasks on one agent; at the limit, the oldest eighth is removed. Ours.
 pub const LANE_SANDBOXES: usize = 256;
 /// The longest delay before the agent writes a checkpoint record that nothing waits for. Ours.
-pub const WRITE_LATE: Duration = Duration::from_secs(1);
+pub const WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The pause before a write to a full disk is retried. Ours.
-pub const WRITE_AGAIN: Duration = Duration::from_secs(1);
+pub const WRITE_RETRY: Duration = Duration::from_secs(1);
 /// How often the agent checks that its disk is writable. Ours.
-pub const ROOM_LOOK: Duration = Duration::from_secs(2);
+pub const DISK_POLL: Duration = Duration::from_secs(2);
 /// Bytes that must be free on the agent's disk. Less: the disk counts as full. Ours: a sandbox and a few records need
 /// space.
-pub const ROOM_LEAST: u64 = 4 * 1024 * 1024;
+pub const FREE_BYTES_MIN: u64 = 4 * 1024 * 1024;
 /// Bytes that must be free before a full disk is used again. Ours.
-pub const ROOM_AGAIN: u64 = 2 * ROOM_LEAST;
+pub const FREE_BYTES_RESUME: u64 = 2 * FREE_BYTES_MIN;
 /// The disk space that an agent holds back, and releases when it starts on a full disk. Ours: enough to accept tasks.
-pub const RESERVE_BYTES: u64 = 2 * ROOM_AGAIN;
+pub const RESERVE_BYTES: u64 = 2 * FREE_BYTES_RESUME;
 /// Inodes that must be free on the agent's disk. Fewer: the disk counts as full. Ours.
-pub const FILES_LEAST: u64 = 64;
+pub const FREE_INODES_MIN: u64 = 64;
 /// Task checks that run concurrently. Full: the next one waits. Ours.
 pub const PROBES: usize = 128;
 /// The agent runs at most one check for this many descriptors of its limit, so that checks cannot use them up. Ours.
@@ -78,11 +78,11 @@ pub const REDIRECTS: usize = 10;
 pub const FETCHES: usize = 16;
 /// How long a fetch holds its slot. Longer: it moves to one of the [`SLOW_FETCHES`] slots, so that the next task can
 /// start. Ours.
-pub const FETCH_TURN: Duration = Duration::from_secs(10);
+pub const FETCH_SLOT_TIME: Duration = Duration::from_secs(10);
 /// Additional slots for slow fetches. Full: a slow fetch keeps its ordinary slot. Ours: each blocks a thread.
 pub const SLOW_FETCHES: usize = 64;
 /// Bytes in the fetcher cache by default. Source: Mesos, `fetcher_cache_size`.
-pub const KEPT_BYTES: u64 = 2 * 1024 * 1024 * 1024;
+pub const FETCHER_CACHE_BYTES: u64 = 2 * 1024 * 1024 * 1024;
 /// Bytes in the lowest memory limit of a task. A lower request is raised, so that its program can start. Source: Mesos.
 pub const TASK_MEMORY_LEAST: u64 = 32 * 1024 * 1024;
 /// Bytes of checkpoint records buffered while the disk is full. More: the whole log is rewritten instead. Ours.
@@ -90,7 +90,7 @@ pub const UNWRITTEN_BYTES: usize = 64 * 1024 * 1024;
 /// How long a starting agent waits for another agent to unlock the checkpoint log. Ours.
 pub const LOCK_WAIT: Duration = Duration::from_secs(2);
 /// The pause between attempts to lock the checkpoint log. Ours.
-pub const LOCK_AGAIN: Duration = Duration::from_millis(5);
+pub const LOCK_RETRY: Duration = Duration::from_millis(5);
 /// The first pause between attempts to connect to the keeper. Ours.
 pub const KEEPER_RETRY_MIN: Duration = Duration::from_millis(2);
 /// The longest pause between attempts to connect to the keeper. Ours.
@@ -98,7 +98,7 @@ pub const KEEPER_RETRY_MAX: Duration = Duration::from_millis(250);
 /// How long the keeper of an upgrade's trial task may be silent. Longer: the task is tried again. Ours.
 pub const TRIAL_TASK: Duration = Duration::from_secs(15);
 /// How often the agent logs that it cannot reach the keeper. Ours.
-pub const KEEPER_WORD: Duration = Duration::from_secs(10);
+pub const KEEPER_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a sandbox is kept after its last change by default. Source: Mesos, `gc_delay`.
 pub const SANDBOX_KEPT: Duration = Duration::from_secs(7 * 24 * 3600);
 /// How often the agent checks disk usage, which determines the maximum age of sandboxes. Source: Mesos,
@@ -111,11 +111,11 @@ pub const RESOLV_CONF_BYTES: u64 = 64 * 1024;
 /// How long one `post_start` hook may run. Longer: the task fails. Ours.
 pub const POST_START: Duration = Duration::from_secs(600);
 /// How often the agent checks task logs. A log can exceed its size limit by what the task writes in this time. Ours.
-pub const LOG_LOOK: Duration = Duration::from_secs(1);
+pub const LOG_POLL: Duration = Duration::from_secs(1);
 /// Tasks whose memory pressure is monitored. More: it is not reported for them. Ours: each costs three descriptors.
 pub const PRESSURES: usize = 4096;
 /// Tasks that end between two log checks. More: their last output is neither truncated nor forwarded. Ours.
-pub const LAST_WORDS: usize = 16 * 1024;
+pub const ENDED_TASK_LOGS: usize = 16 * 1024;
 /// Bytes of one log file that are forwarded in one round. The rest follows in later rounds. Ours.
 pub const FORWARDED_BYTES: usize = 256 * 1024;
 /// Bytes in a forwarded log line. More: the line is split. Source: rsyslog, `maxMessageSize`.
@@ -126,43 +126,43 @@ pub const FORWARD_TIME: Duration = Duration::from_millis(500);
 /// Ours.
 pub const FORWARD_WAIT: Duration = Duration::from_millis(100);
 /// Samples of a task log's size, which map times to offsets. More: they are thinned by age. Ours.
-pub const LOG_MARKS: usize = 512;
+pub const LOG_SAMPLES: usize = 512;
 /// Ended tasks whose log size samples are kept. Ours.
 pub const LOGS_ENDED: usize = 256;
 /// Bytes in the hole at the start of a truncated task log. More: the hole is collapsed. Ours: the largest ext4 file is
 /// 16 times this size.
 pub const LOG_OFFSET_MOST: u64 = 1 << 40;
 /// The pause after a scan of the tasks' disk usage, as a multiple of the scan's duration. Ours.
-pub const WEIGH_REST: u32 = 50;
+pub const SCAN_PAUSE_FACTOR: u32 = 50;
 /// The longest pause between two scans of the tasks' disk usage. Ours.
-pub const WEIGH_LATE: Duration = Duration::from_secs(60);
+pub const SCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Levels of nested directories in a disk usage scan. More: the task counts as over its quota. Ours: each costs a
 /// descriptor.
 pub const WEIGH_DEPTH: usize = 128;
 /// The shortest time between two updates of the agent's metrics. Ours: otherwise every task change would wake their
 /// readers.
-pub const SHOW_PAUSE: Duration = Duration::from_millis(100);
+pub const METRICS_PAUSE: Duration = Duration::from_millis(100);
 /// How often an agent with oversubscription measures the usage of its tasks. A task can wait this long to reclaim its
 /// resources. Ours.
 pub const MEASURE: Duration = Duration::from_secs(5);
 /// How often expired sandboxes are removed while the disk has enough space. Ours.
 pub const SWEEP: Duration = Duration::from_secs(3600);
 /// How long a stopping agent may take to send its last messages. Ours.
-pub const FAREWELL: Duration = Duration::from_secs(2);
+pub const SHUTDOWN_FLUSH: Duration = Duration::from_secs(2);
 /// The first pause between checks that a Docker container has started. Ours: a start takes about that long.
-pub const CONTAINER_LOOK_MIN: Duration = Duration::from_millis(100);
+pub const DOCKER_POLL_MIN: Duration = Duration::from_millis(100);
 /// The longest pause between checks that a Docker container has started. Ours.
-pub const CONTAINER_LOOK_MAX: Duration = Duration::from_secs(2);
+pub const DOCKER_POLL_MAX: Duration = Duration::from_secs(2);
 /// Docker containers whose start is checked concurrently. Full: the next one waits. Ours.
-pub const CONTAINER_LOOKS: usize = 16;
+pub const DOCKER_INSPECTIONS: usize = 16;
 /// Bytes in an environment variable that is passed to Docker in a file. Source: Docker, which reads lines of up to 64
 /// KiB.
 pub const CONTAINER_VARIABLE: usize = 60 * 1024;
 
 const _: () = assert!(EVENTS_AT_ONCE <= EVENTS);
 const _: () = assert!(FORWARDED_LINE < FORWARDED_BYTES);
-const _: () = assert!(FORWARD_TIME.as_nanos() < LOG_LOOK.as_nanos());
-const _: () = assert!(CONTAINER_LOOK_MIN.as_nanos() < CONTAINER_LOOK_MAX.as_nanos());
+const _: () = assert!(FORWARD_TIME.as_nanos() < LOG_POLL.as_nanos());
+const _: () = assert!(DOCKER_POLL_MIN.as_nanos() < DOCKER_POLL_MAX.as_nanos());
 const _: () = assert!(KEEPER_RETRY_MIN.as_nanos() < KEEPER_RETRY_MAX.as_nanos());
 
 /// Processes and threads of one task by default. More: the task cannot create them. Ours: an eighth of a small
@@ -206,9 +206,9 @@ pub const EXEC_LINGER: Duration = Duration::from_secs(10);
 /// How often the agent checks whether a command's task has ended, if no cgroup stops both together.
 pub const EXEC_WATCH: Duration = Duration::from_millis(250);
 /// How often the agent checks whether a command's remaining processes have exited.
-pub const EXEC_LOOK: Duration = Duration::from_millis(2);
+pub const ORPHAN_POLL: Duration = Duration::from_millis(2);
 /// Chunks of output that are sent after a command has exited. Ours: more than its pipes or its terminal buffer.
-pub const EXEC_LAST: usize = 64;
+pub const EXEC_FINAL_CHUNKS: usize = 64;
 
 /// How long the agent waits for systemd to create or change the scope of its tasks. Ours: a third of a unit's default
 /// start timeout.

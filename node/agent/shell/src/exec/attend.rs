@@ -20,14 +20,14 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tokio::time::{interval, timeout};
 
-use super::enter::{ANCILLARY_BYTES, Entry, LET_GO};
-use super::terminal::{self, Ends, Given};
+use super::enter::{ANCILLARY_BYTES, DETACH, Entry};
+use super::terminal::{self, AgentStreams, Streams};
 use crate::limits;
 
 /// Ctrl-D, which signals the end of input on a terminal.
 const END_OF_INPUT: &[u8] = b"\x04";
 /// The failure that is reported if the supervisor exits without an outcome.
-const WITH_ITS_TASK: &str = "the command ended because its task ended";
+const TASK_ENDED: &str = "the command ended because its task ended";
 
 /// Runs a command for the client on `stream`, until the command exits or the client disconnects. `program` is the
 /// `shoal` binary. With a `size`, the command gets a terminal.
@@ -50,8 +50,8 @@ async fn relay(
     mut writer: impl AsyncWrite + Unpin,
 ) {
     let task = entry.task;
-    let begun = match begin(program, entry, size).await {
-        Ok(begun) => begun,
+    let spawned = match spawn(program, entry, size).await {
+        Ok(spawned) => spawned,
         Err(error) => {
             let why = format!("the command cannot be started: {error}");
             let failed = Frame::Ended(Outcome::Failed(why));
@@ -60,32 +60,32 @@ async fn relay(
             return;
         }
     };
-    let Begun {
+    let Spawned {
         mut child,
         input,
         taken,
         written,
         control,
-    } = begun;
-    let (results, orders) = control.into_split();
+    } = spawned;
+    let (results, signals) = control.into_split();
     // When either branch completes, the control socket closes, which stops a command that still runs.
     let gone = tokio::select! {
-        told = tell(writer, task, taken, written, results) => told.err(),
-        error = listen(Frames::new(reader, &[]), input, orders) => Some(error),
+        sent = send_output(writer, task, taken, written, results) => sent.err(),
+        error = receive_input(Frames::new(reader, &[]), input, signals) => Some(error),
     };
     tracing::debug!(?gone, "an exec command ended");
     let _reaped = child.wait().await;
 }
 
 /// Sends the command's output to the client, followed by its outcome.
-async fn tell(
+async fn send_output(
     mut client: impl AsyncWrite + Unpin,
     task: u32,
     mut taken: mpsc::Receiver<()>,
     mut written: mpsc::Receiver<Frame>,
     mut results: OwnedReadHalf,
 ) -> io::Result<()> {
-    let (mut alive, over) = (interval(limits::EXEC_ALIVE), end_of(task));
+    let (mut alive, over) = (interval(limits::EXEC_ALIVE), exit_of(task));
     tokio::pin!(over);
     let mut result: Vec<u8> = Vec::new();
     loop {
@@ -106,7 +106,11 @@ async fn tell(
     // The supervisor may have been killed with the task, or be about to be.
     let ended = timeout(limits::EXEC_GRACE, results.read_to_end(&mut result)).await;
     // Usually all writers have exited. A remaining one may send only a bounded amount of output.
-    let most = if ended.is_ok() { limits::EXEC_LAST } else { 0 };
+    let most = if ended.is_ok() {
+        limits::EXEC_FINAL_CHUNKS
+    } else {
+        0
+    };
     for _ in 0..most {
         let Ok(Some(frame)) = timeout(limits::EXEC_GRACE, written.recv()).await else {
             break;
@@ -114,13 +118,13 @@ async fn tell(
         exec::write(&mut client, &frame).await?;
     }
     let outcome = serde_json::from_slice(&result);
-    let outcome = outcome.unwrap_or_else(|_| Outcome::Failed(WITH_ITS_TASK.to_owned()));
+    let outcome = outcome.unwrap_or_else(|_| Outcome::Failed(TASK_ENDED.to_owned()));
     exec::write(&mut client, &Frame::Ended(outcome)).await?;
     client.shutdown().await
 }
 
 /// Waits until a process has exited.
-pub(crate) async fn end_of(process: u32) {
+pub(crate) async fn exit_of(process: u32) {
     let pid = i32::try_from(process).ok().and_then(Pid::from_raw);
     let watch = pid.and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
     while let Some(watch) = &watch {
@@ -132,7 +136,7 @@ pub(crate) async fn end_of(process: u32) {
     }
 }
 
-pub(crate) struct Begun {
+pub(crate) struct Spawned {
     /// The supervisor.
     pub child: Child,
     pub input: Input,
@@ -155,20 +159,20 @@ pub async fn run(
     [stdout, stderr]: [OwnedFd; 2],
 ) -> io::Result<Outcome> {
     let given = [File::open("/dev/null")?.into(), stdout, stderr];
-    hand_over(&mut control, &entry, given).await?;
+    send_request(&mut control, &entry, given).await?;
     let mut result = Vec::new();
     control.read_to_end(&mut result).await?;
-    serde_json::from_slice(&result).map_err(|_| io::Error::other(WITH_ITS_TASK))
+    serde_json::from_slice(&result).map_err(|_| io::Error::other(TASK_ENDED))
 }
 
 /// Starts a supervisor that runs `entry` with these standard streams.
 pub(crate) async fn send(
     program: &Path,
     entry: Entry,
-    given: Given,
+    given: Streams,
 ) -> io::Result<(Child, UnixStream)> {
     let (child, mut control) = execute_supervisor(program)?;
-    hand_over(&mut control, &entry, given).await?;
+    send_request(&mut control, &entry, given).await?;
     Ok((child, control))
 }
 
@@ -199,11 +203,11 @@ pub(super) fn enter_command(program: &Path, socket: OwnedFd) -> Command {
 }
 
 /// Starts an interactive command, on a terminal if it has a `size` and otherwise on pipes.
-pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> io::Result<Begun> {
+pub(crate) async fn spawn(program: &Path, entry: Entry, size: Option<Size>) -> io::Result<Spawned> {
     let owner = entry.identity.as_ref().map(|user| user.uid);
     let (ends, given) = match size {
-        Some(size) => Ends::terminal(size, owner)?,
-        None => Ends::pipes(owner)?,
+        Some(size) => AgentStreams::terminal(size, owner)?,
+        None => AgentStreams::pipes(owner)?,
     };
     let (child, control) = send(program, entry, given).await?;
     let (pieces, written) = mpsc::channel(limits::EXEC_PIECES);
@@ -212,7 +216,7 @@ pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> i
     }
     terminal::pump(ends.output, Frame::Output, pieces)?;
     let (takes, taken) = mpsc::channel(limits::EXEC_AHEAD);
-    Ok(Begun {
+    Ok(Spawned {
         child,
         input: Input {
             pieces: Some(terminal::feed(ends.input, takes)?),
@@ -225,7 +229,7 @@ pub(crate) async fn begin(program: &Path, entry: Entry, size: Option<Size>) -> i
 }
 
 /// Sends the request and the command's standard streams to a supervisor.
-async fn hand_over(to: &mut UnixStream, entry: &Entry, given: Given) -> io::Result<()> {
+async fn send_request(to: &mut UnixStream, entry: &Entry, given: Streams) -> io::Result<()> {
     let text = entry.encode()?.into_bytes();
     let length = u32::try_from(text.len()).map_err(io::Error::other)?;
     // The socket is empty, so the head fits.
@@ -239,15 +243,15 @@ pub(super) fn send_head(
     length: u32,
     descriptors: &[BorrowedFd<'_>],
 ) -> io::Result<()> {
-    let mut room = [std::mem::MaybeUninit::uninit(); ANCILLARY_BYTES];
-    let mut beside = SendAncillaryBuffer::new(&mut room);
-    let fits = beside.push(SendAncillaryMessage::ScmRights(descriptors));
+    let mut buffer = [std::mem::MaybeUninit::uninit(); ANCILLARY_BYTES];
+    let mut ancillary = SendAncillaryBuffer::new(&mut buffer);
+    let fits = ancillary.push(SendAncillaryMessage::ScmRights(descriptors));
     assert!(fits, "there is room for three descriptors");
     let head = length.to_be_bytes();
     let sent = sendmsg(
         to,
         &[IoSlice::new(&head)],
-        &mut beside,
+        &mut ancillary,
         SendFlags::NOSIGNAL | SendFlags::DONTWAIT,
     )?;
     if sent != head.len() {
@@ -302,10 +306,10 @@ impl Input {
 }
 
 /// Applies the client's frames until it disconnects.
-async fn listen(
+async fn receive_input(
     mut client: Frames<impl AsyncRead + Unpin>,
     mut input: Input,
-    mut orders: OwnedWriteHalf,
+    mut signals: OwnedWriteHalf,
 ) -> io::Error {
     loop {
         let frame = match client.next().await {
@@ -317,10 +321,10 @@ async fn listen(
             Frame::Input(bytes) => input.take(bytes).await,
             Frame::Resized(size) => input.resize(size),
             // Only the agent may detach a command. This one must stop when its client disconnects.
-            Frame::Signal(LET_GO) => {}
+            Frame::Signal(DETACH) => {}
             Frame::Signal(number) => {
                 // The supervisor may have exited.
-                let _ended = orders.write_all(&[number]).await;
+                let _ended = signals.write_all(&[number]).await;
             }
             Frame::Output(_) | Frame::Errors(_) | Frame::Ended(_) | Frame::Alive | Frame::Taken => {
                 return exec::Malformed.into();

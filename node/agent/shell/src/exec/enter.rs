@@ -29,7 +29,7 @@ use shoal_keeper::OomShield;
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
 use super::fork_server;
-use super::rest::{self, OwnGroup};
+use super::rest::{self, ExecCgroup};
 use super::words::quoted_words;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
@@ -138,7 +138,7 @@ impl Entry {
 }
 
 /// Sent in place of a signal number: the command keeps running without the agent.
-pub(crate) const LET_GO: u8 = 0;
+pub(crate) const DETACH: u8 = 0;
 
 /// Room for the three standard streams in a message.
 pub(super) const ANCILLARY_BYTES: usize = rustix::cmsg_space!(ScmRights(3));
@@ -182,7 +182,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
     let shield = entry.shield();
     join_groups(&entry)?;
-    let group = (!entry.keeps_children).then(|| OwnGroup::below(&entry.groups));
+    let group = (!entry.keeps_children).then(|| ExecCgroup::below(&entry.groups));
     let group = group.flatten();
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
     // The command's orphans become children of this process, which can then find them.
@@ -190,7 +190,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     rustix::process::set_child_subreaper(Some(own)).map_err(failed("cannot become a subreaper"))?;
     // Detaches from the agent's controlling terminal.
     let _leads_one = rustix::process::setsid();
-    if let Some((space, _)) = space_of(entry.task, "pid") {
+    if let Some((space, _)) = namespace_of(entry.task, "pid") {
         rustix::thread::move_into_link_name_space(
             space.as_fd(),
             Some(LinkNameSpaceType::ProcessID),
@@ -214,7 +214,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
         rest::wait(child, group.as_ref());
     }
     if !entry.keeps_children {
-        rest::end(child, group.as_ref());
+        rest::kill(child, group.as_ref());
     }
     let status = waitpid(Some(pid(child)), WaitOptions::empty());
     let status = status.map_err(failed("cannot reap the command"))?;
@@ -249,16 +249,16 @@ pub(super) fn receive_head<const N: usize>(
     from: BorrowedFd<'_>,
 ) -> io::Result<(u32, [OwnedFd; N])> {
     let mut head = [0; 4];
-    let mut room = [MaybeUninit::uninit(); ANCILLARY_BYTES];
-    let mut beside = RecvAncillaryBuffer::new(&mut room);
+    let mut buffer = [MaybeUninit::uninit(); ANCILLARY_BYTES];
+    let mut ancillary = RecvAncillaryBuffer::new(&mut buffer);
     let received = recvmsg(
         from,
         &mut [IoSliceMut::new(&mut head)],
-        &mut beside,
+        &mut ancillary,
         RecvFlags::CMSG_CLOEXEC | RecvFlags::WAITALL,
     )?;
     let mut given = Vec::new();
-    for message in beside.drain() {
+    for message in ancillary.drain() {
         if let RecvAncillaryMessage::ScmRights(descriptors) = message {
             given.extend(descriptors);
         }
@@ -279,10 +279,10 @@ fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<Owne
     let pid = pid(child);
     let watch = rustix::process::pidfd_open(pid, PidfdFlags::empty())?;
     let mut force_at: Option<Instant> = None;
-    let mut alone: Option<OwnedFd> = None;
+    let mut detached: Option<OwnedFd> = None;
     let mut term: Option<OwnedFd> = None;
     loop {
-        let other = match &alone {
+        let other = match &detached {
             Some(holder) => PollFd::new(holder, PollFlags::IN),
             None => PollFd::new(control, PollFlags::IN),
         };
@@ -296,7 +296,7 @@ fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<Owne
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
-        let (ended, told) = (events[0].revents(), events[1].revents());
+        let (ended, readable) = (events[0].revents(), events[1].revents());
         if !ended.is_empty() {
             return Ok(term);
         }
@@ -305,13 +305,15 @@ fn wait(control: &UnixStream, child: u32, holder: u32) -> io::Result<Option<Owne
             let _ended = rustix::process::kill_process_group(pid, Signal::KILL);
             let _ended = rustix::process::kill_process(pid, Signal::KILL);
             force_at = Some(Instant::now() + limits::EXEC_GRACE);
-        } else if force_at.is_none() && !told.is_empty() && !is_terminating(term.as_ref()) {
-            let said = match &alone {
+        } else if force_at.is_none() && !readable.is_empty() && !is_terminating(term.as_ref()) {
+            let request = match &detached {
                 Some(_) => None,
-                None => order(control),
+                None => read_signal(control),
             };
-            match said {
-                Some(LET_GO) => (alone, term) = (watch_of(holder), shoal_keeper::defer_term().ok()),
+            match request {
+                Some(DETACH) => {
+                    (detached, term) = (pidfd_of(holder), shoal_keeper::defer_term().ok())
+                }
                 Some(signal) => send(pid, Signal::from_named_raw(i32::from(signal))),
                 None => {
                     send(pid, Some(Signal::HUP));
@@ -330,13 +332,13 @@ fn is_terminating(term: Option<&OwnedFd>) -> bool {
 }
 
 /// The next signal number from the agent, or `None` if it has disconnected.
-fn order(mut control: &UnixStream) -> Option<u8> {
+fn read_signal(mut control: &UnixStream) -> Option<u8> {
     let mut byte = [0];
     matches!(control.read(&mut byte), Ok(1)).then_some(byte[0])
 }
 
 /// A pidfd that becomes readable when the process exits. `None` if the process does not exist.
-pub(super) fn watch_of(process: u32) -> Option<OwnedFd> {
+pub(super) fn pidfd_of(process: u32) -> Option<OwnedFd> {
     rustix::process::pidfd_open(pid(process), PidfdFlags::empty()).ok()
 }
 
@@ -349,12 +351,12 @@ fn send(pid: Pid, signal: Option<Signal>) {
 }
 
 pub(super) fn pid(number: u32) -> Pid {
-    let number = i32::try_from(number).expect("the kernel's numbers fit");
-    Pid::from_raw(number).expect("a child has a number above 0")
+    let number = i32::try_from(number).expect("a pid fits in i32");
+    Pid::from_raw(number).expect("a pid is positive")
 }
 
 /// Opens a namespace of the task, unless this process is already in it.
-fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
+fn namespace_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
     let path = |of: &str| Path::new("/proc").join(of).join("ns").join(kind);
     let theirs = path(&task.to_string());
     let link = fs::read_link(&theirs).ok()?;
@@ -376,13 +378,13 @@ fn space_of(task: u32, kind: &str) -> Option<(File, LinkNameSpaceType)> {
 /// The second process: executes the command, or prints the error and returns a shell's exit code for it.
 fn become_command(entry: &Entry) -> u8 {
     if let Err((what, error)) = prepare(entry) {
-        complain(&format!("{what}: {error}"));
+        print_error(&format!("{what}: {error}"));
         return 126;
     }
     execute(entry)
 }
 
-fn complain(why: &str) {
+fn print_error(why: &str) {
     // The reader may have closed the pipe.
     let _gone = writeln!(io::stderr(), "shoal: {why}");
 }
@@ -406,7 +408,7 @@ fn execute(entry: &Entry) -> u8 {
         // A shell also runs its own applets, and scripts without a `#!` line.
         let _no_shell = exec(&entry.command);
     }
-    complain(&format!("cannot execute '{program}': {error}"));
+    print_error(&format!("cannot execute '{program}': {error}"));
     match error.kind() {
         io::ErrorKind::NotFound => 127,
         _ => 126,
@@ -440,7 +442,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
         let terminal = rustix::process::ioctl_tiocsctty(rustix::stdio::stdin());
         terminal.map_err(failed("cannot set the controlling terminal"))?;
     }
-    if space_of(entry.task, "cgroup").is_some() {
+    if namespace_of(entry.task, "cgroup").is_some() {
         // Runtimes look for their limits at the path in /proc/self/cgroup. In the task's namespace that would be the
         // command's own cgroup, which has none. In a new namespace it is `/`, where the task's cgroup is mounted.
         shoal_keeper::unshare_cgroups().map_err(failed("cannot create a cgroup namespace"))?;
@@ -449,10 +451,10 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     let kinds = ["ipc", "uts", "net", "mnt"];
     let spaces: Vec<_> = kinds
         .iter()
-        .filter_map(|kind| space_of(entry.task, kind))
+        .filter_map(|kind| namespace_of(entry.task, kind))
         .collect();
     let root = File::open(format!("/proc/{}/root", entry.task));
-    let users = space_of(entry.task, "user").map(|(space, _)| OwnedFd::from(space));
+    let users = namespace_of(entry.task, "user").map(|(space, _)| OwnedFd::from(space));
     // An exited process has no namespaces, so the command would run on the host.
     if let Err(error) = fs::read_link(format!("/proc/{}/ns/mnt", entry.task))
         && error.kind() == io::ErrorKind::NotFound
@@ -476,7 +478,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     rustix::process::umask(Mode::from_raw_mode(0o022));
     match entry.is_auxiliary() {
         true => shoal_keeper::prefer_as_oom_victim("self"),
-        false => do_not_spare(),
+        false => reset_oom_score(),
     }
     for limit in &entry.limits {
         set_limit(limit).map_err(failed("cannot set a resource limit of the task"))?;
@@ -497,7 +499,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
 }
 
 /// Drops the protection from the OOM killer that this process may have inherited from the agent.
-fn do_not_spare() {
+fn reset_oom_score() {
     let file = "/proc/self/oom_score_adj";
     if fs::read_to_string(file).is_ok_and(|own| own.starts_with('-')) {
         let _absent = fs::write(file, "0");

@@ -129,7 +129,7 @@ pub(super) fn serve() -> io::Result<()> {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         if ready[0] {
             let (_, control) = enter::receive_head::<1>(stdin())?;
-            children.extend(enter::watch_of(shoal_keeper::fork(control, supervise)?));
+            children.extend(enter::pidfd_of(shoal_keeper::fork(control, supervise)?));
         }
     }
 }

@@ -44,22 +44,22 @@ pub fn avoid_oom_kill(groups: &[PathBuf]) {
 
 /// The cgroup of one command and its supervisor. It is removed on drop or, if still populated, with the task's.
 #[derive(Debug)]
-pub struct OwnGroup(PathBuf);
+pub struct ExecCgroup(PathBuf);
 
-impl OwnGroup {
+impl ExecCgroup {
     /// Creates and joins a child of one of `groups`. `None` if that is not possible.
-    pub fn below(groups: &[PathBuf]) -> Option<OwnGroup> {
-        let is_usable = |group: &&PathBuf| counts_below(group) && !keeps_to_processors(group);
+    pub fn below(groups: &[PathBuf]) -> Option<ExecCgroup> {
+        let is_usable = |group: &&PathBuf| is_hierarchical(group) && !is_v1_cpuset(group);
         let mut unlimited = groups.iter().filter(|group| !has_v1_limits(group));
-        let around = unlimited
+        let parent = unlimited
             .find(is_usable)
             .or_else(|| groups.iter().find(is_usable))?;
-        let own = around.join(format!("exec-{}", std::process::id()));
+        let own = parent.join(format!("exec-{}", std::process::id()));
         match fs::create_dir(&own) {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return None,
             Ok(()) | Err(_) => {}
         }
-        let own = OwnGroup(own);
+        let own = ExecCgroup(own);
         join(&own.0).ok().map(|()| own)
     }
 
@@ -71,7 +71,7 @@ impl OwnGroup {
     }
 }
 
-impl Drop for OwnGroup {
+impl Drop for ExecCgroup {
     fn drop(&mut self) {
         let _left = self.0.parent().map(join);
         let _removed = fs::remove_dir(&self.0);
@@ -86,18 +86,18 @@ fn has_v1_limits(group: &Path) -> bool {
 }
 
 /// Whether the usage of a child cgroup is charged to this one. Older kernels may omit memory.
-fn counts_below(group: &Path) -> bool {
-    let told = fs::read_to_string(group.join("memory.use_hierarchy"));
-    !told.is_ok_and(|told| told.trim() == "0")
+fn is_hierarchical(group: &Path) -> bool {
+    let text = fs::read_to_string(group.join("memory.use_hierarchy"));
+    !text.is_ok_and(|text| text.trim() == "0")
 }
 
 /// Whether this is a v1 cpuset, whose children accept no process until they are assigned CPUs.
-fn keeps_to_processors(group: &Path) -> bool {
+fn is_v1_cpuset(group: &Path) -> bool {
     group.join("cpuset.mem_exclusive").exists()
 }
 
 /// Waits until the processes that a command left behind have exited.
-pub fn wait(command: u32, group: Option<&OwnGroup>) {
+pub fn wait(command: u32, group: Option<&ExecCgroup>) {
     while !left_behind(command, group).is_empty() {
         let _paused = poll(
             &mut [],
@@ -108,7 +108,7 @@ pub fn wait(command: u32, group: Option<&OwnGroup>) {
 
 /// Kills the processes that an exited command left behind. The command must not be reaped yet, so that its pid
 /// cannot have been reused.
-pub fn end(command: u32, group: Option<&OwnGroup>) {
+pub fn kill(command: u32, group: Option<&ExecCgroup>) {
     let deadline = Instant::now() + limits::EXEC_GRACE;
     loop {
         let left = left_behind(command, group);
@@ -117,7 +117,7 @@ pub fn end(command: u32, group: Option<&OwnGroup>) {
             let _ended = rustix::process::kill_process_group(pid(command), Signal::KILL);
             return;
         }
-        let pause = Timespec::try_from(limits::EXEC_LOOK).ok();
+        let pause = Timespec::try_from(limits::ORPHAN_POLL).ok();
         let _paused = poll(&mut [], pause.as_ref());
         for &number in &left {
             let _ended = rustix::process::kill_process(pid(number), Signal::KILL);
@@ -130,20 +130,20 @@ pub fn end(command: u32, group: Option<&OwnGroup>) {
 
 /// The live processes in the command's cgroup or session, and the supervisor's adopted orphans. Excludes the command
 /// and the supervisor.
-fn left_behind(command: u32, group: Option<&OwnGroup>) -> BTreeSet<u32> {
+fn left_behind(command: u32, group: Option<&ExecCgroup>) -> BTreeSet<u32> {
     let own = std::process::id();
     let is_of = |stat: Stat| stat.parent == own || stat.session == command;
     let known = candidates(group).into_iter().filter(|number| {
         *number != command && Stat::of(*number).is_some_and(|stat| stat.lives && is_of(stat))
     });
     let mut left: BTreeSet<u32> = known.collect();
-    left.extend(group.into_iter().flat_map(OwnGroup::processes));
+    left.extend(group.into_iter().flat_map(ExecCgroup::processes));
     left.retain(|number| *number != command && *number != own);
     left
 }
 
 /// The processes to examine besides those in the command's cgroup. Only a command without one needs a scan of `/proc`.
-fn candidates(group: Option<&OwnGroup>) -> Vec<u32> {
+fn candidates(group: Option<&ExecCgroup>) -> Vec<u32> {
     if group.is_some()
         && let Ok(children) = fs::read_to_string("/proc/thread-self/children")
     {

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::limits;
 
 #[derive(Debug)]
-pub struct Ends {
+pub struct AgentStreams {
     pub input: File,
     pub output: File,
     /// `None` with a terminal, which merges stderr into `output`.
@@ -27,14 +27,14 @@ pub struct Ends {
 }
 
 /// The command's stdin, stdout and stderr.
-pub type Given = [OwnedFd; 3];
+pub type Streams = [OwnedFd; 3];
 
-impl Ends {
+impl AgentStreams {
     /// Pipes. They belong to `owner`, so that the command can open `/dev/stdout`.
     ///
     /// # Errors
     /// There are no descriptors left.
-    pub fn pipes(owner: Option<u32>) -> io::Result<(Ends, Given)> {
+    pub fn pipes(owner: Option<u32>) -> io::Result<(AgentStreams, Streams)> {
         let pipe = || pipe_with(PipeFlags::CLOEXEC);
         let ((stdin, input), (output, stdout), (errors, stderr)) = (pipe()?, pipe()?, pipe()?);
         if let Some(owner) = owner {
@@ -42,7 +42,7 @@ impl Ends {
                 rustix::fs::fchown(given, Some(Uid::from_raw(owner)), None)?;
             }
         }
-        let ends = Ends {
+        let ends = AgentStreams {
             input: File::from(input),
             output: File::from(output),
             errors: Some(File::from(errors)),
@@ -55,7 +55,7 @@ impl Ends {
     ///
     /// # Errors
     /// The machine has no terminals left.
-    pub fn terminal(size: Size, owner: Option<u32>) -> io::Result<(Ends, Given)> {
+    pub fn terminal(size: Size, owner: Option<u32>) -> io::Result<(AgentStreams, Streams)> {
         let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
         let own = openpt(flags)?;
         unlockpt(&own)?;
@@ -68,7 +68,7 @@ impl Ends {
         }
         let own = File::from(own);
         resize(&own, size)?;
-        let ends = Ends {
+        let ends = AgentStreams {
             input: own.try_clone()?,
             output: own.try_clone()?,
             errors: None,
@@ -116,7 +116,7 @@ pub fn feed(mut input: File, taken: mpsc::Sender<()>) -> io::Result<mpsc::Sender
 pub fn pump(mut output: File, wrap: fn(Bytes) -> Frame, to: mpsc::Sender<Frame>) -> io::Result<()> {
     let read = move || {
         let mut piece = vec![0; limits::EXEC_PIECE_BYTES];
-        while is_wanted(&output, &to) {
+        while await_readable(&output, &to) {
             match output.read(&mut piece) {
                 // Reading a terminal fails once its other end is closed.
                 Ok(0) | Err(_) => return,
@@ -135,7 +135,7 @@ pub fn pump(mut output: File, wrap: fn(Bytes) -> Frame, to: mpsc::Sender<Frame>)
 
 /// Waits until `output` is readable. Returns false once the receiver is dropped, because an orphan can keep the
 /// output open without writing.
-fn is_wanted(output: &File, to: &mpsc::Sender<Frame>) -> bool {
+fn await_readable(output: &File, to: &mpsc::Sender<Frame>) -> bool {
     let pause = Timespec::try_from(limits::EXEC_GRACE).ok();
     while !to.is_closed() {
         let mut events = [PollFd::new(output, PollFlags::IN)];
@@ -155,7 +155,7 @@ mod tests {
         if !rustix::process::getuid().is_root() {
             return shoal_testkit::skip("needs root to give pipes to another user");
         }
-        let (_ends, given) = Ends::pipes(Some(4100)).unwrap();
+        let (_ends, given) = AgentStreams::pipes(Some(4100)).unwrap();
         let owners = given.map(|pipe| rustix::fs::fstat(pipe).unwrap().st_uid);
         assert_eq!(owners, [4100; 3]);
     }

@@ -47,7 +47,7 @@ pub async fn show_agent(mut status: watch::Receiver<runtime::Status>) {
         restarted.absolute(now.counters.restarted);
         expired.absolute(now.counters.leases_expired);
         untrusted.set(f64::from(u8::from(now.doubts_clock)));
-        tokio::time::sleep(crate::limits::SHOW_PAUSE).await;
+        tokio::time::sleep(crate::limits::METRICS_PAUSE).await;
         if status.changed().await.is_err() {
             return;
         }

@@ -17,7 +17,7 @@ use shoal_mesos::agent::Usage;
 use crate::limits;
 
 /// The resources for which the kernel reports pressure stalls.
-const WAITS: [&str; 3] = ["cpu", "memory", "io"];
+const PRESSURES: [&str; 3] = ["cpu", "memory", "io"];
 /// The label for tasks beyond [`limits::TASK_NAMES`].
 const OTHERS: &str = "(others)";
 
@@ -28,15 +28,15 @@ pub struct Tasks {
     throttled: CounterVec,
     stalled: CounterVec,
     memory: GaugeVec,
-    books: Mutex<Books>,
+    state: Mutex<State>,
 }
 
 #[derive(Debug, Default)]
-struct Books {
+struct State {
     /// The totals of each running task at the previous scrape. `None` before the first scrape.
-    spent: Option<BTreeMap<TaskKey, Spent>>,
+    totals: Option<BTreeMap<TaskKey, Totals>>,
     /// At most [`limits::TASK_NAMES`], plus [`OTHERS`].
-    shown: BTreeSet<Name>,
+    exported: BTreeSet<Name>,
 }
 
 /// A framework name and a task name.
@@ -45,10 +45,10 @@ struct Name(Arc<str>, Arc<str>);
 
 /// Cumulative seconds since a task started.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-struct Spent {
+struct Totals {
     cpu: f64,
     throttled: f64,
-    stalled: [f64; WAITS.len()],
+    stalled: [f64; PRESSURES.len()],
 }
 
 /// The metrics of this process. They are registered on first use, so a node without an agent exports none.
@@ -59,10 +59,10 @@ pub fn of_tasks() -> &'static Tasks {
         let registry = registry();
         for counter in [&tasks.cpu, &tasks.throttled, &tasks.stalled] {
             let registered = registry.register(Box::new(counter.clone()));
-            registered.expect("each has a name of its own");
+            registered.expect("metric names are unique");
         }
         let registered = registry.register(Box::new(tasks.memory.clone()));
-        registered.expect("it has a name of its own");
+        registered.expect("metric names are unique");
         tasks
     })
 }
@@ -79,25 +79,25 @@ impl Tasks {
             throttled: counter(&catalogue::TASK_THROTTLED),
             stalled: counter(&catalogue::TASK_STALLED),
             memory: GaugeVec::new(options(memory), memory.labels).expect("the catalogue is valid"),
-            books: Mutex::default(),
+            state: Mutex::default(),
         }
     }
 
     /// Adds the usage since the previous call.
     pub fn show(&self, tasks: &[TaskView], usage: &BTreeMap<TaskKey, Usage>) {
-        let mut books = self.books.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let measured = tasks.iter().filter_map(|task| {
             let usage = usage.get(&task.assignment.key)?;
             Some((&*task.assignment, usage))
         });
         let measured: Vec<(&Assignment, &Usage)> = measured.collect();
         let run: BTreeSet<Name> = measured.iter().map(|(task, _)| Name::of(task)).collect();
-        let earlier = books.spent.take();
-        let mut spent = BTreeMap::new();
+        let earlier = state.totals.take();
+        let mut totals = BTreeMap::new();
         let mut memory: BTreeMap<Name, f64> = BTreeMap::new();
         for (task, usage) in measured {
-            let name = self.place(&mut books, Name::of(task), &run);
-            let now = Spent::of(usage);
+            let name = self.label_for(&mut state, Name::of(task), &run);
+            let now = Totals::of(usage);
             // Usage from before a restart of the agent has been counted already.
             let before = match &earlier {
                 Some(earlier) => earlier.get(&task.key).copied().unwrap_or_default(),
@@ -105,16 +105,16 @@ impl Tasks {
             };
             self.add(&name, now, before);
             *memory.entry(name).or_default() += usage.resident_bytes as f64;
-            spent.insert(task.key.clone(), now);
+            totals.insert(task.key.clone(), now);
         }
-        for name in &books.shown {
+        for name in &state.exported {
             let bytes = memory.get(name).copied().unwrap_or_default();
             self.memory.with_label_values(&name.labels()).set(bytes);
         }
-        books.spent = Some(spent);
+        state.totals = Some(totals);
     }
 
-    fn add(&self, name: &Name, now: Spent, before: Spent) {
+    fn add(&self, name: &Name, now: Totals, before: Totals) {
         let labels = name.labels();
         let more = |now: f64, before: f64| (now - before).max(0.0);
         let cpu = self.cpu.with_label_values(&labels);
@@ -122,7 +122,7 @@ impl Tasks {
         let throttled = self.throttled.with_label_values(&labels);
         throttled.inc_by(more(now.throttled, before.throttled));
         let [framework, task] = labels;
-        for (at, wait) in WAITS.iter().enumerate() {
+        for (at, wait) in PRESSURES.iter().enumerate() {
             let stalled = self.stalled.with_label_values(&[framework, task, *wait]);
             stalled.inc_by(more(now.stalled[at], before.stalled[at]));
         }
@@ -130,22 +130,28 @@ impl Tasks {
 
     /// The labels for tasks of this name. At the limit it evicts a name without running tasks, or else returns
     /// [`OTHERS`].
-    fn place(&self, books: &mut Books, name: Name, run: &BTreeSet<Name>) -> Name {
-        if books.shown.contains(&name) {
+    fn label_for(&self, state: &mut State, name: Name, run: &BTreeSet<Name>) -> Name {
+        if state.exported.contains(&name) {
             return name;
         }
         let others = Name(Arc::from(OTHERS), Arc::from(OTHERS));
-        let own = books.shown.iter().filter(|shown| **shown != others);
+        let own = state
+            .exported
+            .iter()
+            .filter(|exported| **exported != others);
         if own.clone().count() >= limits::TASK_NAMES {
-            let gone = own.clone().find(|shown| !run.contains(*shown)).cloned();
+            let gone = own
+                .clone()
+                .find(|exported| !run.contains(*exported))
+                .cloned();
             let Some(gone) = gone else {
-                books.shown.insert(others.clone());
+                state.exported.insert(others.clone());
                 return others;
             };
-            books.shown.remove(&gone);
+            state.exported.remove(&gone);
             self.remove(&gone);
         }
-        books.shown.insert(name.clone());
+        state.exported.insert(name.clone());
         name
     }
 
@@ -156,7 +162,7 @@ impl Tasks {
         }
         let _missing = self.memory.remove_label_values(&labels);
         let [framework, task] = labels;
-        for wait in WAITS {
+        for wait in PRESSURES {
             let _missing = self.stalled.remove_label_values(&[framework, task, wait]);
         }
     }
@@ -175,10 +181,10 @@ impl Name {
     }
 }
 
-impl Spent {
-    fn of(usage: &Usage) -> Spent {
+impl Totals {
+    fn of(usage: &Usage) -> Totals {
         let grouped = usage.grouped.unwrap_or_default();
-        Spent {
+        Totals {
             cpu: usage.user_seconds + usage.system_seconds,
             throttled: grouped.throttled_seconds.unwrap_or_default(),
             stalled: [
@@ -231,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn what_tasks_of_one_name_use_is_one_number_that_only_grows() {
+    fn usage_is_summed_by_name_and_is_monotonic() {
         let metrics = Tasks::new();
         let cpu = |name: &str| metrics.cpu.with_label_values(&["f", name]).get();
         show(&metrics, vec![task(1, "web", 100.0)]);
@@ -244,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_only_so_many_names() {
+    fn the_number_of_names_is_bounded() {
         let metrics = Tasks::new();
         let many = |begin: u64, count: usize| -> Vec<(TaskView, Usage)> {
             let numbers = (begin..).take(count);
@@ -259,7 +265,7 @@ mod tests {
         // Names without running tasks are evicted.
         show(&metrics, many(1_000_000, limits::TASK_NAMES));
         assert_eq!(others.get(), 2.0);
-        let shown = &metrics.books.lock().unwrap().shown;
-        assert_eq!(shown.len(), limits::TASK_NAMES + 1);
+        let exported = &metrics.state.lock().unwrap().exported;
+        assert_eq!(exported.len(), limits::TASK_NAMES + 1);
     }
 }

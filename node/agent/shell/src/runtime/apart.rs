@@ -10,10 +10,10 @@ use shoal_host::cgroups::{self, Hierarchy};
 const SYSTEMD: &str = "name=systemd";
 
 /// Moves the keeper, and thereby its future children, out of the agent's unit. Does nothing outside a unit.
-pub fn set_apart(keeper: u32) {
+pub fn leave_unit(keeper: u32) {
     let groups = fs::read_to_string(format!("/proc/{keeper}/cgroup")).unwrap_or_default();
     for mount in cgroups::mounted() {
-        let Some(group) = place(&mount, &groups) else {
+        let Some(group) = target_cgroup(&mount, &groups) else {
             continue;
         };
         match enter(&group, keeper) {
@@ -30,7 +30,7 @@ pub fn set_apart(keeper: u32) {
 }
 
 /// The cgroup for a keeper that is currently in a unit's.
-fn place(mount: &Hierarchy, groups: &str) -> Option<PathBuf> {
+fn target_cgroup(mount: &Hierarchy, groups: &str) -> Option<PathBuf> {
     if !mount.unified && !mount.has(SYSTEMD) {
         // In the other hierarchies, the agent's limits must keep applying to the keeper.
         return None;
@@ -55,28 +55,28 @@ mod tests {
 
     #[test]
     fn a_keeper_leaves_the_group_of_a_unit_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let place_of = |kind: &str, groups: &str| {
-            let table = format!("1 1 0:1 / {} rw - {kind}", folder.path().display());
-            place(&cgroups::hierarchies(&table)[0], groups)
+        let root = tempfile::tempdir().unwrap();
+        let target_of = |kind: &str, groups: &str| {
+            let table = format!("1 1 0:1 / {} rw - {kind}", root.path().display());
+            target_cgroup(&cgroups::hierarchies(&table)[0], groups)
         };
         for group in ["system.slice/shoal.service", "user.slice/session-1.scope"] {
-            fs::create_dir_all(folder.path().join(group)).unwrap();
+            fs::create_dir_all(root.path().join(group)).unwrap();
         }
-        let own = folder.path().join("system.slice/shoal.keeper");
+        let own = root.path().join("system.slice/shoal.keeper");
         let unit = "1:name=systemd:/system.slice/shoal.service\n0::/system.slice/shoal.service\n";
-        assert_eq!(place_of("cgroup2 x rw", unit), Some(own.clone()));
+        assert_eq!(target_of("cgroup2 x rw", unit), Some(own.clone()));
         let systemd = "cgroup x rw,name=systemd";
-        assert_eq!(place_of(systemd, unit), Some(own.clone()));
-        assert_eq!(place_of("cgroup x rw,memory", unit), None);
+        assert_eq!(target_of(systemd, unit), Some(own.clone()));
+        assert_eq!(target_of("cgroup x rw,memory", unit), None);
         let elsewhere = ["0::/", "0::/user.slice/session-1.scope"];
         for groups in elsewhere {
-            assert_eq!(place_of("cgroup2 x rw", groups), None, "{groups}");
+            assert_eq!(target_of("cgroup2 x rw", groups), None, "{groups}");
         }
 
         enter(&own, 7).unwrap();
         assert_eq!(fs::read_to_string(own.join("cgroup.procs")).unwrap(), "7");
         let inside = "0::/system.slice/shoal.keeper";
-        assert_eq!(place_of("cgroup2 x rw", inside), None);
+        assert_eq!(target_of("cgroup2 x rw", inside), None);
     }
 }

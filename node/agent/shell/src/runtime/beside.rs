@@ -22,31 +22,31 @@ const WAITING: &str = "read -r word && exec \"$0\" \"$@\" < /dev/null";
 
 /// The cgroups and the `no_new_privs` flag of a running task.
 #[derive(Debug, Default)]
-pub struct Hold {
+pub struct TaskCgroups {
     /// The pid of the task's first process.
     task: u32,
     pub(super) groups: Vec<PathBuf>,
     pub(super) no_new_privileges: bool,
 }
 
-impl Hold {
+impl TaskCgroups {
     /// Reads them from the task's first process. Empty if that is unknown.
-    pub fn of(pid: Option<u32>) -> Hold {
+    pub fn of(pid: Option<u32>) -> TaskCgroups {
         let Some(pid) = pid else {
-            return Hold::default();
+            return TaskCgroups::default();
         };
         let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         // A hierarchy can be mounted twice at one path.
         let (mut groups, mut seen) = (cgroups::groups_in(CGROUP_PARENT, pid), BTreeSet::new());
         groups.retain(|group| seen.insert(group.clone()));
-        Hold {
+        TaskCgroups {
             task: pid,
             groups,
             no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
         }
     }
 
-    fn is_entered(&self) -> bool {
+    fn has_cgroups(&self) -> bool {
         !self.groups.is_empty()
     }
 
@@ -58,12 +58,12 @@ impl Hold {
         folder: &Path,
         user: Option<&Identity>,
     ) -> Command {
-        let mut command = Command::new(match self.is_entered() {
+        let mut command = Command::new(match self.has_cgroups() {
             true => "/bin/sh",
             false => program,
         });
         command.current_dir(folder);
-        match self.is_entered() {
+        match self.has_cgroups() {
             true => command.args(["-c", WAITING]).stdin(Stdio::piped()),
             false => command
                 .arg0(arguments.first().map_or("", String::as_str))
@@ -72,7 +72,7 @@ impl Hold {
         if let Some(user) = user {
             command.uid(user.uid).gid(user.gid);
         }
-        if self.is_entered() {
+        if self.has_cgroups() {
             command.arg(program);
         }
         command.args(arguments.iter().skip(1));
@@ -108,7 +108,7 @@ impl Hold {
     ///
     /// # Errors
     /// The task has exited, or a write fails.
-    pub async fn begin(&self, child: &mut Child) -> io::Result<()> {
+    pub async fn release(&self, child: &mut Child) -> io::Result<()> {
         if let Some(id) = child.id() {
             shoal_keeper::prefer_as_oom_victim(&id.to_string());
             for group in &self.groups {
@@ -116,7 +116,7 @@ impl Hold {
             }
             // The cgroups of an exited task may be reused. If the task is alive after the join, its exit kills the
             // command too.
-            if self.is_entered() && Stat::of(self.task).is_none_or(|stat| !stat.lives) {
+            if self.has_cgroups() && Stat::of(self.task).is_none_or(|stat| !stat.lives) {
                 return Err(io::Error::other("the task has ended"));
             }
         }
@@ -132,18 +132,18 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_begins_beside_a_task_that_has_ended() {
+    async fn no_command_starts_in_an_exited_task() {
         let group = tempfile::tempdir().unwrap();
-        let hold = |task| Hold {
+        let cgroups = |task| TaskCgroups {
             task,
             groups: vec![group.path().to_owned()],
             no_new_privileges: false,
         };
         for (task, begins) in [(std::process::id(), true), (u32::MAX, false)] {
-            let hold = hold(task);
-            let mut command = hold.command("true", &[], group.path(), None);
-            let mut child = hold.spawn(&mut command).unwrap();
-            assert_eq!(hold.begin(&mut child).await.is_ok(), begins);
+            let cgroups = cgroups(task);
+            let mut command = cgroups.command("true", &[], group.path(), None);
+            let mut child = cgroups.spawn(&mut command).unwrap();
+            assert_eq!(cgroups.release(&mut child).await.is_ok(), begins);
             // Without the start line, the script fails at the end of its input.
             assert_eq!(child.wait().await.unwrap().success(), begins);
         }

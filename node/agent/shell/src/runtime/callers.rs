@@ -68,7 +68,7 @@ pub struct Callers {
 #[derive(Debug)]
 struct Stream {
     events: mpsc::Sender<ExecutorEvent>,
-    words: Backlog,
+    messages: Backlog,
 }
 
 impl Stream {
@@ -76,7 +76,7 @@ impl Stream {
     /// backlog is full.
     fn send(&self, event: ExecutorEvent) -> bool {
         let event = match event {
-            ExecutorEvent::Words(data) => match self.words.hold(data) {
+            ExecutorEvent::Words(data) => match self.messages.hold(data) {
                 Some(data) => ExecutorEvent::Words(data),
                 None => return true,
             },
@@ -117,7 +117,7 @@ impl Callers {
 
     /// Sends an event. If the executor is not reading, closes its stream and returns the input that reports this.
     #[must_use]
-    pub fn tell(&mut self, stream: RequestNumber, event: ExecutorEvent) -> Option<Input> {
+    pub fn send_event(&mut self, stream: RequestNumber, event: ExecutorEvent) -> Option<Input> {
         let sent = self.streams.get(&stream).is_none_or(|to| to.send(event));
         (!sent).then(|| {
             self.streams.remove(&stream);
@@ -139,7 +139,7 @@ impl Callers {
             let (sender, receiver) = mpsc::channel(limits::EXECUTOR_EVENTS);
             let stream = Stream {
                 events: sender,
-                words: Backlog::default(),
+                messages: Backlog::default(),
             };
             self.streams.insert(number, stream);
             events = Some(receiver);

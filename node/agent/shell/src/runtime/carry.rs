@@ -19,7 +19,7 @@ use shoal_host::reserve::Reserve;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_images::{Images, KeptRoot, Label, Role, remove_tree};
 
-use super::prepare::{Surroundings, Workshop};
+use super::prepare::{AgentContext, Launcher};
 use super::{layer, named};
 
 /// Precedes the claim in a [`marker`] if the container had not written to the directory.
@@ -36,12 +36,12 @@ pub(super) fn marker(volume: &Path) -> PathBuf {
 /// # Errors
 /// Why the update must not stop the container.
 pub(super) fn hold(
-    around: &Surroundings,
+    context: &AgentContext,
     volumes: &Path,
     live: &[&Assignment],
     carry: &CarryOver,
 ) -> Result<(), String> {
-    let images = &around.images;
+    let images = &context.images;
     let label = |owner| Label {
         owner,
         index: carry.index,
@@ -53,7 +53,11 @@ pub(super) fn hold(
         layer::instance(it) == Some(carry.source) && layer::sidecar(it) == carry.sidecar
     };
     if let Some(task) = live.iter().find(|it| is_source(it)) {
-        if let Some(daemon) = around.docker.as_ref().filter(|it| it.has(task.container())) {
+        if let Some(daemon) = context
+            .docker
+            .as_ref()
+            .filter(|it| it.has(task.container()))
+        {
             let process = daemon.configuration(task.container())?;
             let mut all = carry.volumes.iter().chain(&carry.existing);
             return all.find(|it| process.overlaps_volume(&it.at)).map_or(Ok(()), |it| {
@@ -127,13 +131,13 @@ fn accept(
     source.set_role(Role::Source).map_err(failed)
 }
 
-impl Workshop {
+impl Launcher {
     /// Brings the data of an unfinished carry-over to where a task expects it.
     ///
     /// # Errors
     /// Why the task cannot start. The authoritative copy is intact.
     pub(super) fn carry(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
-        let (task, images) = (&*spawn.assignment, &self.around.images);
+        let (task, images) = (&*spawn.assignment, &self.context.images);
         let Some(carry) = task
             .spec
             .settings()
@@ -197,7 +201,7 @@ impl Workshop {
         mount: &NamedMount,
         cancel: &Cancel,
     ) -> io::Result<()> {
-        let Some(directory) = self.around.images.volume_directory(source, &mount.at)? else {
+        let Some(directory) = self.context.images.volume_directory(source, &mount.at)? else {
             return Ok(());
         };
         let (volume, claim) = (self.sandboxes.named(mount), claim(source, mount));
@@ -271,7 +275,7 @@ impl Workshop {
         if found.strip_prefix(UNCHANGED).unwrap_or(&found) != claim(target, mount) {
             return Ok(());
         }
-        self.around
+        self.context
             .images
             .replace_directory(target, &mount.at, &volume, cancel)?;
         target.set_role(Role::Source)?;

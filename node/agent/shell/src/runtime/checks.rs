@@ -19,9 +19,9 @@ use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::check_output::CheckOutput;
 use super::drive::Driver;
-use super::launch_secrets::Given;
-use super::prepare::Workshop;
-use super::probe::{self, AgentFault, Report, Subject};
+use super::launch_secrets::SecretValues;
+use super::prepare::Launcher;
+use super::probe::{self, AgentFault, Report, Target};
 use super::reach::Host;
 use crate::exec::enter::Entry;
 use crate::limits;
@@ -82,13 +82,13 @@ impl Driver {
         assignment: Arc<Assignment>,
         kind: CheckKind,
     ) {
-        let workshop = self.preparer.workshop.clone();
+        let launcher = self.launches.launcher.clone();
         let host = match assignment.spec.networks() {
             [] if assignment.needs_network_namespace() => {
                 Arc::new(Host::at(vec![[127, 0, 0, 1].into()]))
             }
             [] => {
-                let advertised = || Arc::new(Host::named(&workshop.around.http.host));
+                let advertised = || Arc::new(Host::named(&launcher.context.http.host));
                 Arc::clone(self.checks.host.get_or_insert_with(advertised))
             }
             _ => {
@@ -98,7 +98,7 @@ impl Driver {
             }
         };
         let pid = self.pids.get(&task).copied();
-        let sandbox = (workshop.sandboxes).path(assignment.agent, &task, container);
+        let sandbox = (launcher.sandboxes).path(assignment.agent, &task, container);
         let key = (task.clone(), kind);
         let state = self
             .checks
@@ -108,12 +108,12 @@ impl Driver {
             .unwrap_or_default();
         let (slots, own) = (Arc::clone(&self.checks.slots), Arc::clone(&state));
         let run = tokio::spawn(async move {
-            let pid = workshop.around.first(&assignment, pid).await;
+            let pid = launcher.context.pid_of(&assignment, pid).await;
             let _slot = slots.acquire().await;
-            let result = match own.resolve(&workshop, &assignment, kind).await {
+            let result = match own.resolve(&launcher, &assignment, kind).await {
                 Ok(Some((probe, timeout))) => {
                     run(
-                        &workshop,
+                        &launcher,
                         (&assignment, &probe, timeout),
                         sandbox,
                         pid,
@@ -129,7 +129,7 @@ impl Driver {
                 Err(fault) => Err(fault),
             };
             // An error means that the agent has stopped.
-            let _stopped = (workshop.events.send(own.report(task, kind, result))).await;
+            let _stopped = (launcher.events.send(own.report(task, kind, result))).await;
         });
         self.checks.runs.insert(key, (run.abort_handle(), state));
     }
@@ -137,20 +137,20 @@ impl Driver {
 
 /// Runs a probe once, within a timeout.
 pub(super) async fn run(
-    workshop: &Workshop,
+    launcher: &Launcher,
     (assignment, probe, timeout): (&Arc<Assignment>, &Probe, Duration),
     sandbox: PathBuf,
     pid: Option<u32>,
     host: &Host,
 ) -> Result<Report, AgentFault> {
-    let (mut identity, mut way) = (None, None);
+    let (mut identity, mut exec) = (None, None);
     let (mut probe, mut lacking, output) = (probe.clone(), None, CheckOutput::default());
     if let Probe::Command {
         command,
         environment,
     } = &mut probe
     {
-        match secrets(workshop, assignment).await {
+        match secrets(launcher, assignment).await {
             Ok(given) => {
                 let variables = given.variables.iter();
                 environment.splice(
@@ -160,28 +160,28 @@ pub(super) async fn run(
             }
             Err(fault) => lacking = Some(fault),
         }
-        let (workshop, task, sandbox) = (workshop.clone(), Arc::clone(assignment), sandbox.clone());
+        let (launcher, task, sandbox) = (launcher.clone(), Arc::clone(assignment), sandbox.clone());
         let prepared = blocking(move || {
-            let identity = workshop.around.isolation.run_as.identity(&task)?;
-            let way = pid.map(|pid| workshop.way(&task, pid, &sandbox));
-            Ok((identity, way.transpose()?.flatten()))
+            let identity = launcher.context.isolation.run_as.identity(&task)?;
+            let exec = pid.map(|pid| launcher.check_entry(&task, pid, &sandbox));
+            Ok((identity, exec.transpose()?.flatten()))
         });
-        (identity, way) = prepared.await?;
-        complete_entry(way.as_mut(), &assignment.spec, command)?;
+        (identity, exec) = prepared.await?;
+        complete_entry(exec.as_mut(), &assignment.spec, command)?;
     }
-    let subject = Subject {
+    let target = Target {
         assignment,
         sandbox: &sandbox,
-        agent: &workshop.around.http,
+        agent: &launcher.context.http,
         host,
         identity: identity.as_ref(),
         pid,
-        way: way
+        exec: exec
             .as_ref()
-            .map(|entry| (&*workshop.around.fork_server, entry)),
+            .map(|entry| (&*launcher.context.fork_server, entry)),
         output: &output,
     };
-    let mut report = probe::look(subject, &probe, timeout).await?;
+    let mut report = probe::execute(target, &probe, timeout).await?;
     if report.found.is_good() {
         return Ok(report);
     }
@@ -194,7 +194,7 @@ pub(super) async fn run(
         return Err(fault);
     }
     if explains_checks(&assignment.key)
-        && let Ok(given) = secrets(workshop, assignment).await
+        && let Ok(given) = secrets(launcher, assignment).await
     {
         let text = output.text(&given.values);
         if !text.is_empty() {
@@ -219,12 +219,15 @@ fn complete_entry(
     Ok(())
 }
 
-async fn secrets(workshop: &Workshop, task: &Arc<Assignment>) -> Result<Arc<Given>, AgentFault> {
+async fn secrets(
+    launcher: &Launcher,
+    task: &Arc<Assignment>,
+) -> Result<Arc<SecretValues>, AgentFault> {
     if task.spec.secrets().next().is_none() {
         return Ok(Arc::default());
     }
-    let (around, task) = (workshop.around.clone(), Arc::clone(task));
-    blocking(move || around.given_secrets(&task)).await
+    let (context, task) = (launcher.context.clone(), Arc::clone(task));
+    blocking(move || context.given_secrets(&task)).await
 }
 
 async fn blocking<T: Send + 'static>(
@@ -240,7 +243,7 @@ impl CheckState {
     /// The probe of a check, and its timeout. `None` if it is the image's check and the image has none.
     async fn resolve(
         &self,
-        workshop: &Workshop,
+        launcher: &Launcher,
         of: &Arc<Assignment>,
         kind: CheckKind,
     ) -> Result<Option<(Probe, Duration)>, AgentFault> {
@@ -248,9 +251,9 @@ impl CheckState {
         if !probe.is_of_image() {
             return Ok(Some((probe.clone(), pace.timeout)));
         }
-        let (around, own) = (workshop.around.clone(), Arc::clone(of));
+        let (context, own) = (launcher.context.clone(), Arc::clone(of));
         let read = move || {
-            around
+            context
                 .image_health(&own)
                 .map_err(|why| format!("cannot read the image's HEALTHCHECK: {why}"))
         };
@@ -260,7 +263,7 @@ impl CheckState {
             health.timing(of.spec.supervision().image_health),
         );
         // An error means that the agent has stopped.
-        let _stopped = workshop
+        let _stopped = launcher
             .events
             .send(Input::ImageHealth { task, kind, timing })
             .await;

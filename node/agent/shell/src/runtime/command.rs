@@ -22,7 +22,7 @@ pub fn spec(
     identity: Option<Identity>,
 ) -> Spec {
     let command = assignment.spec.command.as_ref().expect("it has a command");
-    let (program, arguments) = words(command);
+    let (program, arguments) = argv(command);
     let directory = text(sandbox);
     Spec {
         program,
@@ -37,7 +37,7 @@ pub fn spec(
 }
 
 /// The program and its `argv`.
-pub fn words(command: &Command) -> (String, Vec<String>) {
+pub fn argv(command: &Command) -> (String, Vec<String>) {
     match command {
         Command::Shell(line) => {
             let arguments = vec!["sh".to_owned(), "-c".to_owned(), line.to_string()];
@@ -60,7 +60,7 @@ pub fn words(command: &Command) -> (String, Vec<String>) {
 
 fn text(path: &Path) -> String {
     path.to_str()
-        .expect("the agent's folder is checked to be text")
+        .expect("the agent's directory is valid UTF-8")
         .to_owned()
 }
 
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn a_task_sees_what_mesos_shows_and_its_own_wins() {
+    fn task_variables_override_those_of_mesos() {
         let own = [("PATH", "/mine"), ("A", "1"), ("A", "2")];
         let assignment = assignment(Command::Shell(Arc::from("true")), &own);
         let agent = HostPort::new("127.0.0.2", 5051);
@@ -165,7 +165,7 @@ mod tests {
         let get = |name: &str| {
             let mut all = spec.environment.iter().filter(|(n, _)| n == name);
             let value = all.next().map(|(_, value)| value.as_str());
-            assert!(all.next().is_none(), "{name} stands twice");
+            assert!(all.next().is_none(), "{name} is set twice");
             value
         };
         assert_eq!(get("PATH"), Some("/mine"));

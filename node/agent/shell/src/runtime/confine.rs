@@ -19,8 +19,8 @@ use shoal_keeper::protocol::{
 };
 
 use super::controllers;
-use super::isolators::{Means, possible};
-use super::prepare::Surroundings;
+use super::isolators::{IsolatorSet, possible};
+use super::prepare::AgentContext;
 use crate::settings::isolation::Isolator;
 
 /// What Docker masks besides the paths that every container has masked.
@@ -32,9 +32,9 @@ const TUN: (u32, u32) = (10, 200);
 
 /// A task with an image that the agent runs itself.
 pub(super) struct Container<'a> {
-    pub around: &'a Surroundings,
+    pub context: &'a AgentContext,
     pub task: &'a Assignment,
-    pub means: &'a Means,
+    pub isolators: &'a IsolatorSet,
     pub root: &'a Root,
 }
 
@@ -71,12 +71,12 @@ impl Container<'_> {
         seclusion: &mut Seclusion,
     ) -> Result<(), String> {
         let task = super::file_capabilities::Task {
-            in_image: self.around.images.file_capabilities(self.root),
+            in_image: self.context.images.file_capabilities(self.root),
             is_root: (spec.identity.as_ref())
                 .is_none_or(|user| user.uid == seclusion.users.unwrap_or(0)),
-            has_own_user: self.around.isolation.run_as.identity(self.task)?.is_some(),
+            has_own_user: self.context.isolation.run_as.identity(self.task)?.is_some(),
         };
-        task.confine(self.means, confinement, seclusion);
+        task.confine(self.isolators, confinement, seclusion);
         self.confine(sandbox, confinement, seclusion)
     }
 
@@ -88,7 +88,7 @@ impl Container<'_> {
     ) -> Result<(), String> {
         let (spec, settings) = (&self.task.spec, self.task.spec.settings());
         let trust = self
-            .around
+            .context
             .identity
             .as_ref()
             .and_then(|it| it.trust.as_ref());
@@ -129,7 +129,7 @@ impl Container<'_> {
 
     /// Sets the capabilities and the filter of a process. What the task or the agent has chosen already stays.
     pub fn restrict(&self, seclusion: &mut Seclusion) -> Result<(), String> {
-        let (spec, isolation) = (&self.task.spec, &self.around.isolation);
+        let (spec, isolation) = (&self.task.spec, &self.context.isolation);
         let (settings, none) = (spec.settings(), CapabilitySet(0));
         let change = settings.capabilities.unwrap_or(CapabilityChange {
             drop: none,
@@ -170,17 +170,17 @@ impl Container<'_> {
     fn forbids_new_privileges(&self) -> Result<bool, String> {
         let (spec, settings) = (&self.task.spec, self.task.spec.settings());
         let may_be_root =
-            !settings.non_root && self.around.isolation.run_as.identity(self.task)?.is_none();
+            !settings.non_root && self.context.isolation.run_as.identity(self.task)?.is_none();
         let mut allowed = settings.capabilities.map_or(0, |it| it.add.0);
         if !spec.networks().is_empty() || spec.has_no_network() {
             allowed |= capability("NET_BIND_SERVICE") | capability("NET_RAW");
         }
-        let gains = self.around.images.file_capabilities(self.root).0 & !allowed != 0;
+        let gains = self.context.images.file_capabilities(self.root).0 & !allowed != 0;
         Ok(settings.no_new_privileges
             || (gains && !may_be_root)
-            || self.means.is_requested(Isolator::Privileges)
-            || self.means.has(Isolator::Seccomp)
-            || self.means.has(Isolator::Landlock))
+            || self.isolators.is_requested(Isolator::Privileges)
+            || self.isolators.has(Isolator::Seccomp)
+            || self.isolators.has(Isolator::Landlock))
     }
 
     fn add_parts(
@@ -188,7 +188,7 @@ impl Container<'_> {
         confinement: &mut Confinement,
         seclusion: &mut Seclusion,
     ) -> Result<(), String> {
-        let name = controllers::group_name(self.around.node, self.task.key.launch);
+        let name = controllers::group_name(self.context.node, self.task.key.launch);
         let cgroup = controllers::device_parent(&cgroups::mounted())?.join(name);
         let cgroup = cgroup.display().to_string();
         if confinement.groups.iter().all(|it| it.folder != cgroup) {
@@ -245,7 +245,7 @@ impl Container<'_> {
                 });
             }
         }
-        for path in self.around.gpus.devices(&self.task.key) {
+        for path in self.context.gpus.devices(&self.task.key) {
             let found = fs::metadata(path)?;
             let is_block = found.file_type().is_block_device();
             rules.push(DeviceRule {
@@ -262,7 +262,7 @@ impl Container<'_> {
 pub(super) fn complete_user(
     mut user: Option<Identity>,
     task: &Assignment,
-    around: &Surroundings,
+    context: &AgentContext,
     root: Option<&Root>,
 ) -> Result<Option<Identity>, String> {
     let settings = task.spec.settings();
@@ -275,10 +275,10 @@ pub(super) fn complete_user(
     let Some(root) = root else { return Ok(user) };
     if settings.confined && user.is_none() {
         // It must not inherit the agent's groups.
-        user = Some(super::image_user::ids(around.images.user(root, "0")?));
+        user = Some(super::image_user::ids(context.images.user(root, "0")?));
     }
     for name in settings.groups {
-        let gid = around.images.user(root, &format!("0:{name}"))?.gid;
+        let gid = context.images.user(root, &format!("0:{name}"))?.gid;
         let own = user.get_or_insert_with(|| Identity {
             uid: 0,
             gid: 0,

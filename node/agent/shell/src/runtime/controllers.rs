@@ -23,46 +23,46 @@ pub const ENABLE_MEMORY_CGROUP: &str = "add cgroup_enable=memory to the kernel's
 
 /// A controller that was tested and is in use.
 #[derive(Clone, Debug)]
-pub(super) struct Held {
-    pub by: By,
+pub(super) struct Controller {
+    pub control: Control,
     /// The parent of all task cgroups.
     pub parent: PathBuf,
     unified: bool,
     /// The host's CPU count.
-    processors: usize,
+    cpu_count: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum Control {
     Shares,
-    Quota(Whose),
+    Quota(QuotaScope),
     /// CPU accounting only.
-    Time,
+    CpuAccounting,
     Memory {
         swap: bool,
     },
     Pids(u32),
     /// I/O accounting only.
-    Transfers,
+    IoAccounting,
     DiskWeight(Sharing),
 }
 
 /// Which tasks get a CFS quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Whose {
+pub(super) enum QuotaScope {
     All,
     /// Tasks with a CPU limit.
     Limited,
 }
 
-impl By {
+impl Control {
     pub fn controller(self) -> &'static str {
         match self {
-            By::Shares | By::Quota(_) => "cpu",
-            By::Time => "cpuacct",
-            By::Memory { .. } => "memory",
-            By::Pids(_) => "pids",
-            By::Transfers | By::DiskWeight(_) => "blkio",
+            Control::Shares | Control::Quota(_) => "cpu",
+            Control::CpuAccounting => "cpuacct",
+            Control::Memory { .. } => "memory",
+            Control::Pids(_) => "pids",
+            Control::IoAccounting | Control::DiskWeight(_) => "blkio",
         }
     }
 }
@@ -103,14 +103,14 @@ pub fn adjust(groups: &[Group]) {
 }
 
 /// Locates and tests the controller for a control. `None` if it needs no controller.
-pub(super) fn find(by: By, mounted: &[Hierarchy]) -> Result<Option<Held>, String> {
-    let controller = by.controller();
-    if by == By::Time && !mounted.iter().any(|mount| mount.has(controller)) {
+pub(super) fn find(control: Control, mounted: &[Hierarchy]) -> Result<Option<Controller>, String> {
+    let controller = control.controller();
+    if control == Control::CpuAccounting && !mounted.iter().any(|mount| mount.has(controller)) {
         // cgroups v2 always accounts CPU time.
         return Ok(None);
     }
     let (parent, unified) = parent(controller, mounted)?;
-    Held::of(by, parent, unified).map(Some)
+    Controller::of(control, parent, unified).map(Some)
 }
 
 /// The parent of task cgroups for a controller, and whether it is in the v2 hierarchy.
@@ -157,31 +157,31 @@ pub(super) fn group_name(node: NodeId, launch: LaunchIndex) -> String {
     format!("{node}.{}", launch.0)
 }
 
-impl Held {
+impl Controller {
     /// Tests the controller with a temporary cgroup.
-    fn of(by: By, parent: PathBuf, unified: bool) -> Result<Held, String> {
-        let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let held = |by| Held {
-            by,
+    fn of(control: Control, parent: PathBuf, unified: bool) -> Result<Controller, String> {
+        let cpu_count = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let enabled = |control| Controller {
+            control,
             parent: parent.clone(),
             unified,
-            processors,
+            cpu_count,
         };
-        match by {
+        match control {
             // Not every kernel has swap accounting.
-            By::Memory { .. } => held(By::Memory { swap: true })
-                .tried()
-                .or_else(|_| held(By::Memory { swap: false }).tried()),
-            By::Shares
-            | By::Quota(_)
-            | By::Time
-            | By::Pids(_)
-            | By::Transfers
-            | By::DiskWeight(_) => held(by).tried(),
+            Control::Memory { .. } => enabled(Control::Memory { swap: true })
+                .tested()
+                .or_else(|_| enabled(Control::Memory { swap: false }).tested()),
+            Control::Shares
+            | Control::Quota(_)
+            | Control::CpuAccounting
+            | Control::Pids(_)
+            | Control::IoAccounting
+            | Control::DiskWeight(_) => enabled(control).tested(),
         }
     }
 
-    fn tried(self) -> Result<Held, String> {
+    fn tested(self) -> Result<Controller, String> {
         let some = Resources::parse("cpus:1;mem:64").expect("they are well-formed");
         let folder = self.parent.join(format!("trial.{}", std::process::id()));
         let none = ResourceLimits::default();
@@ -190,35 +190,37 @@ impl Held {
 
     pub fn group(&self, folder: String, resources: &Resources, limits: ResourceLimits) -> Group {
         let values = self.values(resources, limits);
-        let (values, later) = match self.by {
-            By::Shares | By::Quota(_) => (Vec::new(), values),
-            By::Time | By::Memory { .. } | By::Pids(_) | By::Transfers | By::DiskWeight(_) => {
-                (values, Vec::new())
-            }
+        let (values, later) = match self.control {
+            Control::Shares | Control::Quota(_) => (Vec::new(), values),
+            Control::CpuAccounting
+            | Control::Memory { .. }
+            | Control::Pids(_)
+            | Control::IoAccounting
+            | Control::DiskWeight(_) => (values, Vec::new()),
         };
         Group {
             folder,
-            around: self.around(),
+            around: self.parent_values(),
             values,
             later,
         }
     }
 
     /// The files and values of the parent cgroup. All tasks together weigh as much as one busy process per CPU.
-    fn around(&self) -> Vec<(String, String)> {
+    fn parent_values(&self) -> Vec<(String, String)> {
         let mut values = Vec::new();
         if self.unified {
-            let enable = format!("+{}", cgroups::unified_name(self.by.controller()));
-            if matches!(self.by, By::Transfers | By::DiskWeight(_)) {
+            let enable = format!("+{}", cgroups::unified_name(self.control.controller()));
+            if matches!(self.control, Control::IoAccounting | Control::DiskWeight(_)) {
                 // systemd switches it off for all groups while none uses it.
                 values.push(("../cgroup.subtree_control", enable.clone()));
             }
             values.push(("cgroup.subtree_control", enable));
         }
-        if self.by == By::Shares {
+        if self.control == Control::Shares {
             values.push(match self.unified {
-                true => ("cpu.weight", total_cpu_weight(self.processors).to_string()),
-                false => ("cpu.shares", (1024 * self.processors).to_string()),
+                true => ("cpu.weight", total_cpu_weight(self.cpu_count).to_string()),
+                false => ("cpu.shares", (1024 * self.cpu_count).to_string()),
             });
         }
         owned(values)
@@ -227,22 +229,24 @@ impl Held {
     /// The files and values of a task's cgroup. Source: Mesos' isolators, including their minimums.
     fn values(&self, resources: &Resources, limits: ResourceLimits) -> Vec<(String, String)> {
         let cpus = thousandths(resources.scalar("cpus"));
-        let values = match (self.by, self.unified) {
-            (By::Time | By::Transfers, _) => Vec::new(),
-            (By::Shares, false) => vec![("cpu.shares", (cpus * 1024 / 1000).max(2).to_string())],
-            (By::Shares, true) => {
+        let values = match (self.control, self.unified) {
+            (Control::CpuAccounting | Control::IoAccounting, _) => Vec::new(),
+            (Control::Shares, false) => {
+                vec![("cpu.shares", (cpus * 1024 / 1000).max(2).to_string())]
+            }
+            (Control::Shares, true) => {
                 vec![("cpu.weight", (cpus / 10).clamp(1, 10_000).to_string())]
             }
-            (By::Quota(whose), unified) => {
+            (Control::Quota(tasks), unified) => {
                 let own =
-                    (whose == Whose::All).then_some(Ceiling::Amount(resources.scalar("cpus")));
+                    (tasks == QuotaScope::All).then_some(Ceiling::Amount(resources.scalar("cpus")));
                 quota(limits.cpus.or(own), unified)
             }
-            (By::Memory { swap }, unified) => {
+            (Control::Memory { swap }, unified) => {
                 memory(resources.scalar("mem"), limits.mem, swap, unified)
             }
-            (By::Pids(most), _) => vec![("pids.max", most.to_string())],
-            (By::DiskWeight(sharing), unified) => {
+            (Control::Pids(most), _) => vec![("pids.max", most.to_string())],
+            (Control::DiskWeight(sharing), unified) => {
                 let (file, most) = sharing.weight(unified);
                 vec![(file, (cpus / 10).clamp(1, most).to_string())]
             }
@@ -331,66 +335,73 @@ fn owned(values: Vec<(&str, String)>) -> Vec<(String, String)> {
 pub(super) mod tests {
     use super::*;
 
-    pub fn held(by: By, unified: bool) -> Held {
-        Held {
-            by,
+    pub fn enabled(control: Control, unified: bool) -> Controller {
+        Controller {
+            control,
             parent: PathBuf::from("/groups/shoal"),
             unified,
-            processors: 2,
+            cpu_count: 2,
         }
     }
 
-    fn written(by: By, unified: bool, resources: &str) -> String {
-        limited(by, unified, resources, ResourceLimits::default())
+    fn written(control: Control, unified: bool, resources: &str) -> String {
+        limited(control, unified, resources, ResourceLimits::default())
     }
 
-    fn limited(by: By, unified: bool, resources: &str, limits: ResourceLimits) -> String {
-        let values = held(by, unified).values(&Resources::parse(resources).unwrap(), limits);
+    fn limited(control: Control, unified: bool, resources: &str, limits: ResourceLimits) -> String {
+        let values =
+            enabled(control, unified).values(&Resources::parse(resources).unwrap(), limits);
         let lines = values.iter().map(|(file, value)| format!("{file} {value}"));
         lines.collect::<Vec<_>>().join("; ")
     }
 
     #[test]
-    fn resources_come_to_what_mesos_makes_of_them() {
+    fn cgroup_values_match_mesos() {
         let some = "cpus:0.5;mem:64";
-        assert_eq!(written(By::Shares, false, some), "cpu.shares 512");
-        assert_eq!(written(By::Shares, true, some), "cpu.weight 50");
-        assert_eq!(written(By::Shares, false, "cpus:0.001"), "cpu.shares 2");
+        assert_eq!(written(Control::Shares, false, some), "cpu.shares 512");
+        assert_eq!(written(Control::Shares, true, some), "cpu.weight 50");
         assert_eq!(
-            written(By::Quota(Whose::All), false, some),
+            written(Control::Shares, false, "cpus:0.001"),
+            "cpu.shares 2"
+        );
+        assert_eq!(
+            written(Control::Quota(QuotaScope::All), false, some),
             "cpu.cfs_period_us 100000; cpu.cfs_quota_us 50000"
         );
         assert_eq!(
-            written(By::Quota(Whose::All), true, "cpus:0.001"),
+            written(Control::Quota(QuotaScope::All), true, "cpus:0.001"),
             "cpu.max 1000 100000"
         );
         assert_eq!(
-            written(By::Memory { swap: true }, false, some),
+            written(Control::Memory { swap: true }, false, some),
             "memory.soft_limit_in_bytes 67108864; memory.limit_in_bytes 67108864; \
              memory.memsw.limit_in_bytes 67108864"
         );
         assert_eq!(
-            written(By::Memory { swap: true }, true, "cpus:1;mem:8"),
+            written(Control::Memory { swap: true }, true, "cpus:1;mem:8"),
             "memory.low 8388608; memory.max 33554432; memory.oom.group 1; memory.swap.max 0"
         );
-        assert_eq!(written(By::Pids(7), true, some), "pids.max 7");
+        assert_eq!(written(Control::Pids(7), true, some), "pids.max 7");
     }
 
     #[test]
-    fn disks_are_shared_as_processors_are() {
-        let (bfq, cost) = (By::DiskWeight(Sharing::Bfq), By::DiskWeight(Sharing::Cost));
+    fn io_weights_follow_cpus() {
+        let (bfq, cost) = (
+            Control::DiskWeight(Sharing::Bfq),
+            Control::DiskWeight(Sharing::Cost),
+        );
         assert_eq!(written(bfq, false, "cpus:0.5"), "blkio.bfq.weight 50");
         assert_eq!(written(bfq, true, "cpus:64"), "io.bfq.weight 1000");
         assert_eq!(written(cost, true, "cpus:64"), "io.weight 6400");
         assert_eq!(written(cost, true, "cpus:0.001"), "io.weight 1");
-        assert_eq!(written(By::Transfers, true, "cpus:1"), "");
-        let around = held(cost, true).around();
+        assert_eq!(written(Control::IoAccounting, true, "cpus:1"), "");
+        let around = enabled(cost, true).parent_values();
         let enabled = around.iter().filter(|(_, value)| value == "+io");
         assert_eq!(enabled.count(), 2);
     }
 
     #[test]
-    fn limits_go_before_resources() {
+    fn limits_override_requests() {
         let most = |cpus, mem| ResourceLimits {
             cpus: Some(cpus),
             mem: Some(mem),
@@ -400,20 +411,23 @@ pub(super) mod tests {
             Ceiling::Amount(Amount(128_000)),
         );
         let none = most(Ceiling::Infinite, Ceiling::Infinite);
-        let of = |by, unified, limits| limited(by, unified, "cpus:0.5;mem:64", limits);
-        for whose in [Whose::All, Whose::Limited] {
-            assert_eq!(of(By::Quota(whose), true, some), "cpu.max 200000 100000");
-            assert_eq!(of(By::Quota(whose), true, none), "cpu.max max 100000");
+        let of = |control, unified, limits| limited(control, unified, "cpus:0.5;mem:64", limits);
+        for tasks in [QuotaScope::All, QuotaScope::Limited] {
             assert_eq!(
-                of(By::Quota(whose), false, none),
+                of(Control::Quota(tasks), true, some),
+                "cpu.max 200000 100000"
+            );
+            assert_eq!(of(Control::Quota(tasks), true, none), "cpu.max max 100000");
+            assert_eq!(
+                of(Control::Quota(tasks), false, none),
                 "cpu.cfs_period_us 100000; cpu.cfs_quota_us -1"
             );
         }
         assert_eq!(
-            written(By::Quota(Whose::Limited), true, "cpus:0.5"),
+            written(Control::Quota(QuotaScope::Limited), true, "cpus:0.5"),
             "cpu.max max 100000"
         );
-        let memory = By::Memory { swap: true };
+        let memory = Control::Memory { swap: true };
         assert_eq!(
             of(memory, false, some),
             "memory.soft_limit_in_bytes 67108864; memory.limit_in_bytes 134217728; \
@@ -426,13 +440,21 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn only_a_quota_that_is_none_is_omitted() {
+    fn only_an_unlimited_quota_is_omitted() {
         let resources = Resources::parse("cpus:1").unwrap();
         for unified in [false, true] {
-            let group =
-                |by| held(by, unified).group(String::new(), &resources, ResourceLimits::default());
-            let (shares, all) = (group(By::Shares), group(By::Quota(Whose::All)));
-            let mut both = group(By::Quota(Whose::Limited));
+            let group = |control| {
+                enabled(control, unified).group(
+                    String::new(),
+                    &resources,
+                    ResourceLimits::default(),
+                )
+            };
+            let (shares, all) = (
+                group(Control::Shares),
+                group(Control::Quota(QuotaScope::All)),
+            );
+            let mut both = group(Control::Quota(QuotaScope::Limited));
             both.later.extend(shares.later.clone());
             omit_no_quota(&mut both);
             assert_eq!(both.later, shares.later);

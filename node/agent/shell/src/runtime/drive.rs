@@ -22,26 +22,26 @@ use tokio::time::MissedTickBehavior;
 use super::callers::{Caller, Callers, Visit};
 use super::checks::Checks;
 use super::executor_pids::ExecutorPids;
-use super::keeper::{self, KeeperNews, Life, Order};
+use super::keeper::{self, KeeperEpoch, KeeperUpdate, Order};
 use super::lanes::{self, LaneStreams};
-use super::prepare::Preparer;
+use super::prepare::LaunchQueue;
 use super::site::{self, SiteChannels};
-use super::storage::{Caretaker, Running};
+use super::storage::{Housekeeper, Running};
 use super::store::{Store, StoreEvent};
-use super::window::{Asks, Seen};
-use super::wire::Wires;
+use super::window::{Seen, SnapshotRequests};
+use super::wire::Connections;
 use super::{ExecutorError, Status, oversubscription};
 use crate::limits;
 
 /// Everything that the loop holds.
 pub struct Driver {
     pub agent: Agent,
-    pub wires: Wires,
+    pub masters: Connections,
     pub store: Store,
-    pub preparer: Preparer,
+    pub launches: LaunchQueue,
     pub status: watch::Sender<Status>,
     /// The keeper's life in which the machine last heard of it.
-    pub life: Option<Life>,
+    pub epoch: Option<KeeperEpoch>,
     /// Records that are not with the store yet.
     pub unwritten: Unwritten,
     /// The first process of each task that runs, for whoever looks; bounded by what the keeper has.
@@ -58,21 +58,21 @@ pub struct Driver {
     /// Where notes and the view of the site go.
     pub site: SiteChannels,
     /// Looks after the disk.
-    pub caretaker: Caretaker,
+    pub housekeeper: Housekeeper,
     /// Ends of containers about which their daemon is being asked; no more than there are tasks.
-    pub inquests: JoinSet<KeeperNews>,
+    pub inquests: JoinSet<KeeperUpdate>,
     /// Where connections go by which a master asks something.
     pub tunnels: mpsc::Sender<Stream>,
 }
 
 /// The channels from which the loop receives.
-pub struct Ears {
+pub struct Receivers {
     pub events: mpsc::Receiver<Input>,
-    pub keeper: mpsc::Receiver<KeeperNews>,
+    pub keeper: mpsc::Receiver<KeeperUpdate>,
     pub store: mpsc::Receiver<StoreEvent>,
     pub masters: watch::Receiver<Vec<HostPort>>,
-    pub asks: Asks,
-    pub visits: mpsc::Receiver<Visit>,
+    pub snapshots: SnapshotRequests,
+    pub executors: mpsc::Receiver<Visit>,
     pub stop: Stop,
 }
 
@@ -130,13 +130,13 @@ fn aligned(period: std::time::Duration) -> tokio::time::Interval {
 
 impl Driver {
     /// Runs until the state machine has stopped.
-    pub async fn run(mut self, mut ears: Ears) -> Result<(), ExecutorError> {
+    pub async fn run(mut self, mut inbox: Receivers) -> Result<(), ExecutorError> {
         let mut stopping = false;
-        let mut sweep = tokio::time::interval(self.caretaker.sweep_interval());
-        let (mut logs, mut measure) = (aligned(limits::LOG_LOOK), delaying(limits::MEASURE));
+        let mut sweep = tokio::time::interval(self.housekeeper.sweep_interval());
+        let (mut logs, mut measure) = (aligned(limits::LOG_POLL), delaying(limits::MEASURE));
         self.recover_secrets();
         self.take(Input::Calendar(clock::calendar()));
-        let masters = ears.masters.borrow_and_update().clone();
+        let masters = inbox.masters.borrow_and_update().clone();
         self.take(Input::Masters(masters));
         loop {
             if let Round::Stopped = self.perform()? {
@@ -150,33 +150,33 @@ impl Driver {
                 .map(|at| now + at.since(clock::now()).min(limits::SWEEP));
             let write_by = self.unwritten.by;
             tokio::select! {
-                event = ears.events.recv() => {
+                event = inbox.events.recv() => {
                     self.take(Input::Calendar(clock::calendar()));
                     self.event(event.expect("the loop holds a sender itself"));
-                    self.more(&mut ears);
+                    self.drain(&mut inbox);
                 }
-                Some(news) = ears.keeper.recv() => {
+                Some(update) = inbox.keeper.recv() => {
                     self.take(Input::Calendar(clock::calendar()));
-                    self.keeper_news(news);
-                    self.more(&mut ears);
+                    self.keeper_news(update);
+                    self.drain(&mut inbox);
                 }
                 Some(event) = self.lanes.events.recv() => self.lane_event(event),
-                Some(Ok(news)) = self.inquests.join_next() => self.inquired(news),
-                Some(event) = ears.store.recv() => self.stored(event)?,
-                Ok(()) = ears.masters.changed() => {
-                    let masters = ears.masters.borrow_and_update().clone();
+                Some(Ok(update)) = self.inquests.join_next() => self.inquired(update),
+                Some(event) = inbox.store.recv() => self.stored(event)?,
+                Ok(()) = inbox.masters.changed() => {
+                    let masters = inbox.masters.borrow_and_update().clone();
                     self.take(Input::Masters(masters));
                 }
-                Some(ask) = ears.asks.recv() => {
+                Some(reply) = inbox.snapshots.recv() => {
                     // The requester may have been cancelled.
-                    drop(ask.send(Seen {
+                    drop(reply.send(Seen {
                         view: self.view(),
                         pids: self.pids.clone(),
                     }));
                 }
-                Some(visit) = ears.visits.recv() => {
+                Some(visit) = inbox.executors.recv() => {
                     self.take(Input::Calendar(clock::calendar()));
-                    self.visited(visit);
+                    self.executor_input(visit);
                 }
                 () = until(deadline) => {
                     self.take(Input::Calendar(clock::calendar()));
@@ -184,11 +184,11 @@ impl Driver {
                 }
                 () = until(write_by) => self.hurry(),
                 _ = sweep.tick() => self.sweep(),
-                _ = logs.tick(), if !self.pids.is_empty() || self.caretaker.has_more() => {
-                    self.look_after_output();
+                _ = logs.tick(), if !self.pids.is_empty() || self.housekeeper.has_more() => {
+                    self.monitor_tasks();
                 }
                 _ = measure.tick(), if self.measures => self.measure(),
-                () = ears.stop.wanted(), if !stopping => {
+                () = inbox.stop.wanted(), if !stopping => {
                     stopping = true;
                     self.hurry();
                     let restarting = Some(shoal_agent::limits::RESTART_MAX);
@@ -196,7 +196,7 @@ impl Driver {
                 }
             }
         }
-        self.wires.finish().await;
+        self.masters.finish().await;
         Ok(())
     }
 
@@ -205,12 +205,12 @@ impl Driver {
     }
 
     /// Processes the inputs that are already queued, so that they share one write and one sync.
-    fn more(&mut self, ears: &mut Ears) {
+    fn drain(&mut self, inbox: &mut Receivers) {
         for _ in 0..limits::EVENTS_AT_ONCE {
-            if let Ok(event) = ears.events.try_recv() {
+            if let Ok(event) = inbox.events.try_recv() {
                 self.event(event);
-            } else if let Ok(news) = ears.keeper.try_recv() {
-                self.keeper_news(news);
+            } else if let Ok(update) = inbox.keeper.try_recv() {
+                self.keeper_news(update);
             } else {
                 break;
             }
@@ -219,7 +219,7 @@ impl Driver {
 
     fn event(&mut self, input: Input) {
         if let Input::Disconnected { connection, .. } = &input {
-            self.wires.broken(*connection);
+            self.masters.broken(*connection);
         }
         if self.begin_container(&input) {
             self.take(input);
@@ -240,9 +240,9 @@ impl Driver {
         }
     }
 
-    fn visited(&mut self, visit: Visit) {
+    fn executor_input(&mut self, visit: Visit) {
         match visit {
-            Visit::Call(caller) if !self.knows(&caller) => caller.refuse(),
+            Visit::Call(caller) if !self.authenticates(&caller) => caller.refuse(),
             visit => {
                 let input = self.callers.admit(visit);
                 self.take(input);
@@ -251,79 +251,79 @@ impl Driver {
     }
 
     /// Whether a caller is the executor that it names.
-    fn knows(&self, caller: &Caller) -> bool {
+    fn authenticates(&self, caller: &Caller) -> bool {
         let (framework, executor) = (&caller.framework, &caller.executor);
         let found = self.agent.find_executor(framework, executor);
         let container = found.map(|(_, container)| container);
-        let tokens = &self.preparer.workshop.around.tokens;
-        let known = tokens.know(framework, executor, container, caller.token.as_ref());
+        let tokens = &self.launches.launcher.context.tokens;
+        let known = tokens.verify(framework, executor, container, caller.token.as_ref());
         if !known {
             tracing::warn!(%framework, %executor, "a caller failed to authenticate as this executor");
         }
         known
     }
 
-    fn keeper_news(&mut self, news: KeeperNews) {
-        if let Some(news) = self.inquire(news) {
-            self.hear_keeper(news);
+    fn keeper_news(&mut self, update: KeeperUpdate) {
+        if let Some(update) = self.inquire(update) {
+            self.apply_update(update);
         }
     }
 
     /// Resumes an exit that waited for the Docker daemon. After a reconnection, the keeper's listing has reported it
     /// already.
-    fn inquired(&mut self, news: KeeperNews) {
-        if self.life == Some(news.life) {
+    fn inquired(&mut self, update: KeeperUpdate) {
+        if self.epoch == Some(update.epoch) {
             self.take(Input::Calendar(clock::calendar()));
-            self.hear_keeper(news);
+            self.apply_update(update);
         }
     }
 
-    fn hear_keeper(&mut self, news: KeeperNews) {
-        let Some(news) = self.dock(news) else {
+    fn apply_update(&mut self, update: KeeperUpdate) {
+        let Some(update) = self.dock(update) else {
             return;
         };
-        self.tell_networks(&news.running);
-        let over = over(&news.event);
-        match &news.event {
-            shoal_agent::KeeperEvent::Lost => self.life = None,
+        self.report_networks(&update.running);
+        let over = over(&update.event);
+        match &update.event {
+            shoal_agent::KeeperEvent::Lost => self.epoch = None,
             shoal_agent::KeeperEvent::Listed(_) => {
-                self.life = Some(news.life);
+                self.epoch = Some(update.epoch);
                 self.pids.clear();
             }
             shoal_agent::KeeperEvent::Task(task) => {
                 self.pids.remove(&task.task);
             }
         }
-        for (task, pid) in &news.running {
-            self.preparer.workshop.around.nfs.started(task.launch);
+        for (task, pid) in &update.running {
+            self.launches.launcher.context.nfs.started(task.launch);
             self.executor_pids.insert(&self.agent, task.clone(), *pid);
             if self.agent.borrows_cpus(task) {
-                oversubscription::stand_back(*pid);
+                oversubscription::deprioritize(*pid);
             }
         }
-        self.pids.extend(news.running);
+        self.pids.extend(update.running);
         if let Over::Task(task) = &over {
-            self.leave_output(task);
-            if let Some(used) = news.used {
+            self.flush_logs(task);
+            if let Some(used) = update.used {
                 let task = task.clone();
                 self.take(Input::Used { task, used });
             }
         }
-        self.take(Input::Keeper(news.event));
+        self.take(Input::Keeper(update.event));
         match over {
             Over::Nothing => {}
             Over::Task(task) => {
-                self.leave_image(&task);
-                self.preparer.workshop.around.free(&task);
+                self.remove_rootfs(&task);
+                self.launches.launcher.context.free(&task);
                 self.leave_networks(task);
             }
-            Over::Others => self.sweep_networks(),
+            Over::Others => self.release_terminated(),
         }
     }
 
     /// The state machine must learn a task's addresses before it learns that the task runs.
-    fn tell_networks(&mut self, running: &[(TaskKey, u32)]) {
-        let known = Arc::clone(&self.preparer.workshop.around.networks);
+    fn report_networks(&mut self, running: &[(TaskKey, u32)]) {
+        let known = Arc::clone(&self.launches.launcher.context.networks);
         for (task, _) in running {
             let networks = known.joined(task);
             if !networks.is_empty() {
@@ -334,9 +334,9 @@ impl Driver {
     }
 
     /// Schedules a last pass over the logs of an exited task.
-    fn leave_output(&self, task: &TaskKey) {
+    fn flush_logs(&self, task: &TaskKey) {
         if let Some((task, container)) = self.agent.find_task(task) {
-            self.caretaker.leave(Running {
+            self.housekeeper.leave(Running {
                 task: Arc::clone(task),
                 container,
                 holds: None,
@@ -346,40 +346,41 @@ impl Driver {
     }
 
     /// Removes a task's root file system on a blocking thread. The sweep removes those left from before a restart.
-    fn leave_image(&self, task: &TaskKey) {
+    fn remove_rootfs(&self, task: &TaskKey) {
         if let Some(container) = self.agent.find_with_image(task) {
-            let (workshop, task, life) = (self.preparer.workshop.clone(), task.clone(), self.life);
+            let (launcher, task, epoch) =
+                (self.launches.launcher.clone(), task.clone(), self.epoch);
             let source = self
                 .agent
                 .find_task(&task)
                 .and_then(|it| super::layer::possible_source(it.0));
             tokio::task::spawn_blocking(move || {
                 if let Some((owner, instance)) = source {
-                    workshop
-                        .around
+                    launcher
+                        .context
                         .images
                         .keep_unclaimed(container, owner, instance);
                 }
-                workshop.leave_image(task, container, life);
+                launcher.remove_rootfs(task, container, epoch);
             });
         }
     }
 
     /// Detaches a task from its networks on a blocking thread.
     fn leave_networks(&self, task: TaskKey) {
-        let networks = Arc::clone(&self.preparer.workshop.around.networks);
+        let networks = Arc::clone(&self.launches.launcher.context.networks);
         if networks.has(&task) {
             tokio::task::spawn_blocking(move || networks.leave(&task));
         }
     }
 
     /// Releases the networks, devices and other host resources of all terminated tasks.
-    fn sweep_networks(&self) {
-        let networks = Arc::clone(&self.preparer.workshop.around.networks);
+    fn release_terminated(&self) {
+        let networks = Arc::clone(&self.launches.launcher.context.networks);
         let tasks = self.agent.tasks();
         let living = tasks.filter(|(_, state, _)| !state.is_terminal());
         let living: BTreeSet<&TaskKey> = living.map(|(task, ..)| task).collect();
-        self.preparer.workshop.around.free_others(&living);
+        self.launches.launcher.context.retain_tasks(&living);
         let over = networks.others(&living);
         tokio::task::spawn_blocking(move || networks.sweep(&over));
     }
@@ -420,16 +421,16 @@ impl Driver {
         let (mut round, mut spawns) = (Round::Again, Vec::new());
         while let Some(output) = self.agent.poll_output() {
             match output {
-                Output::Dial { connection, to } => self.wires.dial(connection, to),
-                Output::Close { connection } => self.wires.close(connection),
+                Output::Dial { connection, to } => self.masters.dial(connection, to),
+                Output::Close { connection } => self.masters.close(connection),
                 Output::Send {
                     connection,
                     message,
                 } => self.send(connection, message),
                 Output::Checkpoint { ticket, record } => self.checkpoint(ticket, &record),
-                Output::Expect(spawn) => self.preparer.expect(spawn),
+                Output::Expect(spawn) => self.launches.expect(spawn),
                 Output::Spawn(spawn) => spawns.push(spawn),
-                Output::Prepare(spawn) => self.preparer.prepare_standby(spawn),
+                Output::Prepare(spawn) => self.launches.prepare_standby(spawn),
                 Output::Override(output) => self.override_output(output),
                 Output::Note { to, bytes } => self.site.send(to, bytes),
                 Output::Signal { task, signal } => self.signal(task, signal),
@@ -441,7 +442,7 @@ impl Driver {
                     gone.into_iter().for_each(|gone| self.take(gone));
                 }
                 Output::ToExecutor { stream, event } => {
-                    let gone = self.callers.tell(stream, event);
+                    let gone = self.callers.send_event(stream, event);
                     gone.into_iter().for_each(|gone| self.take(gone));
                 }
                 Output::HangUp { stream } => self.callers.hang_up(stream),
@@ -449,7 +450,7 @@ impl Driver {
                     executor,
                     resources,
                     limits,
-                } => (self.preparer.workshop).hold(&executor, &resources, limits),
+                } => (self.launches.launcher).update_limits(&executor, &resources, limits),
                 Output::GiveUp { task } => self.give_up(&task),
                 Output::Probe {
                     task,
@@ -470,7 +471,7 @@ impl Driver {
                     read,
                     complete,
                 } => self.read_file(connection, read, complete),
-                Output::OpenTunnel(tunnel) => self.wires.open_tunnel(tunnel, &self.tunnels),
+                Output::OpenTunnel(tunnel) => self.masters.open_tunnel(tunnel, &self.tunnels),
                 Output::Session(change) => self.session(&change),
                 Output::Fatal(refusal) => return Err(ExecutorError::Refused(refusal)),
                 Output::Stopped => round = Round::Stopped,
@@ -490,19 +491,19 @@ impl Driver {
             && self.unwritten.by.is_none()
             && (self.unwritten.has_news || self.agent.awaits_all_records())
         {
-            self.unwritten.by = Some(tokio::time::Instant::now() + limits::WRITE_LATE);
+            self.unwritten.by = Some(tokio::time::Instant::now() + limits::WRITE_DELAY);
         }
     }
 
     fn checkpoint(&mut self, ticket: Ticket, record: &Record) {
-        if let Some(secrets) = &self.preparer.workshop.around.secrets {
+        if let Some(secrets) = &self.launches.launcher.context.secrets {
             secrets.observe(record);
         }
         self.unwritten.take(ticket, record);
     }
 
     fn recover_secrets(&self) {
-        if let Some(secrets) = &self.preparer.workshop.around.secrets {
+        if let Some(secrets) = &self.launches.launcher.context.secrets {
             self.agent
                 .definitions()
                 .for_each(|(name, tasks)| secrets.recover_definition(name, tasks));
@@ -514,9 +515,9 @@ impl Driver {
 
     fn session(&self, change: &SessionChange) {
         if let SessionChange::Opened { cluster, .. } = change {
-            self.wires.belongs_to(*cluster);
+            self.masters.set_cluster(*cluster);
         }
-        report(change);
+        log_session(change);
     }
 
     /// Has everything written as soon as the store can.
@@ -535,7 +536,7 @@ impl Driver {
             dropped,
             ..
         } = std::mem::take(&mut self.unwritten);
-        if dropped || self.store.is_long() {
+        if dropped || self.store.needs_compaction() {
             // The image has all that the machine ever gave out, these records too.
             frames = Frames::default();
             for record in self.agent.image() {
@@ -548,17 +549,17 @@ impl Driver {
     }
 
     fn order(&self, task: TaskKey, request: Request) {
-        let Some(life) = self.life else {
+        let Some(epoch) = self.epoch else {
             return;
         };
         let order = Order {
-            life,
+            epoch,
             task,
             request,
         };
         // The bound is above what one agent's tasks can ask for; were it reached, what is lost is
         // asked again when the keeper is next listed.
-        if self.preparer.workshop.orders.try_send(order).is_err() {
+        if self.launches.launcher.orders.try_send(order).is_err() {
             tracing::error!("cannot queue a request for the keeper");
         }
     }
@@ -583,8 +584,8 @@ impl Driver {
         {
             self.report_live();
         }
-        if let Some(life) = self.life {
-            self.preparer.start(spawns, life);
+        if let Some(epoch) = self.epoch {
+            self.launches.start(spawns, epoch);
         }
     }
 
@@ -594,7 +595,7 @@ impl Driver {
             .agent
             .tasks()
             .filter(|(task, state, _)| !state.is_terminal() || self.pids.contains_key(task));
-        let images = &self.preparer.workshop.around.images;
+        let images = &self.launches.launcher.context.images;
         images.set_live(live.map(|(.., container)| container));
     }
 
@@ -612,12 +613,12 @@ impl Driver {
     }
 
     fn give_up(&mut self, task: &TaskKey) {
-        self.preparer.give_up(task);
+        self.launches.give_up(task);
         self.checks.cancel(task);
     }
 
     fn remove_volume(&self, terms: &Arc<Terms>) {
-        let (sandboxes, terms) = (self.preparer.workshop.sandboxes.clone(), Arc::clone(terms));
+        let (sandboxes, terms) = (self.launches.launcher.sandboxes.clone(), Arc::clone(terms));
         tokio::task::spawn_blocking(move || match sandboxes.remove_volume(&terms) {
             Ok(()) => tracing::info!(%terms, "removed a destroyed volume"),
             Err(error) => tracing::error!(%terms, %error, "cannot remove a destroyed volume"),
@@ -626,8 +627,8 @@ impl Driver {
 
     fn trash_volume(&self, volume: OwnedVolume, disposal: Disposal) {
         let (trash, events) = (
-            self.caretaker.trash(),
-            self.preparer.workshop.events.clone(),
+            self.housekeeper.trash(),
+            self.launches.launcher.events.clone(),
         );
         tokio::task::spawn_blocking(move || {
             let terms = &volume.terms;
@@ -649,8 +650,8 @@ impl Driver {
         complete: bool,
     ) {
         let (sandboxes, events) = (
-            self.preparer.workshop.sandboxes.clone(),
-            self.preparer.workshop.events.clone(),
+            self.launches.launcher.sandboxes.clone(),
+            self.launches.launcher.events.clone(),
         );
         let agent = self.agent.id();
         tokio::task::spawn_blocking(move || {
@@ -673,7 +674,7 @@ impl Driver {
 
     /// Tells the machine what tasks use, measured away from this loop.
     fn measure(&self) {
-        oversubscription::measure(self.pids.clone(), self.preparer.workshop.events.clone());
+        oversubscription::measure(self.pids.clone(), self.launches.launcher.events.clone());
     }
 
     fn sweep(&self) {
@@ -685,11 +686,11 @@ impl Driver {
             tasks.filter(|task| task.spec.is_standby() || task.spec.restart_policy().is_some());
         let kept = site::kept_images(view.as_deref(), local);
         self.report_live();
-        self.caretaker.sweep(known, kept);
-        self.sweep_networks();
+        self.housekeeper.sweep(known, kept);
+        self.release_terminated();
     }
 
-    fn look_after_output(&self) {
+    fn monitor_tasks(&self) {
         let running = self.agent.running_tasks();
         let running = running.map(|(task, container, holds)| Running {
             task: Arc::clone(task),
@@ -697,12 +698,12 @@ impl Driver {
             holds,
             pid: self.pids.get(&task.key).copied(),
         });
-        self.caretaker.look(running.collect());
+        self.housekeeper.monitor(running.collect());
     }
 
     /// Publishes the agent's status and views, if they have changed.
     fn show(&self) {
-        if self.preparer.workshop.around.images.awaits_live() {
+        if self.launches.launcher.context.images.awaits_live() {
             self.report_live();
         }
         self.lanes.show(&self.agent);
@@ -710,7 +711,7 @@ impl Driver {
         let status = Status {
             agent: self.agent.id(),
             connected: self.agent.is_connected(),
-            keeper: self.life.is_some(),
+            keeper: self.epoch.is_some(),
             room: self.agent.room(),
             is_shutting_down: self.agent.is_shutting_down(),
             is_ready_for_power_off: self.agent.is_ready_for_power_off(),
@@ -764,7 +765,7 @@ async fn until(at: Option<tokio::time::Instant>) {
     }
 }
 
-fn report(change: &SessionChange) {
+fn log_session(change: &SessionChange) {
     match change {
         SessionChange::Opened { master, agent, .. } => {
             tracing::info!(%master, %agent, "the session with a master is open");

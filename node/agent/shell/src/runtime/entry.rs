@@ -9,9 +9,9 @@ use shoal_api::task::{Assignment, Demand};
 use shoal_client::exec::Wanted;
 use shoal_keeper::protocol::Place;
 
-use super::beside::Hold;
+use super::beside::TaskCgroups;
 use super::file_access::FileAccess;
-use super::prepare::Surroundings;
+use super::prepare::AgentContext;
 use super::private::View;
 use super::sandbox::Sandboxes;
 use super::{command, confine, docker, image, sandboxing};
@@ -26,32 +26,32 @@ pub fn entry(
     pid: u32,
     sandbox: &Path,
     sandboxes: &Sandboxes,
-    around: &Surroundings,
+    context: &AgentContext,
     wanted: Wanted,
 ) -> Result<Entry, String> {
-    let daemon = around.docker.as_ref();
+    let daemon = context.docker.as_ref();
     if daemon.is_some_and(|daemon| daemon.has(task.container())) {
-        return docker::entry(task, pid, around, wanted);
+        return docker::entry(task, pid, context, wanted);
     }
     let folder = sandbox.display().to_string();
-    let mut environment = command::environment(task, &folder, &around.http);
+    let mut environment = command::environment(task, &folder, &context.http);
     set_terminal(&mut environment, &wanted);
-    let hold = Hold::of(Some(pid));
+    let cgroups = TaskCgroups::of(Some(pid));
     let view = View {
         data: &sandboxes.root,
         sandbox,
         volumes: sandboxes.folders(task),
     };
-    let means = around.isolation.means(&task.spec)?.held_as(pid);
-    let own = around.isolation.run_as.identity(task)?;
-    let identity = means.owner(own.clone())?;
+    let isolators = context.isolation.for_task(&task.spec)?.with_users_of(pid);
+    let own = context.isolation.run_as.identity(task)?;
+    let identity = isolators.owner(own.clone())?;
     // The mounts exist in the task's namespace. The command needs only the writable paths.
-    let (isolation, access) = (&around.isolation, FileAccess::default());
+    let (isolation, access) = (&context.isolation, FileAccess::default());
     let mut mounts = isolation.mounts(&task.spec, &view, identity.as_ref(), &access)?;
     mounts.fixtures.clear();
-    let gpus = around.gpus.devices(&task.key);
+    let gpus = context.gpus.devices(&task.key);
     mounts.writes.extend(gpus.into_iter().map(Place::File));
-    let seclusion = isolation.seclusion(&task.spec, &view, mounts, &means)?;
+    let seclusion = isolation.seclusion(&task.spec, &view, mounts, &isolators)?;
     let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
     let is_confined = confine::was_confined(task, sandbox);
     let mut entry = Entry {
@@ -59,14 +59,14 @@ pub fn entry(
         environment,
         folder,
         task: pid,
-        groups: hold.groups,
+        groups: cgroups.groups,
         identity,
-        no_new_privileges: hold.no_new_privileges,
-        limits: around.isolation.process_limits(&task.spec)?,
+        no_new_privileges: cgroups.no_new_privileges,
+        limits: context.isolation.process_limits(&task.spec)?,
         seclusion: if is_confined {
             seclusion
         } else {
-            sandboxing::as_held(seclusion, &status)
+            sandboxing::as_running(seclusion, &status)
         },
         is_confined,
         keeps_children: false,
@@ -76,14 +76,14 @@ pub fn entry(
         ends_with: None,
         leaves: None,
     };
-    let root = image::visit(&mut entry, task, around, &means, own)?;
-    (around.isolation).grant(&task.spec, entry.identity.as_ref(), &mut entry.seclusion)?;
+    let root = image::configure_exec(&mut entry, task, context, &isolators, own)?;
+    (context.isolation).grant(&task.spec, entry.identity.as_ref(), &mut entry.seclusion)?;
     if let Some(root) = root.as_ref().filter(|_| is_confined) {
-        let means = &means;
+        let isolators = &isolators;
         confine::Container {
-            around,
+            context,
             task,
-            means,
+            isolators,
             root,
         }
         .restrict(&mut entry.seclusion)?;
@@ -95,9 +95,9 @@ pub fn entry(
 pub(super) fn with_user(
     task: &Assignment,
     user: &str,
-    around: &Surroundings,
+    context: &AgentContext,
 ) -> Result<Assignment, String> {
-    let (daemon, run_as) = (around.docker.as_ref(), &around.isolation.run_as);
+    let (daemon, run_as) = (context.docker.as_ref(), &context.isolation.run_as);
     let obstacles = [
         (
             user.split(':').any(str::is_empty),
@@ -134,7 +134,7 @@ pub(super) fn set_terminal(environment: &mut Vec<(String, String)>, wanted: &Wan
 }
 
 /// Whether a task has its own mount, PID or network namespace, which a command must join.
-pub fn is_apart(pid: u32) -> bool {
+pub fn has_namespaces(pid: u32) -> bool {
     let space = |of: &str, kind: &str| fs::read_link(format!("/proc/{of}/ns/{kind}")).ok();
     let theirs = pid.to_string();
     ["mnt", "pid", "net"].iter().any(|kind| {

@@ -41,7 +41,7 @@ impl ExecutorPids {
 impl Driver {
     /// Sends a message, in a form that the master can decode. An update gains its pid.
     pub(super) fn send(&mut self, connection: ConnectionId, mut message: AgentMessage) {
-        let protocol = self.wires.protocol(connection);
+        let protocol = self.masters.protocol(connection);
         let is_too_new = protocol < Some(message.protocol());
         if let AgentMessage::Updates(updates) = &mut message {
             if is_too_new {
@@ -58,7 +58,7 @@ impl Driver {
         {
             self.executor_pids.add_to(&self.agent, update);
         }
-        if let Some(broken) = self.wires.send(connection, &message) {
+        if let Some(broken) = self.masters.send(connection, &message) {
             self.take(broken);
         }
     }

@@ -18,7 +18,7 @@ use crate::limits;
 #[derive(Debug, Default)]
 struct Model {
     /// All submitted records, except those that a crash has lost.
-    ordered: Vec<u64>,
+    submitted: Vec<u64>,
     /// The length of the acknowledged prefix.
     durable: usize,
     next: u64,
@@ -26,9 +26,9 @@ struct Model {
 
 /// The result of one run of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Ending {
+enum RunResult {
     /// All submitted records are durable.
-    Well,
+    Completed,
     /// The store reported a disk failure.
     Failed,
 }
@@ -48,13 +48,13 @@ fn numbers(records: &[Record]) -> Vec<u64> {
 impl Model {
     /// Checks that recovery found a prefix that includes all acknowledged records.
     fn find(&mut self, found: &[u64], seed: u64) {
-        let (least, most) = (self.durable, self.ordered.len());
+        let (least, most) = (self.durable, self.submitted.len());
         assert!(
-            (least..=most).contains(&found.len()) && *found == self.ordered[..found.len()],
+            (least..=most).contains(&found.len()) && *found == self.submitted[..found.len()],
             "seed {seed}: {found:?} of {:?}, of which {least} were on disk",
-            self.ordered
+            self.submitted
         );
-        self.ordered.truncate(found.len());
+        self.submitted.truncate(found.len());
         self.durable = found.len();
     }
 
@@ -74,40 +74,46 @@ fn frames(numbers: &[u64]) -> Vec<u8> {
 }
 
 /// Opens the store, and writes a random number of batches or until the disk fails.
-fn live(path: &Path, io: Arc<Faulty>, model: &mut Model, dice: &mut Dice, seed: u64) -> Ending {
-    let (events, mut ears) = mpsc::channel(limits::EVENTS);
+fn run_store(
+    path: &Path,
+    io: Arc<Faulty>,
+    model: &mut Model,
+    dice: &mut Dice,
+    seed: u64,
+) -> RunResult {
+    let (events, mut reports) = mpsc::channel(limits::EVENTS);
     let (mut store, found) = match Store::start(path, io, events) {
         Ok(started) => started,
         // The power failed while the empty log was created.
-        Err(LogError::Disk { .. }) => return Ending::Failed,
+        Err(LogError::Disk { .. }) => return RunResult::Failed,
         Err(error) => panic!("seed {seed}: {error}"),
     };
     model.find(&numbers(&found), seed);
     for _ in 0..1 + dice.below(12) {
         let batch = model.batch(1 + dice.below(30));
         let last = Ticket(model.next);
-        model.ordered.extend(&batch);
+        model.submitted.extend(&batch);
         if dice.chance(150) {
-            store.rewrite(frames(&model.ordered), last);
+            store.rewrite(frames(&model.submitted), last);
         } else {
             // A large batch spans several frames.
             let (first, second) = batch.split_at(dice.below(batch.len() as u64) as usize);
             store.append([frames(first), frames(second)].concat(), last);
         }
-        let told = std::iter::from_fn(|| ears.blocking_recv())
+        let report = std::iter::from_fn(|| reports.blocking_recv())
             .find(|event| !matches!(event, StoreEvent::Room(_)));
-        match told {
+        match report {
             Some(StoreEvent::Room(_)) => unreachable!("left out above"),
             Some(StoreEvent::Written(ticket)) => {
                 assert_eq!(ticket, last, "seed {seed}");
                 store.done();
-                model.durable = model.ordered.len();
+                model.durable = model.submitted.len();
             }
-            Some(StoreEvent::Failed(_)) => return Ending::Failed,
+            Some(StoreEvent::Failed(_)) => return RunResult::Failed,
             None => panic!("seed {seed}: the store's thread ended"),
         }
     }
-    Ending::Well
+    RunResult::Completed
 }
 
 #[test]
@@ -115,43 +121,46 @@ fn power_cuts_lose_nothing_that_was_on_disk() {
     let mut failed = 0;
     for seed in 0..40 {
         let dice = Dice::new(seed);
-        let mut moves = dice.child("moves");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("checkpoint");
+        let mut rng = dice.child("moves");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        for life in 0..6 {
-            let supply = Supply::fails_after(1 + moves.below(24));
-            let io = Arc::new(Faulty::new(dice.child(&format!("life {life}")), supply));
-            let ending = live(&path, Arc::clone(&io), &mut model, &mut moves, seed);
-            failed += u32::from(ending == Ending::Failed);
-            io.cut(folder.path());
+        for run in 0..6 {
+            let supply = Supply::fails_after(1 + rng.below(24));
+            let io = Arc::new(Faulty::new(dice.child(&format!("life {run}")), supply));
+            let result = run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
+            failed += u32::from(result == RunResult::Failed);
+            io.cut(directory.path());
         }
         let io = Arc::new(Faulty::new(dice.child("last"), Supply::GOOD));
-        assert_eq!(live(&path, io, &mut model, &mut moves, seed), Ending::Well);
+        assert_eq!(
+            run_store(&path, io, &mut model, &mut rng, seed),
+            RunResult::Completed
+        );
     }
     assert!(failed > 100, "the power failed only {failed} times");
 }
 
 /// A failed sync must not be retried. It is reported, and a restart recovers what is on disk.
 #[test]
-fn a_failed_sync_is_told_and_never_taken_for_done() {
+fn a_failed_sync_is_reported_and_never_acknowledged() {
     let mut failed = 0;
     for seed in 0..40 {
         let dice = Dice::new(1_000 + seed);
-        let mut moves = dice.child("moves");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("checkpoint");
+        let mut rng = dice.child("moves");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        for life in 0..4 {
+        for run in 0..4 {
             let supply = Supply {
                 broken: 120,
                 ..Supply::GOOD
             };
-            let io = Arc::new(Faulty::new(dice.child(&format!("life {life}")), supply));
-            let ending = live(&path, Arc::clone(&io), &mut model, &mut moves, seed);
-            if ending == Ending::Failed {
+            let io = Arc::new(Faulty::new(dice.child(&format!("life {run}")), supply));
+            let result = run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
+            if result == RunResult::Failed {
                 failed += 1;
-                io.cut(folder.path());
+                io.cut(directory.path());
             }
         }
     }
@@ -159,40 +168,46 @@ fn a_failed_sync_is_told_and_never_taken_for_done() {
 }
 
 #[test]
-fn a_disk_that_is_full_now_and_then_keeps_everything() {
+fn an_intermittently_full_disk_loses_nothing() {
     for seed in 0..2 {
         let dice = Dice::new(2_000 + seed);
-        let mut moves = dice.child("moves");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("checkpoint");
+        let mut rng = dice.child("moves");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("checkpoint");
         let mut model = Model::default();
         let io = Arc::new(Faulty::new(dice.child("life"), Supply::FULL_AT_TIMES));
-        assert_eq!(live(&path, io, &mut model, &mut moves, seed), Ending::Well);
-        assert_eq!(model.durable, model.ordered.len());
+        assert_eq!(
+            run_store(&path, io, &mut model, &mut rng, seed),
+            RunResult::Completed
+        );
+        assert_eq!(model.durable, model.submitted.len());
         let io = Arc::new(Faulty::new(dice.child("last"), Supply::GOOD));
-        assert_eq!(live(&path, io, &mut model, &mut moves, seed), Ending::Well);
+        assert_eq!(
+            run_store(&path, io, &mut model, &mut rng, seed),
+            RunResult::Completed
+        );
     }
 }
 
 /// Corruption of a durable byte is detected at any offset.
 #[test]
-fn rot_is_refused_and_never_read() {
+fn corruption_is_always_detected() {
     for seed in 0..80 {
         let dice = Dice::new(3_000 + seed);
-        let mut moves = dice.child("moves");
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("checkpoint");
+        let mut rng = dice.child("moves");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("checkpoint");
         let mut model = Model::default();
         let io = Arc::new(Faulty::new(dice.child("life"), Supply::GOOD));
-        live(&path, Arc::clone(&io), &mut model, &mut moves, seed);
+        run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
         let mut bytes = std::fs::read(&path).unwrap();
         let (_, used) = shoal_agent::frames::read(&bytes, 0).unwrap();
-        let at = moves.below(used as u64) as usize;
-        for byte in bytes.iter_mut().skip(at).take(1 + moves.below(9) as usize) {
-            *byte ^= 1 + moves.below(255) as u8;
+        let at = rng.below(used as u64) as usize;
+        for byte in bytes.iter_mut().skip(at).take(1 + rng.below(9) as usize) {
+            *byte ^= 1 + rng.below(255) as u8;
         }
         std::fs::write(&path, &bytes).unwrap();
-        let (events, _ears) = mpsc::channel(limits::EVENTS);
+        let (events, _reports) = mpsc::channel(limits::EVENTS);
         match Store::start(&path, io, events) {
             Ok(_) => panic!("seed {seed}: the damage at byte {at} was not seen"),
             Err(LogError::Damaged { .. } | LogError::Unknown { .. }) => {}

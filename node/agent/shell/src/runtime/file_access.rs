@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::task::Assignment;
 use shoal_keeper::protocol::Identity;
 
-use super::prepare::Surroundings;
+use super::prepare::AgentContext;
 use super::{docker, image_user, user};
 
 /// The mode and the owner that replace the defaults, by the path at which the task sees the file.
@@ -15,13 +15,13 @@ pub struct FileAccess(BTreeMap<Arc<str>, (Option<u32>, Option<Identity>)>);
 
 impl FileAccess {
     /// Looks up the owners. It may block.
-    pub(super) fn of(task: &Assignment, around: &Surroundings) -> Result<FileAccess, String> {
+    pub(super) fn of(task: &Assignment, context: &AgentContext) -> Result<FileAccess, String> {
         let all = task.spec.settings().access.into_iter().map(|access| {
             let other = access
                 .owner
                 .as_ref()
                 .filter(|it| Some(*it) != task.spec.user.as_ref());
-            let owner = other.map_or(Ok(None), |name| find(name, task, around));
+            let owner = other.map_or(Ok(None), |name| find(name, task, context));
             let owner =
                 owner.map_err(|why| format!("cannot set the owner of '{}': {why}", access.path))?;
             Ok((Arc::clone(&access.path), (access.mode, owner)))
@@ -39,16 +39,16 @@ impl FileAccess {
 }
 
 /// A name is that of the image, because an entrypoint switches to a user of the image.
-fn find(name: &str, task: &Assignment, around: &Surroundings) -> Result<Option<Identity>, String> {
-    let found = if docker::of(around, task).is_some() {
+fn find(name: &str, task: &Assignment, context: &AgentContext) -> Result<Option<Identity>, String> {
+    let found = if docker::of(context, task).is_some() {
         let numeric = shoal_agent::image::find_user(name, "", "");
         image_user::ids(numeric.or(Err("with a Docker daemon, `owner` must be numeric"))?)
     } else if task.spec.image().is_some() {
-        let root = around.images.root(task.container());
+        let root = context.images.root(task.container());
         let root = root.ok_or("the files of the task's image are missing")?;
-        image_user::ids(around.images.user(&root, name)?)
+        image_user::ids(context.images.user(&root, name)?)
     } else {
         user::find(name).map_err(|error| error.to_string())?
     };
-    around.isolation.means(&task.spec)?.owner(Some(found))
+    context.isolation.for_task(&task.spec)?.owner(Some(found))
 }

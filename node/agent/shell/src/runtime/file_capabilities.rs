@@ -6,7 +6,7 @@
 use shoal_api::isolation::CapabilitySet;
 use shoal_keeper::protocol::{Capabilities, Confinement, Seclusion};
 
-use super::isolators::{Means, has_right};
+use super::isolators::{IsolatorSet, has_capability};
 use crate::settings::isolation::Isolator;
 
 /// A task with an image.
@@ -23,12 +23,17 @@ pub struct Task {
 
 impl Task {
     /// Sets `no_new_privs`, or the bounding set within which file capabilities take effect.
-    pub fn confine(self, means: &Means, confinement: &mut Confinement, seclusion: &mut Seclusion) {
-        let is_forbidden = means.is_requested(Isolator::Privileges)
-            || means.has(Isolator::Landlock)
+    pub fn confine(
+        self,
+        isolators: &IsolatorSet,
+        confinement: &mut Confinement,
+        seclusion: &mut Seclusion,
+    ) {
+        let is_forbidden = isolators.is_requested(Isolator::Privileges)
+            || isolators.has(Isolator::Landlock)
             || !seclusion.filter.is_empty();
         let is_enabled =
-            self.gains(seclusion.capabilities) && !is_forbidden && has_right("SETPCAP");
+            self.gains(seclusion.capabilities) && !is_forbidden && has_capability("SETPCAP");
         confinement.no_new_privileges = !is_enabled;
         if is_enabled && !self.is_root {
             seclusion.capabilities.get_or_insert(Capabilities {

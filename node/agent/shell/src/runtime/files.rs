@@ -68,7 +68,7 @@ pub struct Piece {
 }
 
 /// A resolved path, opened with `O_PATH`.
-struct Found {
+struct Resolved {
     handle: OwnedFd,
     kind: FileType,
     sandbox_owner: u32,
@@ -76,7 +76,7 @@ struct Found {
 
 /// The components of a sandbox, relative to the agent's directory, and of a path inside it.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct SandboxPath {
     sandbox: Vec<String>,
     inside: Vec<String>,
 }
@@ -105,9 +105,9 @@ impl Files {
             FileType::RegularFile => return Ok(Vec::new()),
             _ => return Err(FileFault::NotFound),
         }
-        let folder = reopen(&found.handle, OFlags::DIRECTORY)?;
+        let directory = reopen(&found.handle, OFlags::DIRECTORY)?;
         let mut entries = Vec::new();
-        for entry in Dir::read_from(&folder)? {
+        for entry in Dir::read_from(&directory)? {
             let entry = entry?;
             let name = entry.file_name();
             if matches!(name.to_bytes(), b"." | b"..") {
@@ -117,7 +117,7 @@ impl Files {
                 return Err(FileFault::TooMany);
             }
             // The entry may have been deleted meanwhile.
-            let Ok(stat) = rustix::fs::statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW) else {
+            let Ok(stat) = rustix::fs::statat(&directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
                 continue;
             };
             let name = name.to_string_lossy();
@@ -172,25 +172,25 @@ impl Files {
 
     /// The real path of the sandbox that a path leads into, if it leads into one.
     pub fn sandbox(&self, path: &str) -> Option<PathBuf> {
-        let place = self.place(path)?;
+        let parsed = self.parse(path)?;
         Some(
-            place
+            parsed
                 .sandbox
                 .iter()
                 .fold(self.root.clone(), |at, part| at.join(part)),
         )
     }
 
-    fn find(&self, path: &str) -> Result<Found, FileFault> {
-        let place = self.place(path).ok_or(FileFault::NotFound)?;
-        let sandbox = self.enter(&place.sandbox)?;
+    fn find(&self, path: &str) -> Result<Resolved, FileFault> {
+        let parsed = self.parse(path).ok_or(FileFault::NotFound)?;
+        let sandbox = self.enter(&parsed.sandbox)?;
         let sandbox_owner = rustix::fs::fstat(&sandbox)?.st_uid;
-        let handle = match place.inside.is_empty() {
+        let handle = match parsed.inside.is_empty() {
             true => sandbox,
-            false => inside(&sandbox, &place.inside)?,
+            false => inside(&sandbox, &parsed.inside)?,
         };
         let kind = FileType::from_raw_mode(rustix::fs::fstat(&handle)?.st_mode);
-        Ok(Found {
+        Ok(Resolved {
             handle,
             kind,
             sandbox_owner,
@@ -198,7 +198,7 @@ impl Files {
     }
 
     /// Parses a real sandbox path, or Mesos' virtual one that starts with `/frameworks`.
-    fn place(&self, path: &str) -> Option<Place> {
+    fn parse(&self, path: &str) -> Option<SandboxPath> {
         let parts = components(path)?;
         let root = components(self.root.to_str()?)?;
         let below = parts.strip_prefix(root.as_slice());
@@ -226,7 +226,7 @@ impl Files {
         }
         sandbox.extend([frameworks, framework, executors, executor, runs].map(Clone::clone));
         sandbox.push(self.run(&sandbox, run)?);
-        Some(Place {
+        Some(SandboxPath {
             sandbox,
             inside: inside.to_vec(),
         })
@@ -298,7 +298,7 @@ pub fn read_piece(
     let most = limits::PIECE_BYTES as u64;
     let wanted = length.unwrap_or(most).min(most);
     let wanted = wanted.min(size.saturating_sub(offset));
-    let mut bytes = vec![0; usize::try_from(wanted).expect("a piece is small")];
+    let mut bytes = vec![0; usize::try_from(wanted).expect("a chunk fits in memory")];
     let read = read_at(file, &mut bytes, offset)?;
     bytes.truncate(read);
     Ok(Piece { bytes, size })
@@ -316,7 +316,7 @@ fn components(path: &str) -> Option<Vec<String>> {
 fn inside(sandbox: &OwnedFd, parts: &[String]) -> Result<OwnedFd, FileFault> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     let below = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
-    for _ in 0..limits::LOOKS {
+    for _ in 0..limits::LOOKUP_ATTEMPTS {
         match shoal_keeper::openat2(sandbox, parts.join("/"), flags, Mode::empty(), below) {
             Ok(handle) => return Ok(handle),
             // A concurrent rename interrupted the lookup.
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_have_mesos_bounds() {
+    fn reads_are_bounded_as_in_mesos() {
         let (_root, sandbox, files) = sandbox();
         let path = sandbox.join("logs/app");
         let path = path.to_str().unwrap();
@@ -466,7 +466,7 @@ mod tests {
     }
 
     #[test]
-    fn only_plain_files_are_read_and_nothing_waits() {
+    fn special_files_are_rejected_without_blocking() {
         let (_root, sandbox, files) = sandbox();
         let fifo = sandbox.join("fifo");
         let mode = Mode::RUSR | Mode::WUSR;

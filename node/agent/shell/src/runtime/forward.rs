@@ -24,21 +24,21 @@ const STREAMS: [(&str, &str, u8); 2] = [("stdout", "STDOUT", 6), ("stderr", "STD
 /// `LOG_USER`. Source: syslog(3).
 const FACILITY: u8 = 1 << 3;
 /// The directory, below the agent's, with the forwarding offsets of each task.
-const NOTES: &str = "forwarded";
+const OFFSETS: &str = "forwarded";
 
 /// Tails the logs of all tasks, round robin.
 #[derive(Debug)]
 pub struct Forwarder {
     log: MachineLog,
     sandboxes: Sandboxes,
-    notes: PathBuf,
+    offsets: PathBuf,
     tasks: BTreeMap<ContainerId, Output>,
     /// The first task of the next round.
     next: ContainerId,
     /// Whether the stale offset files from before the agent's restart have been removed.
-    is_tidy: bool,
+    is_pruned: bool,
     /// Whether the last round failed, so that a failure is logged once.
-    is_lost: bool,
+    is_failing: bool,
 }
 
 /// The forwarding state of one task.
@@ -53,7 +53,7 @@ struct Output {
 
 /// A connected log socket and its format.
 #[derive(Clone, Copy)]
-struct Way<'a> {
+struct Sink<'a> {
     socket: &'a UnixDatagram,
     kind: LogKind,
 }
@@ -62,26 +62,26 @@ impl Forwarder {
     pub fn new(log: MachineLog, sandboxes: Sandboxes) -> Forwarder {
         Forwarder {
             log,
-            notes: sandboxes.root.join(NOTES),
+            offsets: sandboxes.root.join(OFFSETS),
             sandboxes,
             tasks: BTreeMap::new(),
             next: ContainerId(0),
-            is_tidy: false,
-            is_lost: false,
+            is_pruned: false,
+            is_failing: false,
         }
     }
 
     /// Forwards the new output of `running` tasks, and the remaining output of `ended` ones.
-    pub fn look(&mut self, running: &[Running], ended: &[Running]) {
+    pub fn poll(&mut self, running: &[Running], ended: &[Running]) {
         for one in running.iter().chain(ended) {
             if !self.tasks.contains_key(&one.container) {
                 let output = self.output(one);
                 self.tasks.insert(one.container, output);
             }
         }
-        if !self.is_tidy {
-            self.is_tidy = true;
-            self.tidy();
+        if !self.is_pruned {
+            self.is_pruned = true;
+            self.prune();
         }
         if self.tasks.is_empty() {
             return;
@@ -90,12 +90,12 @@ impl Forwarder {
         let sent = self
             .connect()
             .and_then(|socket| self.send_all(&socket, &run));
-        let was_lost = std::mem::replace(&mut self.is_lost, sent.is_err());
+        let was_failing = std::mem::replace(&mut self.is_failing, sent.is_err());
         match sent {
-            Err(error) if !was_lost => {
+            Err(error) if !was_failing => {
                 tracing::warn!(log = %self.log, %error, "cannot forward task logs");
             }
-            Ok(()) if was_lost => tracing::info!(log = %self.log, "forwarding task logs"),
+            Ok(()) if was_failing => tracing::info!(log = %self.log, "forwarding task logs"),
             Ok(()) | Err(_) => {}
         }
         self.forget(&run);
@@ -104,11 +104,11 @@ impl Forwarder {
     fn output(&self, one: &Running) -> Output {
         let key = &one.task.key;
         // A new task has no offset file.
-        let note = fs::read(self.note(one.container)).unwrap_or_default();
+        let saved = fs::read(self.offset_file(one.container)).unwrap_or_default();
         let number = |at: usize| {
-            let bytes = note.get(8 * at..8 * at + 8);
+            let bytes = saved.get(8 * at..8 * at + 8);
             bytes.map_or(0, |bytes| {
-                u64::from_le_bytes(bytes.try_into().expect("there are eight"))
+                u64::from_le_bytes(bytes.try_into().expect("the slice has eight bytes"))
             })
         };
         Output {
@@ -118,14 +118,18 @@ impl Forwarder {
         }
     }
 
-    fn note(&self, container: ContainerId) -> PathBuf {
-        self.notes.join(container.to_string())
+    fn offset_file(&self, container: ContainerId) -> PathBuf {
+        self.offsets.join(container.to_string())
     }
 
     /// Removes the offset files of unknown tasks.
-    fn tidy(&self) {
-        let known: BTreeSet<PathBuf> = self.tasks.keys().map(|one| self.note(*one)).collect();
-        for file in fs::read_dir(&self.notes).into_iter().flatten().flatten() {
+    fn prune(&self) {
+        let known: BTreeSet<PathBuf> = self
+            .tasks
+            .keys()
+            .map(|one| self.offset_file(*one))
+            .collect();
+        for file in fs::read_dir(&self.offsets).into_iter().flatten().flatten() {
             if !known.contains(&file.path()) {
                 let _stays = fs::remove_file(file.path());
             }
@@ -142,23 +146,23 @@ impl Forwarder {
     /// Serves each task in turn, until the round times out or the socket is full.
     fn send_all(&mut self, socket: &UnixDatagram, run: &BTreeSet<ContainerId>) -> io::Result<()> {
         let kind = self.log.kind;
-        let begun = Instant::now();
+        let started = Instant::now();
         let (before, after): (Vec<ContainerId>, Vec<ContainerId>) =
             self.tasks.keys().partition(|one| **one < self.next);
         for container in after.into_iter().chain(before) {
             self.next = container;
-            if begun.elapsed() >= limits::FORWARD_TIME {
+            if started.elapsed() >= limits::FORWARD_TIME {
                 break;
             }
-            let is_over = !run.contains(&container);
+            let has_ended = !run.contains(&container);
             let task = self.tasks.get_mut(&container).expect("it is listed");
             let earlier = task.sent;
-            let sent = task.send(Way { socket, kind }, is_over);
+            let sent = task.send(Sink { socket, kind }, has_ended);
             let now = task.sent;
-            if is_over && matches!(sent, Ok(true)) {
+            if has_ended && matches!(sent, Ok(true)) {
                 self.drop_task(container);
             } else if now != earlier {
-                self.write_down(container, now);
+                self.save_offsets(container, now);
             }
             match sent {
                 Ok(_) => {}
@@ -170,8 +174,8 @@ impl Forwarder {
     }
 
     /// If this fails, some lines are sent again after a restart of the agent.
-    fn write_down(&self, container: ContainerId, sent: [u64; 2]) {
-        let path = self.note(container);
+    fn save_offsets(&self, container: ContainerId, sent: [u64; 2]) {
+        let path = self.offset_file(container);
         let write = || {
             // Overwrite without truncating, so that a crash leaves either the old offsets or the new ones.
             let mut options = OpenOptions::new();
@@ -180,7 +184,7 @@ impl Forwarder {
             file.write_all_at(&sent.map(u64::to_le_bytes).concat(), 0)
         };
         let written = write().or_else(|_| {
-            super::private::folder(&self.notes, 0o700)?;
+            super::private::create_dir(&self.offsets, 0o700)?;
             write()
         });
         if let Err(error) = written {
@@ -190,7 +194,7 @@ impl Forwarder {
 
     fn drop_task(&mut self, container: ContainerId) {
         self.tasks.remove(&container);
-        let _missing = fs::remove_file(self.note(container));
+        let _missing = fs::remove_file(self.offset_file(container));
     }
 
     /// Bounds the ended tasks that wait for a stalled destination. It keeps the most recently launched.
@@ -212,7 +216,7 @@ impl Forwarder {
 
 impl Output {
     /// Sends a chunk of both streams. Returns whether both are drained.
-    fn send(&mut self, way: Way<'_>, is_over: bool) -> io::Result<bool> {
+    fn send(&mut self, sink: Sink<'_>, has_ended: bool) -> io::Result<bool> {
         let mut is_all = true;
         for (stream, (name, ..)) in STREAMS.iter().enumerate() {
             let path = self.sandbox.join(name);
@@ -222,7 +226,7 @@ impl Output {
             }
             // A task may delete or replace its log files.
             if let Ok(file) = logs::open(&self.sandbox, &path, OpenOptions::new().read(true)) {
-                is_all &= self.send_file(way, stream, &file, is_over)?;
+                is_all &= self.send_file(sink, stream, &file, has_ended)?;
             }
         }
         Ok(is_all)
@@ -230,22 +234,22 @@ impl Output {
 
     fn send_file(
         &mut self,
-        way: Way<'_>,
+        sink: Sink<'_>,
         stream: usize,
         file: &File,
-        is_over: bool,
+        has_ended: bool,
     ) -> io::Result<bool> {
         let size = file.metadata()?.len();
         // A file that has shrunk is read from the start.
         let from = Some(self.sent[stream]).filter(|sent| *sent <= size);
         let from = from.unwrap_or(0);
-        let begin = logs::begins(file, from).min(size);
+        let begin = logs::first_data(file, from).min(size);
         if begin > from {
             let cut = format!(
                 "({} bytes of this log were truncated before they were forwarded)",
                 begin - from
             );
-            way.say(&self.heads[stream], cut.as_bytes())?;
+            sink.send(&self.heads[stream], cut.as_bytes())?;
         }
         self.sent[stream] = begin;
         let most = limits::FORWARDED_BYTES;
@@ -255,11 +259,11 @@ impl Output {
         };
         let is_end = begin + read as u64 >= size;
         let mut rest = &bytes[..read];
-        while let Some(length) = line(rest, is_over && is_end) {
+        while let Some(length) = line(rest, has_ended && is_end) {
             let (line, behind) = rest.split_at(length);
             let text = line.strip_suffix(b"\n").unwrap_or(line);
             if !text.is_empty() {
-                way.say(&self.heads[stream], text)?;
+                sink.send(&self.heads[stream], text)?;
             }
             self.sent[stream] += length as u64;
             rest = behind;
@@ -268,8 +272,8 @@ impl Output {
     }
 }
 
-impl Way<'_> {
-    fn say(self, head: &[u8], text: &[u8]) -> io::Result<()> {
+impl Sink<'_> {
+    fn send(self, head: &[u8], text: &[u8]) -> io::Result<()> {
         let mut message = head.to_vec();
         match self.kind {
             LogKind::Journald => field(&mut message, "MESSAGE", text),
@@ -334,17 +338,17 @@ mod tests {
     use super::*;
 
     /// A forwarder, and the socket that it sends to.
-    struct Place {
-        folder: tempfile::TempDir,
+    struct Fixture {
+        directory: tempfile::TempDir,
         log: UnixDatagram,
         forwarder: Forwarder,
         task: Running,
     }
 
-    impl Place {
-        fn new(kind: LogKind) -> Place {
-            let folder = tempfile::tempdir().unwrap();
-            let socket = folder.path().join("log");
+    impl Fixture {
+        fn new(kind: LogKind) -> Fixture {
+            let directory = tempfile::tempdir().unwrap();
+            let socket = directory.path().join("log");
             let log = UnixDatagram::bind(&socket).unwrap();
             log.set_nonblocking(true).unwrap();
             let task = Running {
@@ -353,19 +357,19 @@ mod tests {
                 holds: None,
                 pid: None,
             };
-            let place = Place {
-                forwarder: Place::forwarder(folder.path(), kind),
-                folder,
+            let fixture = Fixture {
+                forwarder: Fixture::forwarder(directory.path(), kind),
+                directory,
                 log,
                 task,
             };
-            fs::create_dir_all(place.sandbox()).unwrap();
-            place
+            fs::create_dir_all(fixture.sandbox()).unwrap();
+            fixture
         }
 
-        fn forwarder(folder: &Path, kind: LogKind) -> Forwarder {
-            let socket = folder.join("log");
-            Forwarder::new(MachineLog { kind, socket }, Sandboxes::new(folder))
+        fn forwarder(directory: &Path, kind: LogKind) -> Forwarder {
+            let socket = directory.join("log");
+            Forwarder::new(MachineLog { kind, socket }, Sandboxes::new(directory))
         }
 
         fn sandbox(&self) -> PathBuf {
@@ -383,11 +387,11 @@ mod tests {
             io::Write::write_all(&mut file, text.as_bytes()).unwrap();
         }
 
-        fn look(&mut self) {
-            self.forwarder.look(std::slice::from_ref(&self.task), &[]);
+        fn poll(&mut self) {
+            self.forwarder.poll(std::slice::from_ref(&self.task), &[]);
         }
 
-        fn heard(&self) -> Vec<String> {
+        fn received(&self) -> Vec<String> {
             let mut bytes = vec![0; 2 * limits::FORWARDED_LINE];
             let next = std::iter::from_fn(|| {
                 let length = self.log.recv(&mut bytes).ok()?;
@@ -399,54 +403,59 @@ mod tests {
 
     #[test]
     fn each_line_is_sent_once_and_the_last_at_the_end() {
-        let mut place = Place::new(LogKind::Syslog);
-        place.write("stdout", "one\n\ntwo\nthr");
-        place.write("stderr", "bad\n");
-        place.look();
-        assert_eq!(place.heard(), ["<14>t1: one", "<14>t1: two", "<11>t1: bad"]);
-        place.write("stdout", "ee\nfour");
+        let mut fixture = Fixture::new(LogKind::Syslog);
+        fixture.write("stdout", "one\n\ntwo\nthr");
+        fixture.write("stderr", "bad\n");
+        fixture.poll();
+        assert_eq!(
+            fixture.received(),
+            ["<14>t1: one", "<14>t1: two", "<11>t1: bad"]
+        );
+        fixture.write("stdout", "ee\nfour");
         // A restarted agent resumes at the saved offset.
-        place.forwarder = Place::forwarder(place.folder.path(), LogKind::Syslog);
-        place.look();
-        assert_eq!(place.heard(), ["<14>t1: three"]);
-        place.forwarder.look(&[], std::slice::from_ref(&place.task));
-        assert_eq!(place.heard(), ["<14>t1: four"]);
-        assert!(place.forwarder.tasks.is_empty());
-        assert_eq!(fs::read_dir(&place.forwarder.notes).unwrap().count(), 0);
+        fixture.forwarder = Fixture::forwarder(fixture.directory.path(), LogKind::Syslog);
+        fixture.poll();
+        assert_eq!(fixture.received(), ["<14>t1: three"]);
+        fixture
+            .forwarder
+            .poll(&[], std::slice::from_ref(&fixture.task));
+        assert_eq!(fixture.received(), ["<14>t1: four"]);
+        assert!(fixture.forwarder.tasks.is_empty());
+        assert_eq!(fs::read_dir(&fixture.forwarder.offsets).unwrap().count(), 0);
     }
 
     #[test]
-    fn what_the_log_does_not_take_comes_later() {
-        let mut place = Place::new(LogKind::Syslog);
-        let socket = place.folder.path().join("log");
-        fs::rename(&socket, place.folder.path().join("away")).unwrap();
-        place.write("stdout", "early\n");
-        place.look();
-        assert!(place.forwarder.is_lost && place.heard().is_empty());
-        fs::rename(place.folder.path().join("away"), &socket).unwrap();
+    fn unsent_lines_are_retried() {
+        let mut fixture = Fixture::new(LogKind::Syslog);
+        let socket = fixture.directory.path().join("log");
+        fs::rename(&socket, fixture.directory.path().join("away")).unwrap();
+        fixture.write("stdout", "early\n");
+        fixture.poll();
+        assert!(fixture.forwarder.is_failing && fixture.received().is_empty());
+        fs::rename(fixture.directory.path().join("away"), &socket).unwrap();
         // Overflow the socket's queue.
         let lines: String = (0..300).map(|number| format!("{number}\n")).collect();
-        place.write("stdout", &lines);
-        let mut heard = Vec::new();
-        while heard.len() < 301 {
-            place.look();
-            let more = place.heard();
-            assert!(!more.is_empty() && !place.forwarder.is_lost);
-            heard.extend(more);
+        fixture.write("stdout", &lines);
+        let mut received = Vec::new();
+        while received.len() < 301 {
+            fixture.poll();
+            let more = fixture.received();
+            assert!(!more.is_empty() && !fixture.forwarder.is_failing);
+            received.extend(more);
         }
-        assert_eq!(heard[0], "<14>t1: early");
-        assert_eq!((heard.len(), &*heard[300]), (301, "<14>t1: 299"));
+        assert_eq!(received[0], "<14>t1: early");
+        assert_eq!((received.len(), &*received[300]), (301, "<14>t1: 299"));
     }
 
     #[test]
     fn a_journal_gets_fields_and_long_lines_in_parts() {
-        let mut place = Place::new(LogKind::Journald);
-        place.write("stderr", &"x".repeat(limits::FORWARDED_LINE + 1));
-        place.write("stderr", "\n");
-        place.look();
-        let heard = place.heard();
-        let [first, second] = &heard[..] else {
-            panic!("{} messages", heard.len());
+        let mut fixture = Fixture::new(LogKind::Journald);
+        fixture.write("stderr", &"x".repeat(limits::FORWARDED_LINE + 1));
+        fixture.write("stderr", "\n");
+        fixture.poll();
+        let received = fixture.received();
+        let [first, second] = &received[..] else {
+            panic!("{} messages", received.len());
         };
         assert!(first.starts_with("SYSLOG_IDENTIFIER\n\u{2}\0\0\0\0\0\0\0t1\n"));
         assert!(first.contains("STREAM\n\u{6}\0\0\0\0\0\0\0STDERR\n"));

@@ -33,7 +33,7 @@ pub const ACCOUNTED: [&str; 15] = [
 
 /// Reads statistics from the mounted hierarchies.
 #[derive(Debug)]
-pub struct Gauge {
+pub struct StatsReader {
     mounted: Vec<Hierarchy>,
 }
 
@@ -49,9 +49,9 @@ pub struct Reading {
     pub transfers: Vec<Transfers>,
 }
 
-impl Gauge {
-    pub fn new() -> Gauge {
-        Gauge {
+impl StatsReader {
+    pub fn new() -> StatsReader {
+        StatsReader {
             mounted: cgroups::mounted(),
         }
     }
@@ -62,39 +62,39 @@ impl Gauge {
     }
 
     fn read_groups(&self, groups: &str) -> Option<Reading> {
-        let folders = ["cpuacct", "cpu", "memory", "blkio"];
-        let folders = folders.map(|controller| self.folder(controller, groups));
-        if folders.iter().all(Option::is_none) {
+        let paths = ["cpuacct", "cpu", "memory", "blkio"];
+        let paths = paths.map(|controller| self.cgroup(controller, groups));
+        if paths.iter().all(Option::is_none) {
             return None;
         }
-        let [time, cpu, memory, disks] = folders;
+        let [time, cpu, memory, disks] = paths;
         let mut reading = Reading::default();
-        if let Some(folder) = time {
-            reading.seconds = seconds(&folder);
+        if let Some(cgroup) = time {
+            reading.seconds = seconds(&cgroup);
         }
-        if let Some(folder) = cpu {
-            quota(&folder, &mut reading.grouped);
-            reading.grouped.cpu_stalled_seconds = stalled(&folder, "cpu.pressure");
+        if let Some(cgroup) = cpu {
+            quota(&cgroup, &mut reading.grouped);
+            reading.grouped.cpu_stalled_seconds = stalled(&cgroup, "cpu.pressure");
         }
-        if let Some(folder) = memory {
-            reading.grouped.memory_stalled_seconds = stalled(&folder, "memory.pressure");
-            reading.grouped.io_stalled_seconds = stalled(&folder, "io.pressure");
-            reading.resident_bytes = memory_of(&folder, &mut reading.grouped);
+        if let Some(cgroup) = memory {
+            reading.grouped.memory_stalled_seconds = stalled(&cgroup, "memory.pressure");
+            reading.grouped.io_stalled_seconds = stalled(&cgroup, "io.pressure");
+            reading.resident_bytes = memory_of(&cgroup, &mut reading.grouped);
         }
-        if let Some(folder) = disks {
-            reading.transfers = transfers(&folder);
+        if let Some(cgroup) = disks {
+            reading.transfers = transfers(&cgroup);
         }
         Some(reading)
     }
 
     /// The task's own cgroup for a controller.
-    fn folder(&self, controller: &str, groups: &str) -> Option<PathBuf> {
+    fn cgroup(&self, controller: &str, groups: &str) -> Option<PathBuf> {
         let old = self.mounted.iter().find(|mount| mount.has(controller));
         let mount = old.or_else(|| self.mounted.iter().find(|mount| mount.unified))?;
-        let folder = mount.folder_of(groups);
+        let cgroup = mount.folder_of(groups);
         let is_own =
-            cgroups::is_in(CGROUP_PARENT, &folder) || cgroups::is_of_container(mount, &folder);
-        is_own.then_some(folder)
+            cgroups::is_in(CGROUP_PARENT, &cgroup) || cgroups::is_of_container(mount, &cgroup);
+        is_own.then_some(cgroup)
     }
 }
 
@@ -128,23 +128,23 @@ pub fn used(account: &Account) -> Used {
 }
 
 /// User and system CPU time.
-fn seconds(folder: &impl Files) -> Option<(f64, f64)> {
-    if let Some(stat) = Table::read(folder, "cpuacct.stat") {
+fn seconds(cgroup: &impl Files) -> Option<(f64, f64)> {
+    if let Some(stat) = Table::read(cgroup, "cpuacct.stat") {
         let seconds = |name| {
             stat.get(name)
                 .map(|ticks| ticks as f64 / rustix::param::clock_ticks_per_second() as f64)
         };
         return Some((seconds("user")?, seconds("system")?));
     }
-    let stat = Table::read(folder, "cpu.stat")?;
+    let stat = Table::read(cgroup, "cpu.stat")?;
     let seconds = |name| stat.get(name).map(|micros| micros as f64 / 1e6);
     Some((seconds("user_usec")?, seconds("system_usec")?))
 }
 
 /// Adds the throttling statistics, if the cgroup has a CFS quota.
-fn quota(folder: &impl Files, grouped: &mut Grouped) {
-    let number = |name: &str| folder.text(name)?.trim().parse::<f64>().ok();
-    let limit = match folder.text("cpu.max") {
+fn quota(cgroup: &impl Files, grouped: &mut Grouped) {
+    let number = |name: &str| cgroup.text(name)?.trim().parse::<f64>().ok();
+    let limit = match cgroup.text("cpu.max") {
         Some(text) => text.split_once(' ').and_then(|(quota, period)| {
             let (quota, period): (f64, f64) = (quota.parse().ok()?, period.trim().parse().ok()?);
             Some(quota / period)
@@ -154,7 +154,7 @@ fn quota(folder: &impl Files, grouped: &mut Grouped) {
             .zip(number("cpu.cfs_period_us"))
             .map(|(quota, period)| quota / period),
     };
-    let Some(stat) = Table::read(folder, "cpu.stat").filter(|_| limit.is_some()) else {
+    let Some(stat) = Table::read(cgroup, "cpu.stat").filter(|_| limit.is_some()) else {
         return;
     };
     let short = |name| stat.get(name).and_then(|number| u32::try_from(number).ok());
@@ -167,9 +167,9 @@ fn quota(folder: &impl Files, grouped: &mut Grouped) {
 }
 
 /// Adds the memory statistics, and returns the anonymous memory.
-fn memory_of(folder: &impl Files, grouped: &mut Grouped) -> Option<u64> {
-    let number = |name: &str| folder.text(name)?.trim().parse::<u64>().ok();
-    let stat = Table::read(folder, "memory.stat")?;
+fn memory_of(cgroup: &impl Files, grouped: &mut Grouped) -> Option<u64> {
+    let number = |name: &str| cgroup.text(name)?.trim().parse::<u64>().ok();
+    let stat = Table::read(cgroup, "memory.stat")?;
     if let Some(total) = number("memory.usage_in_bytes") {
         grouped.total_bytes = Some(total);
         grouped.total_and_swap_bytes = number("memory.memsw.usage_in_bytes");
@@ -190,12 +190,12 @@ fn memory_of(folder: &impl Files, grouped: &mut Grouped) -> Option<u64> {
 }
 
 /// The I/O statistics of each block device.
-fn transfers(folder: &impl Files) -> Vec<Transfers> {
+fn transfers(cgroup: &impl Files) -> Vec<Transfers> {
     let mut found = Disks::new();
-    let Some(stat) = folder.text("io.stat") else {
+    let Some(stat) = cgroup.text("io.stat") else {
         // `bfq` covers only its own devices. `throttle` covers all, but since Linux 6.10 only those with limits.
         for owner in ["throttle", "bfq"] {
-            let lines = |what: &str| folder.text(&format!("blkio.{owner}.{what}_recursive"));
+            let lines = |what: &str| cgroup.text(&format!("blkio.{owner}.{what}_recursive"));
             let (bytes, requests) = (lines("io_service_bytes"), lines("io_serviced"));
             count(&mut found, bytes, |disk| &mut disk.bytes);
             count(&mut found, requests, |disk| &mut disk.requests);
@@ -204,7 +204,7 @@ fn transfers(folder: &impl Files) -> Vec<Transfers> {
     };
     for line in stat.lines() {
         let (disk, fields) = line.split_once(' ').unwrap_or((line, ""));
-        let Some(disk) = place(&mut found, disk) else {
+        let Some(disk) = device_entry(&mut found, disk) else {
             continue;
         };
         let number = |name: &str| {
@@ -225,7 +225,7 @@ type Disks = BTreeMap<(u64, u64), Transfers>;
 fn count(found: &mut Disks, file: Option<String>, of: fn(&mut Transfers) -> &mut [u64; 3]) {
     for line in file.unwrap_or_default().lines() {
         let mut words = line.split(' ');
-        let disk = words.next().and_then(|disk| place(found, disk));
+        let disk = words.next().and_then(|disk| device_entry(found, disk));
         let at = match words.next() {
             Some("Read") => 0,
             Some("Write") => 1,
@@ -240,7 +240,7 @@ fn count(found: &mut Disks, file: Option<String>, of: fn(&mut Transfers) -> &mut
 }
 
 /// The entry for a device number such as `8:0`.
-fn place<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
+fn device_entry<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
     let (major, minor) = disk.split_once(':')?;
     let disk = (major.parse().ok()?, minor.parse().ok()?);
     let none = Transfers {
@@ -251,8 +251,8 @@ fn place<'a>(found: &'a mut Disks, disk: &str) -> Option<&'a mut Transfers> {
 }
 
 /// The PSI `some` total in seconds. It needs cgroups v2 and a kernel with PSI.
-fn stalled(folder: &impl Files, name: &str) -> Option<f64> {
-    let text = folder.text(name)?;
+fn stalled(cgroup: &impl Files, name: &str) -> Option<f64> {
+    let text = cgroup.text(name)?;
     let some = text.lines().find_map(|line| line.strip_prefix("some "))?;
     let total = some
         .split(' ')
@@ -273,7 +273,7 @@ impl Files for PathBuf {
 
 impl Files for Account {
     fn text(&self, name: &str) -> Option<String> {
-        debug_assert!(ACCOUNTED.contains(&name), "{name} is not asked for");
+        debug_assert!(ACCOUNTED.contains(&name), "{name} is not in ACCOUNTED");
         let found = self.files.iter().find(|(file, _)| file == name);
         found.map(|(_, text)| text.clone())
     }
@@ -283,8 +283,8 @@ impl Files for Account {
 struct Table(String);
 
 impl Table {
-    fn read(folder: &impl Files, name: &str) -> Option<Table> {
-        folder.text(name).map(Table)
+    fn read(cgroup: &impl Files, name: &str) -> Option<Table> {
+        cgroup.text(name).map(Table)
     }
 
     fn get(&self, name: &str) -> Option<u64> {
@@ -302,18 +302,18 @@ mod tests {
     use super::*;
 
     /// A reader for a fake hierarchy in a temporary directory.
-    fn gauge(place: &Path, kind: &str, words: &str) -> Gauge {
-        let table = format!("1 1 0:1 / {} rw - {kind} x rw,{words}", place.display());
-        Gauge {
+    fn reader(root: &Path, kind: &str, words: &str) -> StatsReader {
+        let table = format!("1 1 0:1 / {} rw - {kind} x rw,{words}", root.display());
+        StatsReader {
             mounted: cgroups::hierarchies(&table),
         }
     }
 
-    fn group(place: &Path, files: &[(&str, &str)]) {
-        let folder = place.join("shoal/1");
-        fs::create_dir_all(&folder).unwrap();
+    fn group(root: &Path, files: &[(&str, &str)]) {
+        let cgroup = root.join("shoal/1");
+        fs::create_dir_all(&cgroup).unwrap();
         for (name, text) in files {
-            fs::write(folder.join(name), text).unwrap();
+            fs::write(cgroup.join(name), text).unwrap();
         }
     }
 
@@ -326,7 +326,7 @@ mod tests {
     }
 
     #[test]
-    fn an_account_has_the_more_of_what_the_first_process_and_the_groups_say() {
+    fn final_usage_combines_rusage_and_cgroups() {
         let spent = Spent {
             user: Duration::from_millis(3),
             peak_bytes: 7,
@@ -368,7 +368,7 @@ mod tests {
 
     #[test]
     fn version_1_is_read() {
-        let place = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         let files = [
             ("cpuacct.stat", "user 150\nsystem 50\n"),
             ("cpu.cfs_quota_us", "50000\n"),
@@ -395,9 +395,9 @@ mod tests {
                 "8:0 Read 2\n8:0 Write 1\nTotal 3\n",
             ),
         ];
-        group(place.path(), &files);
-        let gauge = gauge(place.path(), "cgroup", "cpu,cpuacct,memory,blkio");
-        let reading = gauge
+        group(root.path(), &files);
+        let reader = reader(root.path(), "cgroup", "cpu,cpuacct,memory,blkio");
+        let reading = reader
             .read_groups("3:cpu,cpuacct,memory,blkio:/shoal/1\n")
             .unwrap();
         assert_eq!(reading.seconds, Some((1.5, 0.5)));
@@ -418,12 +418,12 @@ mod tests {
         ];
         assert_eq!(reading.transfers, disks);
         // The agent's own cgroup is not a task's.
-        assert_eq!(gauge.read_groups("3:cpu,cpuacct,memory,blkio:/\n"), None);
+        assert_eq!(reader.read_groups("3:cpu,cpuacct,memory,blkio:/\n"), None);
     }
 
     #[test]
     fn version_2_is_read() {
-        let place = tempfile::tempdir().unwrap();
+        let root = tempfile::tempdir().unwrap();
         let files = [
             ("cpu.max", "max 100000\n"),
             (
@@ -443,9 +443,9 @@ mod tests {
                  full avg10=0.00 avg60=0.00 avg300=0.00 total=7\n",
             ),
         ];
-        group(place.path(), &files);
-        let gauge = gauge(place.path(), "cgroup2", "x");
-        let reading = gauge.read_groups("0::/shoal/1\n").unwrap();
+        group(root.path(), &files);
+        let reader = reader(root.path(), "cgroup2", "x");
+        let reading = reader.read_groups("0::/shoal/1\n").unwrap();
         assert_eq!(reading.seconds, Some((2.0, 0.5)));
         assert_eq!(reading.resident_bytes, Some(8));
         let grouped = Grouped {

@@ -12,19 +12,19 @@ use shoal_api::{Resources, TaskKey};
 use shoal_keeper::protocol::{Fixture, Place};
 
 use super::isolation::Isolation;
-use super::isolators::has_right;
+use super::isolators::has_capability;
 use super::mounts::Mounts;
 use crate::settings::gpus::Gpu;
 
 /// The directory, below the agent's, with one file for each assigned GPU. The file holds the task's key.
-const NOTES: &str = "gpus";
+const RECORDS: &str = "gpus";
 /// Mounted over the devices that a task must not use.
-const NOTHING: &str = "/dev/null";
+const MASK: &str = "/dev/null";
 
 #[derive(Debug)]
 pub struct Gpus {
     all: Vec<Gpu>,
-    notes: PathBuf,
+    records: PathBuf,
     /// The key of the task that holds each GPU, parallel to `all`.
     holders: Mutex<Vec<Option<String>>>,
 }
@@ -35,7 +35,7 @@ impl Isolation {
     /// # Errors
     /// A device is missing, or the agent cannot mask devices.
     pub fn equipping(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
-        if !gpus.is_empty() && !has_right("SYS_ADMIN") {
+        if !gpus.is_empty() && !has_capability("SYS_ADMIN") {
             return Err(
                 "gpu_devices: the agent must run as root to assign GPUs to tasks".to_owned(),
             );
@@ -62,12 +62,12 @@ fn device(path: &str) -> Result<String, String> {
 impl Gpus {
     /// Recovers the assignments from `data`.
     pub fn of(data: &Path, all: Vec<Gpu>) -> Gpus {
-        let notes = data.join(NOTES);
-        let holder = |gpu: &Gpu| fs::read_to_string(note(&notes, gpu)).ok();
+        let records = data.join(RECORDS);
+        let holder = |gpu: &Gpu| fs::read_to_string(record(&records, gpu)).ok();
         let holders = all.iter().map(holder).collect();
         Gpus {
             all,
-            notes,
+            records,
             holders: Mutex::new(holders),
         }
     }
@@ -76,7 +76,12 @@ impl Gpus {
     ///
     /// # Errors
     /// The count is fractional or exceeds the free GPUs, or the assignment cannot be recorded.
-    pub fn give(&self, task: &TaskKey, has: &Resources, has_image: bool) -> Result<Mounts, String> {
+    pub fn assign(
+        &self,
+        task: &TaskKey,
+        has: &Resources,
+        has_image: bool,
+    ) -> Result<Mounts, String> {
         let mut mounts = Mounts::default();
         if self.all.is_empty() {
             return Ok(mounts);
@@ -88,7 +93,7 @@ impl Gpus {
             // A container with an image sees only the devices that are mounted into it.
             let source = match (own.contains(device), has_image) {
                 (true, true) => device.as_str(),
-                (false, false) => NOTHING,
+                (false, false) => MASK,
                 (true, false) | (false, true) => continue,
             };
             mounts.fixtures.push(Fixture::Bind {
@@ -134,8 +139,8 @@ impl Gpus {
             ));
         }
         for at in free.into_iter().take(missing) {
-            let written = super::private::folder(&self.notes, 0o700)
-                .and_then(|()| fs::write(note(&self.notes, &self.all[at]), &key));
+            let written = super::private::create_dir(&self.records, 0o700)
+                .and_then(|()| fs::write(record(&self.records, &self.all[at]), &key));
             written.map_err(|error| format!("cannot record the GPU assignment: {error}"))?;
             holders[at] = Some(key.clone());
         }
@@ -143,7 +148,7 @@ impl Gpus {
     }
 
     /// Releases the GPUs of a terminated task.
-    pub fn leave(&self, task: &TaskKey) {
+    pub fn release(&self, task: &TaskKey) {
         if !self.all.is_empty() {
             let key = task.to_string();
             self.free(|holder| *holder == key);
@@ -151,19 +156,19 @@ impl Gpus {
     }
 
     /// Releases the GPUs of all tasks but `living`.
-    pub fn keep(&self, living: &BTreeSet<&TaskKey>) {
+    pub fn retain(&self, living: &BTreeSet<&TaskKey>) {
         if !self.all.is_empty() {
             let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
             self.free(|holder| !living.contains(holder));
         }
     }
 
-    fn free(&self, is_over: impl Fn(&String) -> bool) {
+    fn free(&self, has_ended: impl Fn(&String) -> bool) {
         for (gpu, holder) in self.all.iter().zip(self.holders().iter_mut()) {
-            if holder.as_ref().is_some_and(&is_over) {
+            if holder.as_ref().is_some_and(&has_ended) {
                 *holder = None;
                 // A record that remains is removed after the next restart.
-                let _stays = fs::remove_file(note(&self.notes, gpu));
+                let _stays = fs::remove_file(record(&self.records, gpu));
             }
         }
     }
@@ -174,8 +179,8 @@ impl Gpus {
 }
 
 /// The record is named after the devices, because the order of GPUs can change across restarts.
-fn note(notes: &Path, gpu: &Gpu) -> PathBuf {
-    notes.join(gpu.devices.join("+").replace('/', "_"))
+fn record(records: &Path, gpu: &Gpu) -> PathBuf {
+    records.join(gpu.devices.join("+").replace('/', "_"))
 }
 
 #[cfg(test)]
@@ -184,7 +189,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_gets_what_another_task_has_also_after_a_restart() {
+    fn gpus_stay_exclusive_across_a_restart() {
         let data = tempfile::tempdir().unwrap();
         let gpu = |names: &[&str]| Gpu {
             devices: names.iter().map(|name| format!("/dev/{name}")).collect(),
@@ -198,7 +203,7 @@ mod tests {
         };
         let ask = |gpus: &Gpus, launch, resources: &str| {
             let resources = Resources::parse(resources).unwrap();
-            let mounts = gpus.give(&key(launch), &resources, false)?;
+            let mounts = gpus.assign(&key(launch), &resources, false)?;
             let hidden = mounts.fixtures.iter().filter_map(|fixture| match fixture {
                 Fixture::Bind { target, .. } => Some(target.clone()),
                 Fixture::Memory { .. }
@@ -214,9 +219,9 @@ mod tests {
         assert!(ask(&gpus, 3, "gpus:2").unwrap_err().contains("only 1"));
         let gpus = Gpus::of(data.path(), both.into_iter().rev().collect());
         assert_eq!(ask(&gpus, 3, "gpus:1").unwrap(), "/dev/a0");
-        gpus.keep(&BTreeSet::from([&key(3)]));
+        gpus.retain(&BTreeSet::from([&key(3)]));
         assert_eq!(ask(&gpus, 4, "gpus:1").unwrap(), "/dev/a1");
-        gpus.leave(&key(3));
+        gpus.release(&key(3));
         assert_eq!(ask(&gpus, 5, "gpus:1").unwrap(), "/dev/a0");
     }
 }

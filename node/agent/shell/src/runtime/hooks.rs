@@ -13,7 +13,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use super::checks;
 use super::drive::Driver;
-use super::prepare::Workshop;
+use super::prepare::Launcher;
 use super::probe::AgentFault;
 use super::reach::Host;
 use crate::limits;
@@ -21,27 +21,27 @@ use crate::limits;
 impl Driver {
     /// Runs the hooks in order outside the agent's loop, until one fails.
     pub(super) fn post_start(&mut self, of: Arc<Assignment>, since: Timestamp) {
-        let (workshop, task) = (self.preparer.workshop.clone(), of.key.clone());
+        let (launcher, task) = (self.launches.launcher.clone(), of.key.clone());
         let pid = self.pids.get(&task).copied();
         let hooks = tokio::spawn(async move {
-            let result = run_post_start(&workshop, &of, pid).await;
+            let result = run_post_start(&launcher, &of, pid).await;
             let label = result.as_ref().map_or_else(|(label, _)| *label, |()| "ok");
             counter(&catalogue::POST_START_HOOKS, &[label]).increment(1);
             let input =
                 Input::PostStarted(of.key.clone(), since, result.map_err(|(_, why)| why.into()));
             // An error means that the agent has stopped.
-            let _stopped = workshop.events.send(input).await;
+            let _stopped = launcher.events.send(input).await;
         });
         self.checks.hooks.insert(task, hooks.abort_handle());
     }
 
     /// Runs the hook outside the agent's loop, and reports its end whatever its result.
     pub(super) fn pre_stop(&mut self, task: TaskKey, container: ContainerId, of: Arc<Assignment>) {
-        let workshop = self.preparer.workshop.clone();
+        let launcher = self.launches.launcher.clone();
         let pid = self.pids.get(&task).copied();
-        let sandbox = workshop.sandboxes.path(of.agent, &task, container);
+        let sandbox = launcher.sandboxes.path(of.agent, &task, container);
         let hook = tokio::spawn(async move {
-            let pid = workshop.around.first(&of, pid).await;
+            let pid = launcher.context.pid_of(&of, pid).await;
             let task = of.key.clone();
             let lifecycle = of.spec.lifecycle().expect("the task has a hook");
             let probe = Probe::Command {
@@ -49,7 +49,7 @@ impl Driver {
                 environment: Vec::new(),
             };
             let result = match run(
-                &workshop,
+                &launcher,
                 (&of, &probe, lifecycle.pre_stop_timeout),
                 sandbox,
                 pid,
@@ -64,7 +64,7 @@ impl Driver {
             };
             counter(&catalogue::TASK_HOOKS, &[result]).increment(1);
             // An error means that the agent has stopped.
-            let _stopped = workshop.events.send(Input::PreStopped { task }).await;
+            let _stopped = launcher.events.send(Input::PreStopped { task }).await;
         });
         self.checks.hooks.insert(task, hook.abort_handle());
     }
@@ -86,21 +86,21 @@ pub fn check_for_daemon(task: &TaskSpec) -> Result<(), String> {
 }
 
 async fn run_post_start(
-    workshop: &Workshop,
+    launcher: &Launcher,
     task: &Arc<Assignment>,
     pid: Option<u32>,
 ) -> Result<(), (&'static str, String)> {
-    let pid = workshop.around.first(task, pid).await;
+    let pid = launcher.context.pid_of(task, pid).await;
     for (number, hook) in (1..).zip(task.spec.settings().post_start) {
         let probe = Probe::Command {
             command: hook.command.clone(),
             environment: hook.environment.clone(),
         };
-        let sandbox = workshop
+        let sandbox = launcher
             .sandboxes
             .path(task.agent, &task.key, task.container());
         let result = run(
-            workshop,
+            launcher,
             (&with_settings(task, hook), &probe, limits::POST_START),
             sandbox,
             pid,
@@ -127,14 +127,14 @@ fn with_settings(task: &Assignment, hook: &Hook) -> Arc<Assignment> {
 
 /// An error is the label of the metric, and the cause.
 async fn run(
-    workshop: &Workshop,
+    launcher: &Launcher,
     (task, probe, timeout): (&Arc<Assignment>, &Probe, Duration),
     sandbox: PathBuf,
     pid: Option<u32>,
 ) -> Result<(), (&'static str, String)> {
     let begun = Instant::now();
     let host = Host::at(Vec::new());
-    match checks::run(workshop, (task, probe, timeout), sandbox, pid, &host).await {
+    match checks::run(launcher, (task, probe, timeout), sandbox, pid, &host).await {
         Ok(report) if report.found.is_good() => Ok(()),
         Ok(report) if begun.elapsed() >= timeout => Err(("timeout", report.why)),
         Ok(report) => Err(("failed", report.why)),

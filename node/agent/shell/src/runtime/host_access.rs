@@ -9,7 +9,7 @@ use shoal_api::linux::Ipc;
 use shoal_keeper::protocol::{Capabilities, Fixture, Identity, Seclusion};
 
 use super::isolation::Isolation;
-use super::isolators::{Means, has_right};
+use super::isolators::{IsolatorSet, has_capability};
 use crate::settings::isolation::{HostAccess, Isolator};
 
 /// Whether `text` equals `pattern`, in which a final `*` matches any suffix.
@@ -46,10 +46,14 @@ impl Isolation {
     }
 
     /// Refuses the sysctls, capabilities and ulimits that this agent does not allow.
-    pub(super) fn check_host_access(&self, spec: &TaskSpec, means: &Means) -> Result<(), String> {
+    pub(super) fn check_host_access(
+        &self,
+        spec: &TaskSpec,
+        isolators: &IsolatorSet,
+    ) -> Result<(), String> {
         let settings = spec.settings();
         for sysctl in settings.sysctls {
-            let checked = self.check_sysctl(sysctl, spec, means);
+            let checked = self.check_sysctl(sysctl, spec, isolators);
             checked.map_err(|why| format!("cannot set the sysctl {}: {why}", sysctl.name))?;
         }
         if settings.raises_priority && !self.host_access.privileged {
@@ -57,7 +61,7 @@ impl Isolation {
                 "the ulimits nice and rtprio need `allow_privileged` on the agent".to_owned(),
             );
         }
-        let is_isolated = means.has(Isolator::Namespaces) || means.users().is_some();
+        let is_isolated = isolators.has(Isolator::Namespaces) || isolators.users().is_some();
         if settings.host_pid && (is_isolated || !self.host_access.privileged) {
             let why = "`pid = \"host\"` needs an agent with `allow_privileged`, and without `namespaces` in its `isolation`";
             return Err(why.to_owned());
@@ -79,10 +83,10 @@ impl Isolation {
         &self,
         sysctl: &Sysctl,
         spec: &TaskSpec,
-        means: &Means,
+        isolators: &IsolatorSet,
     ) -> Result<(), &'static str> {
         let is_own = sysctl.namespace().is_some_and(|namespace| match namespace {
-            Namespace::Network => !spec.networks().is_empty() || means.has(Isolator::NoNetwork),
+            Namespace::Network => !spec.networks().is_empty() || isolators.has(Isolator::NoNetwork),
             Namespace::Ipc => spec
                 .ipc()
                 .map_or(spec.image().is_some(), |it| it != Ipc::Host),
@@ -106,14 +110,14 @@ impl Isolation {
     }
 
     /// Whether the agent itself may run a privileged container.
-    pub(super) fn check_privileged(&self, means: &Means) -> Result<(), &'static str> {
+    pub(super) fn check_privileged(&self, isolators: &IsolatorSet) -> Result<(), &'static str> {
         if !self.host_access.privileged {
             Err(
                 "a privileged container needs an agent with `allow_privileged = true` or a Docker daemon",
             )
         } else if self.grants.bounding.is_some()
-            || means.has(Isolator::Landlock)
-            || means.users().is_some()
+            || isolators.has(Isolator::Landlock)
+            || isolators.users().is_some()
         {
             Err(
                 "a privileged container would bypass bounding_capabilities, linux/landlock or namespaces/user; use another agent",
@@ -159,7 +163,7 @@ impl Isolation {
                 seclusion.filter.clear();
             }
         } else if let Some(change) = spec.settings().capabilities {
-            if !has_right("SETPCAP") {
+            if !has_capability("SETPCAP") {
                 return Err("the agent must run as root to change the task's capabilities");
             }
             let is_root = user.is_none_or(|it| it.uid == seclusion.users.unwrap_or(0));

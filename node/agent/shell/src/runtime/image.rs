@@ -15,8 +15,8 @@ use shoal_api::{Image, TaskSpec};
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
-use super::isolators::Means;
-use super::prepare::{Surroundings, Workshop};
+use super::isolators::IsolatorSet;
+use super::prepare::{AgentContext, Launcher};
 use super::private::View;
 use super::volumes::inside;
 use super::{docker, image_files, image_user, mounts};
@@ -26,9 +26,9 @@ use crate::settings::isolation::Isolator;
 /// The sandbox's path in a container. Source: Mesos, `--sandbox_directory`.
 pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
 /// OCI's `readonlyPaths`, below `/proc`. Source: Mesos.
-const FIXED: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
+const READONLY_PATHS: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
 /// OCI's `maskedPaths`, which would expose the host. Source: Mesos.
-const HIDDEN: [&str; 11] = [
+const MASKED_PATHS: [&str; 11] = [
     "proc/acpi",
     "proc/asound",
     "proc/kcore",
@@ -52,7 +52,7 @@ const LINKS: [(&str, &str); 5] = [
     ("dev/ptmx", "pts/ptmx"),
 ];
 /// The conventional gid of `tty`.
-const TERMINALS: u32 = 5;
+const TTY_GID: u32 = 5;
 
 /// Provisions the root file system of a task with an image, and pulls the image if necessary. For the Docker daemon,
 /// it only pulls.
@@ -60,29 +60,29 @@ const TERMINALS: u32 = 5;
 /// # Errors
 /// The image is not allowed or not available.
 pub fn provide(
-    workshop: &Workshop,
+    launcher: &Launcher,
     spawn: &Spawn,
-    means: &Means,
+    isolators: &IsolatorSet,
     cancel: &Cancel,
 ) -> Result<Option<shoal_images::Root>, String> {
-    let (around, spec) = (&workshop.around, &spawn.assignment.spec);
+    let (context, spec) = (&launcher.context, &spawn.assignment.spec);
     let Some(image) = spec.image() else {
         return Ok(None);
     };
     for mount in spec.settings().bundles {
-        (around.images).provide_bundle(mount, spawn.container, means.users(), cancel)?;
+        (context.images).provide_bundle(mount, spawn.container, isolators.users(), cancel)?;
     }
     let secret = spec.secrets().find(|secret| secret.is_pull_config());
     let login = match secret {
-        Some(_) if docker::of(around, &spawn.assignment).is_some() => {
+        Some(_) if docker::of(context, &spawn.assignment).is_some() => {
             return Err(
                 "pullConfig is not supported with a Docker daemon; set the container type to MESOS"
                     .to_owned(),
             );
         }
         Some(secret) => {
-            let owner = means.owner(around.isolation.run_as.identity(&spawn.assignment)?)?;
-            let values = around.load_secrets(&spawn.assignment, &[secret], owner.as_ref(), cancel);
+            let owner = isolators.owner(context.isolation.run_as.identity(&spawn.assignment)?)?;
+            let values = context.load_secrets(&spawn.assignment, &[secret], owner.as_ref(), cancel);
             values?.pop().map(Into::into)
         }
         None => image.login.clone(),
@@ -93,20 +93,20 @@ pub fn provide(
         fresh: image.fresh && spawn.start == Start::First,
         ..image.for_platform(spec.settings().platform)
     };
-    if let Some(daemon) = docker::of(around, &spawn.assignment) {
+    if let Some(daemon) = docker::of(context, &spawn.assignment) {
         super::hooks::check_for_daemon(spec)?;
-        docker::provide(daemon, &around.isolation, wanted, means, cancel)?;
+        docker::provide(daemon, &context.isolation, wanted, isolators, cancel)?;
         return Ok(None);
     }
-    check_options(around, &spawn.assignment, image, means)?;
-    if !means.has(Isolator::Images) {
+    check_options(context, &spawn.assignment, image, isolators)?;
+    if !isolators.has(Isolator::Images) {
         return Err(
             "this agent cannot run images: it must run as root, and `isolation`, if set, must \
              include filesystem/linux"
                 .to_owned(),
         );
     }
-    if around.isolation.images.is_none() {
+    if context.isolation.images.is_none() {
         return Err(
             "the task has an image, but images are disabled on this agent (image_providers)"
                 .to_owned(),
@@ -117,21 +117,21 @@ pub fn provide(
             fresh,
             ..wanted.clone()
         };
-        provide_files(around, spawn, image, means, cancel)
+        provide_files(context, spawn, image, isolators, cancel)
     };
     let create = || match provide(wanted.fresh) {
         // A run of a site job takes the image that was pulled in advance.
         Err(_) if wanted.fresh && spec.site().and(spec.local_run()).is_some() => provide(false),
         root => root,
     };
-    super::layer::provide(&around.images, spawn, means.users(), cancel, create).map(Some)
+    super::layer::provide(&context.images, spawn, isolators.users(), cancel, create).map(Some)
 }
 
 fn provide_files(
-    around: &Surroundings,
+    context: &AgentContext,
     spawn: &Spawn,
     mut wanted: Image,
-    means: &Means,
+    isolators: &IsolatorSet,
     cancel: &Cancel,
 ) -> Result<shoal_images::Root, String> {
     let uses_health = spawn
@@ -139,28 +139,28 @@ fn provide_files(
         .spec
         .health_checks()
         .any(|it| it.probe.is_of_image());
-    wanted.fresh |= uses_health && around.images.health_of_image(&wanted).is_none();
-    let root = (around.images).provide(&wanted, spawn.container, means.users(), cancel)?;
+    wanted.fresh |= uses_health && context.images.health_of_image(&wanted).is_none();
+    let root = (context.images).provide(&wanted, spawn.container, isolators.users(), cancel)?;
     if uses_health {
-        around.images.pin_health(&wanted, spawn.container)?;
+        context.images.pin_health(&wanted, spawn.container)?;
     }
     Ok(root)
 }
 
 /// Checks `privileged` and `docker_options` for a container that the agent runs itself.
 fn check_options(
-    around: &Surroundings,
+    context: &AgentContext,
     task: &Assignment,
     image: &Image,
-    means: &Means,
+    isolators: &IsolatorSet,
 ) -> Result<(), String> {
     if !image.daemon.parameters.is_empty() {
         let why = "Docker parameters need an agent with a Docker daemon (docker), and are supported only for standalone tasks";
         return Err(why.to_owned());
     }
     if image.daemon.is_privileged {
-        around.isolation.check_privileged(means)?;
-        if around.isolation.run_as.identity(task)?.is_some() && !task.spec.settings().non_root {
+        context.isolation.check_privileged(isolators)?;
+        if context.isolation.run_as.identity(task)?.is_some() && !task.spec.settings().non_root {
             return Err(
                 "a privileged container must run as root; set `user = \"root\"`".to_owned(),
             );
@@ -178,27 +178,27 @@ fn check_options(
 pub fn identity(
     own: Option<Identity>,
     task: &Assignment,
-    around: &Surroundings,
+    context: &AgentContext,
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
-    super::confine::complete_user(choose_user(own, task, around, root)?, task, around, root)
+    super::confine::complete_user(choose_user(own, task, context, root)?, task, context, root)
 }
 
 fn choose_user(
     own: Option<Identity>,
     task: &Assignment,
-    around: &Surroundings,
+    context: &AgentContext,
     root: Option<&shoal_images::Root>,
 ) -> Result<Option<Identity>, String> {
-    let (run_as, settings) = (&around.isolation.run_as, task.spec.settings());
+    let (run_as, settings) = (&context.isolation.run_as, task.spec.settings());
     // The agent's `default_user` does not hide that the image wants root.
     let own = own.filter(|_| !settings.non_root);
     if let Some(name) = run_as.image_user(task) {
-        return image_user::find(name, around, root).map(Some);
+        return image_user::find(name, context, root).map(Some);
     }
     match (settings.image_user.filter(|it| !it.is_empty()), root) {
         (Some(name), Some(root)) => {
-            return Ok(Some(image_user::ids(around.images.user(root, name)?)));
+            return Ok(Some(image_user::ids(context.images.user(root, name)?)));
         }
         (Some(name), None) if settings.non_root => {
             return Ok(shoal_agent::image::find_user(name, "", "")
@@ -209,8 +209,8 @@ fn choose_user(
     }
     let is_default = own.is_some() && run_as.default_for(task).is_some();
     let may_choose = is_default || (own.is_none() && run_as.own_user(task).is_none());
-    let owner = match (root, docker::of(around, task), task.spec.image()) {
-        (Some(root), ..) if may_choose => around.images.owner(root)?,
+    let owner = match (root, docker::of(context, task), task.spec.image()) {
+        (Some(root), ..) if may_choose => context.images.owner(root)?,
         (None, Some(daemon), Some(image)) if is_default || settings.non_root => {
             docker::numeric_user(daemon, image)?
         }
@@ -224,8 +224,8 @@ fn choose_user(
 ///
 /// # Errors
 /// The image has no command, or a file cannot be prepared.
-pub fn enter(
-    workshop: &Workshop,
+pub fn configure(
+    launcher: &Launcher,
     spawn: &Spawn,
     root: &shoal_images::Root,
     view: &View<'_>,
@@ -241,18 +241,18 @@ pub fn enter(
     }
     let first = seclusion.users.unwrap_or(0);
     let uid = spec.identity.as_ref().map_or(0, |own| own.uid - first);
-    let around = &workshop.around;
-    complete(&mut spec.environment, assignment, around, root, uid);
+    let context = &launcher.context;
+    complete(&mut spec.environment, assignment, context, root, uid);
     spec.directory = folder(&assignment.spec, root);
     // The container gets its own namespaces. Its mounts replace the private view of the host.
     confinement.private = Some(Vec::new());
     seclusion.writes = None;
     let (task, owner) = (&*assignment.spec, spec.identity.as_ref());
     let mut parts = system(first, task.is_privileged());
-    parts.extend(around.isolation.device_parts(task, owner, first)?);
+    parts.extend(context.isolation.device_parts(task, owner, first)?);
     parts.extend(super::cgroup_mounts::parts(&confinement.groups));
     let has_network = seclusion.network.is_some();
-    let names = image_files::name_files(task, &around.http, view.sandbox, has_network, first);
+    let names = image_files::name_files(task, &context.http, view.sandbox, has_network, first);
     let names = names.map_err(|error| format!("cannot create the task's /etc/hosts: {error}"))?;
     parts.extend(names.iter().map(|(to, from)| bind(from, to, false)));
     parts.push(bind(&text(view.sandbox)?, SANDBOX, true));
@@ -263,7 +263,7 @@ pub fn enter(
     // The host's paths for the name resolution files do not apply in an image.
     let is_name_file = |source: &String| names.iter().any(|(_, own)| own == source);
     fixtures.retain(|it| !matches!(it, Fixture::Bind { source, .. } if is_name_file(source)));
-    volumes(workshop, spawn, view, owner, |volume| fixtures.push(volume))?;
+    volumes(launcher, spawn, view, owner, |volume| fixtures.push(volume))?;
     for fixture in fixtures {
         match part(fixture, view.sandbox) {
             Ok(part) => parts.push(part),
@@ -281,7 +281,7 @@ pub fn enter(
         }
     }
     seclusion.root = Some(Root {
-        folder: text(&around.images.folder(spawn.container))?,
+        folder: text(&context.images.folder(spawn.container))?,
         layers: root.stacked,
         owner: first,
         parts,
@@ -346,23 +346,23 @@ fn working_directory(path: &str) -> Option<Part> {
 ///
 /// # Errors
 /// The image's files are missing.
-pub fn visit(
+pub fn configure_exec(
     entry: &mut Entry,
     task: &Assignment,
-    around: &Surroundings,
-    means: &Means,
+    context: &AgentContext,
+    isolators: &IsolatorSet,
     own: Option<Identity>,
 ) -> Result<Option<shoal_images::Root>, String> {
     if task.spec.image().is_none() {
         return Ok(None);
     }
-    let root = around.images.root(task.container());
+    let root = context.images.root(task.container());
     let root = root.ok_or("the files of the task's image are missing")?;
-    let user = identity(own, task, around, Some(&root))?;
+    let user = identity(own, task, context, Some(&root))?;
     let uid = user.as_ref().map_or(0, |user| user.uid);
-    complete(&mut entry.environment, task, around, &root, uid);
+    complete(&mut entry.environment, task, context, &root, uid);
     entry.folder = folder(&task.spec, &root);
-    entry.identity = means.owner(user)?;
+    entry.identity = isolators.owner(user)?;
     entry.seclusion.writes = None;
     Ok(Some(root))
 }
@@ -405,7 +405,7 @@ fn folder(task: &TaskSpec, root: &shoal_images::Root) -> String {
 fn complete(
     environment: &mut Vec<(String, String)>,
     task: &Assignment,
-    around: &Surroundings,
+    context: &AgentContext,
     root: &shoal_images::Root,
     uid: u32,
 ) {
@@ -413,9 +413,9 @@ fn complete(
     root.process.join(environment, own);
     environment.retain(|(name, value)| name != "HOME" || !value.is_empty());
     let hostname = task.spec.hostname().map(ToString::to_string);
-    let hostname = hostname.or_else(|| around.networks.hostname(&task.key));
+    let hostname = hostname.or_else(|| context.networks.hostname(&task.key));
     let defaults = [
-        ("HOME", around.images.home_of(root, uid)),
+        ("HOME", context.images.home_of(root, uid)),
         ("HOSTNAME", hostname.unwrap_or_else(image_files::host_name)),
     ];
     for (name, value) in defaults {
@@ -433,15 +433,15 @@ fn complete(
 
 /// The pseudo file systems and `/dev`. `first` is the host's id for the container's root.
 fn system(first: u32, is_privileged: bool) -> Vec<Part> {
-    let (read_only, no_owners) = (
+    let (read_only, nosuid) = (
         MountAttrFlags::MOUNT_ATTR_RDONLY,
         MountAttrFlags::MOUNT_ATTR_NOSUID,
     );
-    let (no_devices, no_programs) = (
+    let (nodev, noexec) = (
         MountAttrFlags::MOUNT_ATTR_NODEV,
         MountAttrFlags::MOUNT_ATTR_NOEXEC,
     );
-    let plain = no_owners | no_devices;
+    let plain = nosuid | nodev;
     let mount = |kind: &str, target: &str, options: &[(&str, String)], flags: MountAttrFlags| {
         let options = options.iter();
         Part::System {
@@ -457,33 +457,28 @@ fn system(first: u32, is_privileged: bool) -> Vec<Part> {
         let (uid, gid) = (first.to_string(), first.to_string());
         [("mode", mode.to_owned()), ("uid", uid), ("gid", gid)]
     };
-    let mut parts = vec![mount("proc", "proc", &[], plain | no_programs)];
+    let mut parts = vec![mount("proc", "proc", &[], plain | noexec)];
     if is_privileged {
-        parts.push(mount("sysfs", "sys", &[], plain | no_programs));
+        parts.push(mount("sysfs", "sys", &[], plain | noexec));
     } else {
-        parts.extend(FIXED.map(|name| Part::Fixed {
+        parts.extend(READONLY_PATHS.map(|name| Part::Fixed {
             path: format!("proc/{name}"),
         }));
-        parts.push(mount("sysfs", "sys", &[], read_only | plain | no_programs));
-        parts.extend(HIDDEN.map(|path| Part::Hidden {
+        parts.push(mount("sysfs", "sys", &[], read_only | plain | noexec));
+        parts.extend(MASKED_PATHS.map(|path| Part::Hidden {
             path: path.to_owned(),
         }));
     }
-    parts.push(mount("tmpfs", "dev", &mode("755"), no_owners | no_programs));
+    parts.push(mount("tmpfs", "dev", &mode("755"), nosuid | noexec));
     let there = |name: &&str| Path::new("/dev").join(name).exists();
     let devices = DEVICES.into_iter().filter(there);
     parts.extend(devices.map(|name| bind(&format!("/dev/{name}"), &format!("dev/{name}"), false)));
     let terminals = [
         ("ptmxmode", "0666".to_owned()),
         ("mode", "0620".to_owned()),
-        ("gid", (first + TERMINALS).to_string()),
+        ("gid", (first + TTY_GID).to_string()),
     ];
-    parts.push(mount(
-        "devpts",
-        "dev/pts",
-        &terminals,
-        no_owners | no_programs,
-    ));
+    parts.push(mount("devpts", "dev/pts", &terminals, nosuid | noexec));
     parts.push(mount("tmpfs", "dev/shm", &mode("1777"), plain));
     parts.extend(LINKS.map(|(path, to)| Part::Link {
         path: path.to_owned(),
@@ -525,13 +520,13 @@ fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
 
 /// Bind-mounts a task's persistent volumes, bundles and shared directories. Symbolic links would dangle in an image.
 pub(super) fn volumes(
-    workshop: &Workshop,
+    launcher: &Launcher,
     spawn: &Spawn,
     view: &View<'_>,
     owner: Option<&Identity>,
     mut add: impl FnMut(Fixture),
 ) -> Result<(), String> {
-    let (sandboxes, task) = (&workshop.sandboxes, &spawn.assignment);
+    let (sandboxes, task) = (&launcher.sandboxes, &spawn.assignment);
     let failed = |error: std::io::Error| format!("cannot set up a volume: {error}");
     let mut wanted = Vec::new();
     for terms in (task.spec.resources.iter()).filter_map(|resource| resource.terms.as_ref()) {
@@ -560,8 +555,8 @@ pub(super) fn volumes(
         });
     }
     for mount in task.spec.settings().bundles {
-        let first = workshop.around.isolation.means(&task.spec)?.users();
-        let source = workshop.around.images.bundle_path(mount, first);
+        let first = launcher.context.isolation.for_task(&task.spec)?.users();
+        let source = launcher.context.images.bundle_path(mount, first);
         add(Fixture::Bind {
             source: text(&fs::canonicalize(source).map_err(failed)?)?,
             target: mount.at.to_string(),

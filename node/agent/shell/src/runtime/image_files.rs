@@ -31,8 +31,8 @@ pub fn name_files(
     has_network: bool,
     root: u32,
 ) -> io::Result<Vec<(String, String)>> {
-    let own = sandbox.join(private::FOLDER);
-    private::folder(&own, 0o755)?;
+    let own = sandbox.join(private::DIRECTORY);
+    private::create_dir(&own, 0o755)?;
     let own = fs::canonicalize(own)?;
     let mut files = Vec::new();
     for name in ["resolv.conf", "hosts", "hostname"] {

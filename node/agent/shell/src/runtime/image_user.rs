@@ -6,7 +6,7 @@ use shoal_api::task::Assignment;
 use shoal_images::Root;
 use shoal_keeper::protocol::Identity;
 
-use super::prepare::{Surroundings, Workshop};
+use super::prepare::{AgentContext, Launcher};
 
 pub(super) fn ids(Owner { uid, gid, groups }: Owner) -> Identity {
     Identity { uid, gid, groups }
@@ -15,7 +15,7 @@ pub(super) fn ids(Owner { uid, gid, groups }: Owner) -> Identity {
 /// Resolves a name that the host lacks. Masters authorize a user by its spelling, so the name must not stand for root.
 pub(super) fn find(
     name: &str,
-    around: &Surroundings,
+    context: &AgentContext,
     root: Option<&Root>,
 ) -> Result<Identity, String> {
     let failed = |why: &str| {
@@ -23,7 +23,11 @@ pub(super) fn find(
     };
     let root =
         root.ok_or_else(|| failed("the Docker daemon could resolve it to root; use a numeric id"))?;
-    match around.images.user(root, name).map_err(|why| failed(&why))? {
+    match context
+        .images
+        .user(root, name)
+        .map_err(|why| failed(&why))?
+    {
         Owner { uid: 0, .. } => Err(failed("in the image it is root; set `user = \"root\"`")),
         owner => Ok(ids(owner)),
     }
@@ -31,12 +35,12 @@ pub(super) fn find(
 
 /// If `default_user` replaces the user of an image, adds that fact to the message of a later failure.
 pub(super) fn advise(
-    workshop: &Workshop,
+    launcher: &Launcher,
     task: &Assignment,
     root: Option<&Root>,
     user: Option<&Identity>,
 ) {
-    let (around, run_as) = (&workshop.around, &workshop.around.isolation.run_as);
+    let (context, run_as) = (&launcher.context, &launcher.context.isolation.run_as);
     let Some(default) = task.spec.image().and(user).and(run_as.default_for(task)) else {
         return;
     };
@@ -44,7 +48,7 @@ pub(super) fn advise(
         return;
     }
     let is_replaced = match root {
-        Some(root) => around
+        Some(root) => context
             .images
             .owner(root)
             .is_ok_and(|it| it.is_none_or(|it| it.uid == 0)),
@@ -55,6 +59,6 @@ pub(super) fn advise(
             "it ran as '{default}', the agent's default_user: if the image needs root, set `user = \"root\"`"
         );
         let (task, text) = (task.key.clone(), text.into());
-        let _agent_is_busy = workshop.events.try_send(Input::Advice { task, text });
+        let _agent_is_busy = launcher.events.try_send(Input::Advice { task, text });
     }
 }

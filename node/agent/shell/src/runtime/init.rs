@@ -8,7 +8,7 @@ use shoal_api::{Command, TaskSpec};
 use shoal_builtin::jobs::arguments::quote;
 use shoal_keeper::protocol::Spec;
 
-use super::command::words;
+use super::command::argv;
 
 /// Puts the init steps of `task` before the process that the keeper is to start.
 pub fn wrap_process(task: &TaskSpec, process: &mut Spec) {
@@ -22,7 +22,7 @@ pub fn wrap_process(task: &TaskSpec, process: &mut Spec) {
 /// # Errors
 /// The task has init steps and runs the entrypoint of its image, which only the daemon knows.
 pub fn wrap_command(task: &TaskSpec, command: &Command) -> Result<Command, String> {
-    let (program, arguments) = words(command);
+    let (program, arguments) = argv(command);
     match shell_arguments(task, &program, &arguments) {
         None => Ok(command.clone()),
         Some(_) if matches!(command, Command::Image { .. }) => {
@@ -40,7 +40,7 @@ fn shell_arguments(task: &TaskSpec, program: &str, arguments: &[String]) -> Opti
     let steps = &task.lifecycle().filter(|own| !own.init.is_empty())?.init;
     let mut script = String::new();
     for (number, step) in (1..).zip(steps) {
-        let (program, arguments) = words(step);
+        let (program, arguments) = argv(step);
         let all = [&program].into_iter().chain(&arguments[1..]);
         let line = all.map(|word| quote(word)).collect::<Vec<_>>().join(" ");
         let report = format!("echo \"shoal: init step {number} failed with exit code $1\" >&2");
@@ -75,7 +75,7 @@ mod tests {
             ..Lifecycle::default()
         })));
         let command = wrap_command(&task, &exec(&["echo", "main $x; '"])).unwrap();
-        let (program, arguments) = words(&command);
+        let (program, arguments) = argv(&command);
         let mut process = std::process::Command::new(program);
         let output = process.args(&arguments[1..]).output().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();

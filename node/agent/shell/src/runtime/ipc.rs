@@ -17,7 +17,7 @@ use shoal_api::task::Assignment;
 use shoal_api::{LaunchIndex, NodeId};
 use shoal_keeper::protocol::{Fixture, IpcNamespace};
 
-use super::isolators::{Means, has_right};
+use super::isolators::{IsolatorSet, has_capability};
 use crate::settings::isolation::Isolator;
 
 const NAMESPACE: &str = "namespace";
@@ -35,8 +35,10 @@ pub struct IpcSpaces {
 ///
 /// # Errors
 /// The task wants the host's namespace, and the agent isolates tasks from it.
-pub fn check(ipc: Option<Ipc>, means: &Means) -> Result<(), String> {
-    if ipc == Some(Ipc::Host) && (means.has(Isolator::Namespaces) || means.users().is_some()) {
+pub fn check(ipc: Option<Ipc>, isolators: &IsolatorSet) -> Result<(), String> {
+    if ipc == Some(Ipc::Host)
+        && (isolators.has(Isolator::Namespaces) || isolators.users().is_some())
+    {
         return Err(
             "IPC mode SHARE_PARENT is not allowed, because this agent isolates tasks with namespaces; use PRIVATE"
                 .to_owned(),
@@ -66,15 +68,15 @@ impl IpcSpaces {
     pub fn provide(
         &self,
         task: &Assignment,
-        means: &Means,
+        isolators: &IsolatorSet,
         fixtures: &mut Vec<Fixture>,
     ) -> Result<Option<IpcNamespace>, String> {
-        check(task.spec.ipc(), means)?;
+        check(task.spec.ipc(), isolators)?;
         let is_usual = |ipc: &Ipc| *ipc == Ipc::Host && task.spec.image().is_none();
         let Some(ipc) = task.spec.ipc().filter(|ipc| !is_usual(ipc)) else {
             return Ok(None);
         };
-        if !has_right("SYS_ADMIN") {
+        if !has_capability("SYS_ADMIN") {
             return Err("a private IPC namespace needs an agent that runs as root".to_owned());
         }
         let failed = |error: io::Error| format!("cannot set up the task's shared memory: {error}");
@@ -133,7 +135,7 @@ impl IpcSpaces {
     }
 
     /// Removes a task that has ended from its pod.
-    pub fn leave(&self, task: LaunchIndex) {
+    pub fn release(&self, task: LaunchIndex) {
         self.retain(|member| member != task);
     }
 

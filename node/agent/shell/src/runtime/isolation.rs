@@ -16,9 +16,9 @@ use shoal_host::cgroups::{self, Hierarchy, Sharing};
 use shoal_images::Sources;
 use shoal_keeper::protocol::{Confinement, Group, Limit};
 
-use super::controllers::{By, Held, Whose, find, group_name, omit_no_quota};
-use super::isolators::{Means, has_right, possible};
-use super::pins::Pins;
+use super::controllers::{Control, Controller, QuotaScope, find, group_name, omit_no_quota};
+use super::isolators::{IsolatorSet, has_capability, possible};
+use super::pins::Cpusets;
 use super::private::View;
 use super::run_as::RunAs;
 use crate::settings::docker::Daemon;
@@ -33,11 +33,11 @@ pub struct Isolation {
     isolators: Vec<Isolator>,
     /// Whether they are the defaults, because `isolation` is not set.
     pub(super) is_default: bool,
-    held: Vec<Held>,
+    controllers: Vec<Controller>,
     pub(super) run_as: RunAs,
     pub(super) sandbox_access: SandboxAccess,
     /// Set with the isolator `cgroups/cpuset`.
-    pub(super) pins: Option<Arc<Pins>>,
+    pub(super) pins: Option<Arc<Cpusets>>,
     /// The default and the maximum capabilities of tasks.
     pub(super) grants: Capabilities,
     /// The maximum size of a core dump. `None` inherits the agent's limit.
@@ -64,10 +64,10 @@ impl Isolation {
     ///
     /// # Errors
     /// The host does not support a configured isolator.
-    pub fn of(told: Option<&[Isolator]>) -> Result<Isolation, String> {
+    pub fn of(configured: Option<&[Isolator]>) -> Result<Isolation, String> {
         // The keeper needs the scope even if no isolator does, and creating it blocks.
         super::scope::Scope::own();
-        Isolation::with(told, &cgroups::mounted())
+        Isolation::with(configured, &cgroups::mounted())
     }
 
     /// Sets the default and the maximum capabilities of tasks.
@@ -118,7 +118,7 @@ impl Isolation {
     pub fn dumping(mut self, core_bytes: Option<u64>) -> Isolation {
         // Without SYS_RESOURCE, the agent cannot exceed its own hard limit.
         let own = getrlimit(Resource::Core).maximum;
-        let own = own.filter(|_| !has_right("SYS_RESOURCE"));
+        let own = own.filter(|_| !has_capability("SYS_RESOURCE"));
         self.core_bytes = core_bytes.map(|most| most.min(own.unwrap_or(u64::MAX)));
         self
     }
@@ -165,14 +165,14 @@ impl Isolation {
         self
     }
 
-    fn with(told: Option<&[Isolator]>, mounted: &[Hierarchy]) -> Result<Isolation, String> {
+    fn with(configured: Option<&[Isolator]>, mounted: &[Hierarchy]) -> Result<Isolation, String> {
         let mut isolation = Isolation {
-            is_default: told.is_none(),
+            is_default: configured.is_none(),
             ..Isolation::default()
         };
-        for isolator in told.unwrap_or(&Isolator::STANDARD) {
-            let used = isolation.take(*isolator, mounted);
-            match (used, told) {
+        for isolator in configured.unwrap_or(&Isolator::STANDARD) {
+            let used = isolation.enable(*isolator, mounted);
+            match (used, configured) {
                 (Ok(()), _) => {}
                 (Err(why), Some(_)) => {
                     return Err(format!("cannot use isolator {isolator}: {why}"));
@@ -182,30 +182,30 @@ impl Isolation {
                 }
             }
         }
-        isolation.take_limits(mounted);
+        isolation.enable_quotas(mounted);
         Ok(isolation)
     }
 
-    fn take(&mut self, isolator: Isolator, mounted: &[Hierarchy]) -> Result<(), String> {
+    fn enable(&mut self, isolator: Isolator, mounted: &[Hierarchy]) -> Result<(), String> {
         possible(isolator)?;
         if isolator == Isolator::Processors {
-            self.pins = Some(Arc::new(Pins::find(mounted)?));
+            self.pins = Some(Arc::new(Cpusets::find(mounted)?));
         }
         if isolator == Isolator::Disks
             && let Some(why) = cgroups::uncounted(mounted)
         {
             tracing::warn!(%isolator, why, "disk I/O statistics of tasks are unavailable");
         }
-        let weights: Vec<By>;
-        let wanted: &[By] = match isolator {
-            Isolator::Cpu => &[By::Shares, By::Time],
-            Isolator::Quota => &[By::Quota(Whose::All)],
-            Isolator::Memory => &[By::Memory { swap: false }],
-            Isolator::Pids(most) => &[By::Pids(most)],
-            Isolator::Disks => &[By::Transfers],
+        let weights: Vec<Control>;
+        let wanted: &[Control] = match isolator {
+            Isolator::Cpu => &[Control::Shares, Control::CpuAccounting],
+            Isolator::Quota => &[Control::Quota(QuotaScope::All)],
+            Isolator::Memory => &[Control::Memory { swap: false }],
+            Isolator::Pids(most) => &[Control::Pids(most)],
+            Isolator::Disks => &[Control::IoAccounting],
             Isolator::DiskWeights => {
                 let ways = Sharing::in_use(mounted)?;
-                weights = ways.into_iter().map(By::DiskWeight).collect();
+                weights = ways.into_iter().map(Control::DiskWeight).collect();
                 &weights
             }
             Isolator::Posix
@@ -220,23 +220,25 @@ impl Isolation {
             | Isolator::Processors
             | Isolator::Images => &[],
         };
-        let found: Vec<Option<Held>> = wanted
+        let found: Vec<Option<Controller>> = wanted
             .iter()
-            .map(|by| find(*by, mounted))
+            .map(|control| find(*control, mounted))
             .collect::<Result<_, _>>()?;
-        self.held.extend(found.into_iter().flatten());
+        self.controllers.extend(found.into_iter().flatten());
         self.isolators.push(isolator);
         Ok(())
     }
 
     /// Enforces explicit CPU limits even without the isolator `cgroups/cfs`.
-    fn take_limits(&mut self, mounted: &[Hierarchy]) {
-        let is_of = |held: &Held, word: &str| held.by.controller() == word;
-        let has_quota = (self.held.iter()).any(|held| matches!(held.by, By::Quota(_)));
-        if !has_quota && self.held.iter().any(|held| is_of(held, "cpu")) {
+    fn enable_quotas(&mut self, mounted: &[Hierarchy]) {
+        let is_of = |it: &Controller, word: &str| it.control.controller() == word;
+        let has_quota = (self.controllers.iter()).any(|it| matches!(it.control, Control::Quota(_)));
+        if !has_quota && self.controllers.iter().any(|it| is_of(it, "cpu")) {
             // If the kernel lacks CFS quotas, a task with a limit is rejected at launch.
-            let found = find(By::Quota(Whose::Limited), mounted).ok().flatten();
-            self.held.extend(found);
+            let found = find(Control::Quota(QuotaScope::Limited), mounted)
+                .ok()
+                .flatten();
+            self.controllers.extend(found);
         }
     }
 
@@ -247,11 +249,15 @@ impl Isolation {
             (limits.mem, "mem", "memory", "cgroups/mem"),
         ];
         for (limit, name, controller, isolator) in needs {
-            let is_held = self.held.iter().any(|held| match held.by {
-                By::Quota(_) | By::Memory { .. } => held.by.controller() == controller,
-                By::Shares | By::Time | By::Pids(_) | By::Transfers | By::DiskWeight(_) => false,
+            let is_enforced = self.controllers.iter().any(|it| match it.control {
+                Control::Quota(_) | Control::Memory { .. } => it.control.controller() == controller,
+                Control::Shares
+                | Control::CpuAccounting
+                | Control::Pids(_)
+                | Control::IoAccounting
+                | Control::DiskWeight(_) => false,
             });
-            if let Some(Ceiling::Amount(most)) = limit.filter(|_| !is_held) {
+            if let Some(Ceiling::Amount(most)) = limit.filter(|_| !is_enforced) {
                 return Err(format!(
                     "cannot enforce the limit of {most} {name}: this agent does not use the \
                      isolator {isolator}"
@@ -275,14 +281,14 @@ impl Isolation {
         node: NodeId,
         spawn: &Spawn,
         view: &View<'_>,
-        means: &Means,
+        isolators: &IsolatorSet,
     ) -> Result<Confinement, String> {
         let (spec, launch) = (&spawn.assignment.spec, spawn.assignment.key.launch);
         let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
         self.check_limits(spawn.limits)?;
         // A container with an image sees no host paths that need hiding.
-        let sees_machine = spec.image().is_none();
-        let private = match means.has(Isolator::Namespaces) && sees_machine {
+        let sees_host = spec.image().is_none();
+        let private = match isolators.has(Isolator::Namespaces) && sees_host {
             true => Some(view.mounts()),
             false => None,
         };
@@ -292,7 +298,7 @@ impl Isolation {
         }
         Ok(Confinement {
             groups,
-            no_new_privileges: means.has(Isolator::Privileges),
+            no_new_privileges: isolators.has(Isolator::Privileges),
             limits: self.process_limits(spec)?,
             private: private.transpose().map_err(|error| {
                 format!("cannot prepare the task's private file systems: {error}")
@@ -336,13 +342,13 @@ impl Isolation {
         limits: ResourceLimits,
     ) -> Vec<Group> {
         let mut groups: Vec<Group> = Vec::new();
-        let held = self.held.iter().map(|held| {
-            let folder = held.parent.join(group_name(node, launch));
-            held.group(folder.display().to_string(), resources, limits)
+        let controllers = self.controllers.iter().map(|it| {
+            let folder = it.parent.join(group_name(node, launch));
+            it.group(folder.display().to_string(), resources, limits)
         });
         let pinned = self.pins.iter();
         let pinned = pinned.map(|pins| pins.group(node, launch, resources, limits));
-        for group in held.chain(pinned) {
+        for group in controllers.chain(pinned) {
             let mut known = groups.iter_mut();
             match known.find(|known| known.folder == group.folder) {
                 Some(known) => {
@@ -390,11 +396,11 @@ mod tests {
     use shoal_api::task::Demand;
 
     use super::*;
-    use crate::runtime::controllers::tests::held;
+    use crate::runtime::controllers::tests::enabled;
     use crate::runtime::sample;
 
     #[test]
-    fn a_limit_that_nothing_keeps_is_refused() {
+    fn an_unenforceable_limit_is_rejected() {
         let limits = |cpus| ResourceLimits {
             cpus: Some(cpus),
             mem: None,
@@ -431,9 +437,9 @@ mod tests {
     }
 
     #[test]
-    fn what_the_machine_lacks_is_refused_only_if_it_was_named() {
-        let as_a_rule = Isolation::with(None, &[]).unwrap();
-        assert_eq!(as_a_rule.isolators()[0], Isolator::Privileges);
+    fn an_unsupported_isolator_fails_only_if_configured() {
+        let defaults = Isolation::with(None, &[]).unwrap();
+        assert_eq!(defaults.isolators()[0], Isolator::Privileges);
         let why = Isolation::with(Some(&[Isolator::Memory]), &[]).unwrap_err();
         assert!(
             why.contains("cgroups/mem") && why.contains("'memory'"),
@@ -444,9 +450,12 @@ mod tests {
     }
 
     #[test]
-    fn what_shares_a_hierarchy_shares_a_group() {
+    fn controllers_of_one_hierarchy_share_a_cgroup() {
         let isolation = Isolation {
-            held: vec![held(By::Shares, true), held(By::Pids(7), true)],
+            controllers: vec![
+                enabled(Control::Shares, true),
+                enabled(Control::Pids(7), true),
+            ],
             ..Isolation::default()
         };
         let resources = Resources::parse("cpus:1").unwrap();

@@ -20,7 +20,7 @@ const LANDLOCK: u32 = 3;
 
 /// The isolators that apply to one task.
 #[derive(Clone, Debug, Default)]
-pub struct Means(
+pub struct IsolatorSet(
     Vec<Isolator>,
     /// How many of them, from the first, are defaults.
     usize,
@@ -31,7 +31,7 @@ impl Isolation {
     ///
     /// # Errors
     /// A requested isolator is unknown, unsupported or not allowed.
-    pub fn means(&self, spec: &TaskSpec) -> Result<Means, String> {
+    pub fn for_task(&self, spec: &TaskSpec) -> Result<IsolatorSet, String> {
         let mut all = self.isolators().to_vec();
         let defaults = if self.is_default { all.len() } else { 0 };
         let mut ask = |isolator: Isolator| {
@@ -46,7 +46,7 @@ impl Isolation {
         let own = spec.environment.get(VARIABLE);
         for word in own.iter().flat_map(|words| words.split(',')) {
             let isolator = Isolator::parse(word.trim())?;
-            if !isolator.is_for_one() {
+            if !isolator.is_per_task() {
                 return Err(format!(
                     "{isolator} can be set only on the agent, not in {VARIABLE}"
                 ));
@@ -59,14 +59,14 @@ impl Isolation {
                 Isolator::NoNetwork
             ));
         }
-        Ok(Means(all, defaults))
+        Ok(IsolatorSet(all, defaults))
     }
 }
 
-impl Means {
+impl IsolatorSet {
     /// The isolators of a task that requests none.
-    pub fn of_agent(isolation: &Isolation) -> Means {
-        Means(isolation.isolators().to_vec(), 0)
+    pub fn of_agent(isolation: &Isolation) -> IsolatorSet {
+        IsolatorSet(isolation.isolators().to_vec(), 0)
     }
 
     pub fn has(&self, isolator: Isolator) -> bool {
@@ -91,7 +91,7 @@ impl Means {
     /// Takes the user namespace from a running process, because the agent's configuration may have changed since its
     /// launch.
     #[must_use]
-    pub fn held_as(mut self, pid: u32) -> Means {
+    pub fn with_users_of(mut self, pid: u32) -> IsolatorSet {
         let map = fs::read_to_string(format!("/proc/{pid}/uid_map")).unwrap_or_default();
         let numbers: Vec<u32> = (map.split_whitespace())
             .filter_map(|number| number.parse().ok())
@@ -163,7 +163,7 @@ pub fn possible(isolator: Isolator) -> Result<(), String> {
                 false => Ok(()),
             }
         }
-        Isolator::Capabilities => match has_right("SETPCAP") {
+        Isolator::Capabilities => match has_capability("SETPCAP") {
             true => Ok(()),
             false => Err("the agent needs to be root, with the capability SETPCAP".to_owned()),
         },
@@ -174,7 +174,7 @@ pub fn possible(isolator: Isolator) -> Result<(), String> {
 
 /// Checks that this process can create these namespaces.
 fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
-    if !has_right("SYS_ADMIN") {
+    if !has_capability("SYS_ADMIN") {
         return Err("the agent needs to be root, with the capability SYS_ADMIN".to_owned());
     }
     let missing = |kind: &&&str| !Path::new("/proc/self/ns").join(kind).exists();
@@ -185,14 +185,14 @@ fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
 }
 
 /// Whether a capability is in the effective set of this process.
-pub fn has_right(name: &str) -> bool {
-    let right = CapabilitySet::named(name).expect("it is one of the kernel's");
+pub fn has_capability(name: &str) -> bool {
+    let capability = CapabilitySet::named(name).expect("the capability exists");
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    set_of(&status, "CapEff").is_some_and(|own| right.is_within(own))
+    parse_capabilities(&status, "CapEff").is_some_and(|own| capability.is_within(own))
 }
 
 /// Parses a capability set from `/proc/PID/status`.
-pub fn set_of(status: &str, name: &str) -> Option<CapabilitySet> {
+pub fn parse_capabilities(status: &str, name: &str) -> Option<CapabilitySet> {
     let mut lines = status.lines();
     let set = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
     let bits = u64::from_str_radix(set.trim(), 16).ok()?;
@@ -227,10 +227,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_task_asks_for_more_and_not_for_less() {
+    fn a_task_can_only_add_isolators() {
         let asks = |words: &str| {
             let task = sample::assignment(None, &[(VARIABLE, words)]);
-            Isolation::default().means(&task.spec)
+            Isolation::default().for_task(&task.spec)
         };
         assert!(asks("linux/nnp").unwrap().has(Isolator::Privileges));
         for (words, why) in [
@@ -238,18 +238,18 @@ mod tests {
             ("posix", "only on the agent"),
             ("nonsense", "'nonsense'"),
         ] {
-            let told = asks(words).unwrap_err();
-            assert!(told.contains(why), "{told}");
+            let error = asks(words).unwrap_err();
+            assert!(error.contains(why), "{error}");
         }
     }
 
     #[test]
-    fn root_is_nobody_outside_of_its_namespace() {
-        let means = Means(vec![Isolator::Users(100_000)], 0);
+    fn a_user_namespace_maps_root_to_an_unprivileged_id() {
+        let isolators = IsolatorSet(vec![Isolator::Users(100_000)], 0);
         let owner = |identity| {
-            means
+            isolators
                 .owner(identity)
-                .map(|who| who.map(|who| (who.uid, who.gid)))
+                .map(|user| user.map(|user| (user.uid, user.gid)))
         };
         assert_eq!(owner(None), Ok(Some((100_000, 100_000))));
         let some = |uid| {
@@ -261,6 +261,6 @@ mod tests {
         };
         assert_eq!(owner(some(6)), Ok(Some((100_006, 100_007))));
         assert!(owner(some(USERS)).is_err());
-        assert_eq!(Means::default().owner(None), Ok(None));
+        assert_eq!(IsolatorSet::default().owner(None), Ok(None));
     }
 }

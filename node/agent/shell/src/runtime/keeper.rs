@@ -58,13 +58,13 @@ pub enum Ends {
 
 /// Numbers the connections to the keeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Life(u64);
+pub struct KeeperEpoch(u64);
 
 /// A keeper event, with the details that only the shell needs.
 #[derive(Debug)]
-pub struct KeeperNews {
+pub struct KeeperUpdate {
     /// Orders that result from the event carry this epoch.
-    pub life: Life,
+    pub epoch: KeeperEpoch,
     pub event: KeeperEvent,
     /// The event's running tasks, each with its first process.
     pub running: Vec<(TaskKey, u32)>,
@@ -76,7 +76,7 @@ pub struct KeeperNews {
 #[derive(Debug)]
 pub struct Order {
     /// The epoch in which it was issued.
-    pub life: Life,
+    pub epoch: KeeperEpoch,
     pub task: TaskKey,
     pub request: Request,
 }
@@ -104,7 +104,7 @@ pub async fn run(
     program: KeeperProgram,
     ends: Ends,
     mut orders: mpsc::Receiver<Order>,
-    news: mpsc::Sender<KeeperNews>,
+    update: mpsc::Sender<KeeperUpdate>,
 ) {
     let mut starter = Starter {
         dir,
@@ -113,34 +113,34 @@ pub async fn run(
         upgraded: false,
         replaced: false,
     };
-    let mut life = Life(0);
+    let mut epoch = KeeperEpoch(0);
     loop {
         let connected = tokio::select! {
             connected = starter.connect() => connected,
             () = drop_orders(&mut orders) => return,
         };
-        life = Life(life.0 + 1);
-        let mut link = Link::new(connected, life, &news);
-        let over = tokio::select! {
-            over = link.serve(ends, &mut orders) => over,
+        epoch = KeeperEpoch(epoch.0 + 1);
+        let mut link = Link::new(connected, epoch, &update);
+        let closed = tokio::select! {
+            closed = link.serve(ends, &mut orders) => closed,
             never = scope::maintain() => match never {},
         };
-        match over {
-            Ok(Over::Orders) => return,
-            Ok(Over::Keeper) => {
+        match closed {
+            Ok(Closed::Orders) => return,
+            Ok(Closed::Keeper) => {
                 starter.replaced = true;
                 tracing::info!("replacing an idle keeper of a different build");
             }
             Err(error) => tracing::warn!(%error, "lost the connection to the keeper"),
         }
         let event = KeeperEvent::Lost;
-        let lost = KeeperNews {
-            life,
+        let lost = KeeperUpdate {
+            epoch,
             event,
             running: Vec::new(),
             used: None,
         };
-        if news.send(lost).await.is_err() {
+        if update.send(lost).await.is_err() {
             return;
         }
     }
@@ -167,15 +167,15 @@ impl Starter {
     /// Retries until a handshake succeeds.
     async fn connect(&mut self) -> Connected {
         let mut wait = limits::KEEPER_RETRY_MIN;
-        let mut complaint = Instant::now() + limits::KEEPER_WORD;
+        let mut next_log = Instant::now() + limits::KEEPER_LOG_INTERVAL;
         loop {
             let error = match self.try_connect().await {
                 Ok(connected) => return connected,
                 Err(error) => error,
             };
             let started = self.start_if_none();
-            if Instant::now() >= complaint {
-                complaint = Instant::now() + limits::KEEPER_WORD;
+            if Instant::now() >= next_log {
+                next_log = Instant::now() + limits::KEEPER_LOG_INTERVAL;
                 let log = self.dir.join("keeper.log");
                 match started {
                     Ok(()) => {
@@ -190,10 +190,10 @@ impl Starter {
     }
 
     async fn try_connect(&mut self) -> io::Result<Connected> {
-        let mut connected = self.greet().await?;
+        let mut connected = self.handshake().await?;
         if !scope::admit(connected.pid).await? && self.program.lifeline.is_none() {
             // A keeper with a lifeline exits with this process, so it can stay in the unit.
-            apart::set_apart(connected.pid);
+            apart::leave_unit(connected.pid);
         }
         if !self.upgraded && self.is_of_another_build(connected.pid) {
             self.upgraded = true;
@@ -219,12 +219,12 @@ impl Starter {
                 tracing::warn!(%error, pid, "the keeper stays on a different build until its tasks end");
             }
         }
-        self.greet().await
+        self.handshake().await
     }
 
-    async fn greet(&self) -> io::Result<Connected> {
-        let folder = File::open(&self.dir)?;
-        let mut socket = UnixStream::connect(shoal_keeper::socket_path(&folder)).await?;
+    async fn handshake(&self) -> io::Result<Connected> {
+        let directory = File::open(&self.dir)?;
+        let mut socket = UnixStream::connect(shoal_keeper::socket_path(&directory)).await?;
         let answer = ask(&mut socket, &Request::Hello { version: VERSION }).await?;
         match answer {
             Some(Body::Hello { stopping: true, .. }) => {
@@ -346,7 +346,7 @@ struct Connected {
 
 /// Why a connection ended without an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Over {
+enum Closed {
     /// The channel of orders has closed.
     Orders,
     /// The keeper was asked to shut down.
@@ -357,20 +357,24 @@ enum Over {
 struct Link<'a> {
     socket: UnixStream,
     version: u32,
-    life: Life,
-    news: &'a mpsc::Sender<KeeperNews>,
+    epoch: KeeperEpoch,
+    update: &'a mpsc::Sender<KeeperUpdate>,
     frames: Frames,
     /// The number of the last answered request. The handshake is number 1.
-    asked: u64,
+    answered_to: u64,
     waiting: VecDeque<Option<TaskKey>>,
     /// The keys of the running tasks. Tracked only for an outdated keeper.
-    last: Option<BTreeSet<String>>,
+    draining: Option<BTreeSet<String>>,
     /// Tasks that must not start, because this keeper is too old for their lease.
     unleased: BTreeSet<TaskKey>,
 }
 
 impl<'a> Link<'a> {
-    fn new(connected: Connected, life: Life, news: &'a mpsc::Sender<KeeperNews>) -> Link<'a> {
+    fn new(
+        connected: Connected,
+        epoch: KeeperEpoch,
+        update: &'a mpsc::Sender<KeeperUpdate>,
+    ) -> Link<'a> {
         let Connected {
             socket,
             version,
@@ -380,18 +384,22 @@ impl<'a> Link<'a> {
         Link {
             socket,
             version,
-            life,
-            news,
+            epoch,
+            update,
             frames: Frames::default(),
-            asked: 1,
+            answered_to: 1,
             waiting: VecDeque::new(),
-            last: is_outdated.then(BTreeSet::new),
+            draining: is_outdated.then(BTreeSet::new),
             unleased: BTreeSet::new(),
         }
     }
 
     /// Exchanges orders and answers until the connection breaks, `orders` closes or an outdated keeper is idle.
-    async fn serve(&mut self, ends: Ends, orders: &mut mpsc::Receiver<Order>) -> io::Result<Over> {
+    async fn serve(
+        &mut self,
+        ends: Ends,
+        orders: &mut mpsc::Receiver<Order>,
+    ) -> io::Result<Closed> {
         let mut out = Vec::new();
         if ends == Ends::Measured && self.version >= ACCOUNTS {
             let files = gauge::ACCOUNTED.map(str::to_owned).into();
@@ -410,13 +418,13 @@ impl<'a> Link<'a> {
                 // Any further order of this epoch is dropped, and repeated for the next keeper.
                 let end = Request::Shutdown { grace_ms: 0 };
                 self.socket.write_all(&encode(&end)?).await?;
-                return Ok(Over::Keeper);
+                return Ok(Closed::Keeper);
             }
             let (mut reader, mut writer) = self.socket.split();
             tokio::select! {
                 count = orders.recv_many(&mut given, limits::ORDERS_AT_ONCE) => {
                     if count == 0 {
-                        return Ok(Over::Orders);
+                        return Ok(Closed::Orders);
                     }
                     for order in given.drain(..) {
                         self.order(order, &mut out).await?;
@@ -435,7 +443,7 @@ impl<'a> Link<'a> {
 
     /// Encodes an order into `out`, unless its epoch is stale or the keeper cannot execute it.
     async fn order(&mut self, mut order: Order, out: &mut Vec<u8>) -> io::Result<()> {
-        if order.life != self.life {
+        if order.epoch != self.epoch {
             return Ok(());
         }
         if self.version < protocol::CGROUP_NAMESPACES {
@@ -465,36 +473,36 @@ impl<'a> Link<'a> {
             // The keeper would close the connection, which all tasks share, at every retry.
             Err(error) => format!("the task's launch request is too large: {error}"),
         };
-        self.tell(not_started(order.task, &why), Vec::new(), None)
+        self.report(not_started(order.task, &why), Vec::new(), None)
             .await
     }
 
     /// Whether the keeper is outdated, and has neither pending requests nor running tasks.
     fn is_idle(&self) -> bool {
-        self.waiting.is_empty() && self.last.as_ref().is_some_and(BTreeSet::is_empty)
+        self.waiting.is_empty() && self.draining.as_ref().is_some_and(BTreeSet::is_empty)
     }
 
     /// Updates the running tasks of an outdated keeper.
-    fn note(&mut self, task: &protocol::Task) {
-        let Some(last) = &mut self.last else {
+    fn track(&mut self, task: &protocol::Task) {
+        let Some(draining) = &mut self.draining else {
             return;
         };
         match task.state {
             protocol::State::Running { .. } => {
-                last.insert(task.key.clone());
+                draining.insert(task.key.clone());
             }
             protocol::State::Ended { .. } | protocol::State::NotStarted { .. } => {
-                last.remove(&task.key);
+                draining.remove(&task.key);
             }
         }
     }
 
     async fn answered(&mut self, answer: Answer) -> io::Result<()> {
-        let asked = if answer.request == 0 {
+        let answered_to = if answer.request == 0 {
             None
         } else {
-            self.asked += 1;
-            if answer.request != self.asked {
+            self.answered_to += 1;
+            if answer.request != self.answered_to {
                 return Err(io::Error::other("the keeper responded out of order"));
             }
             let unasked = || io::Error::other("the keeper sent an unexpected response");
@@ -507,41 +515,41 @@ impl<'a> Link<'a> {
         }
         let event = match answer.body {
             Body::Task(task) | Body::Accounted(task, _) => {
-                self.note(&task);
+                self.track(&task);
                 running.extend(process(&task));
                 keeper_task(&task).map(KeeperEvent::Task)
             }
             Body::Tasks(tasks) => {
-                tasks.iter().for_each(|task| self.note(task));
+                tasks.iter().for_each(|task| self.track(task));
                 running.extend(tasks.iter().filter_map(process));
                 let tasks = tasks.iter().filter_map(keeper_task).collect();
                 Some(KeeperEvent::Listed(tasks))
             }
-            Body::Refused(why) => asked.map(|task| not_started(task, &why)),
+            Body::Refused(why) => answered_to.map(|task| not_started(task, &why)),
             // The keeper is shutting down. The request is repeated for the next one.
             Body::Ending => None,
             Body::Hello { .. } | Body::Done | Body::NoSuchTask => None,
         };
         match event {
-            Some(event) => self.tell(event, running, used).await,
+            Some(event) => self.report(event, running, used).await,
             None => Ok(()),
         }
     }
 
-    async fn tell(
+    async fn report(
         &self,
         event: KeeperEvent,
         running: Vec<(TaskKey, u32)>,
         used: Option<Box<Used>>,
     ) -> io::Result<()> {
-        let news = KeeperNews {
-            life: self.life,
+        let update = KeeperUpdate {
+            epoch: self.epoch,
             event,
             running,
             used,
         };
         let stopped = |_| io::Error::other("the agent has stopped");
-        self.news.send(news).await.map_err(stopped)
+        self.update.send(update).await.map_err(stopped)
     }
 
     /// Whether the keeper's protocol predates a request.
@@ -621,7 +629,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_survive_the_way() {
+    fn task_keys_round_trip() {
         for task in ["t", "a@b", "a@1", "x y", "…"] {
             let key = TaskKey {
                 framework: FrameworkId::new("d57482ac-0001@x").unwrap(),
@@ -634,7 +642,7 @@ mod tests {
         assert_eq!(key_of("f/t@x"), None);
     }
 
-    async fn hear(socket: &mut UnixStream, frames: &mut Frames) -> Request {
+    async fn receive(socket: &mut UnixStream, frames: &mut Frames) -> Request {
         let mut bytes = [0; 1024];
         loop {
             if let Some(request) = frames.take().unwrap() {
@@ -646,13 +654,13 @@ mod tests {
         }
     }
 
-    async fn say(socket: &mut UnixStream, request: u64, body: Body) {
+    async fn reply(socket: &mut UnixStream, request: u64, body: Body) {
         let bytes = frame(&Answer { request, body }).unwrap();
         socket.write_all(&bytes).await.unwrap();
     }
 
     #[tokio::test]
-    async fn a_keeper_of_an_earlier_version_is_told_to_end_after_its_last_task() {
+    async fn an_old_keeper_is_shut_down_after_its_last_task() {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join(protocol::SOCKET);
         let listener = tokio::net::UnixListener::bind(socket).unwrap();
@@ -661,9 +669,15 @@ mod tests {
             arguments: Vec::new(),
             lifeline: Some(File::open("/dev/null").unwrap().into()),
         };
-        let (orders, ears) = mpsc::channel(8);
-        let (news, mut told) = mpsc::channel(8);
-        tokio::spawn(run(dir.path().to_owned(), program, Ends::Plain, ears, news));
+        let (orders, queue) = mpsc::channel(8);
+        let (update, mut updates) = mpsc::channel(8);
+        tokio::spawn(run(
+            dir.path().to_owned(),
+            program,
+            Ends::Plain,
+            queue,
+            update,
+        ));
         let (mut agent, _) = listener.accept().await.unwrap();
         let mut frames = Frames::default();
         let key = "f/t@1".to_owned();
@@ -671,24 +685,24 @@ mod tests {
             key: key.clone(),
             state,
         };
-        hear(&mut agent, &mut frames).await;
+        receive(&mut agent, &mut frames).await;
         let hello = Body::Hello {
             version: UPGRADES - 1,
             pid: std::process::id(),
             stopping: false,
         };
-        say(&mut agent, 1, hello).await;
-        assert_eq!(hear(&mut agent, &mut frames).await, Request::Subscribe);
+        reply(&mut agent, 1, hello).await;
+        assert_eq!(receive(&mut agent, &mut frames).await, Request::Subscribe);
         let runs = protocol::State::Running { pid: 7, since: 0 };
-        say(&mut agent, 2, Body::Tasks(vec![task(runs)])).await;
-        let life = told.recv().await.unwrap().life;
+        reply(&mut agent, 2, Body::Tasks(vec![task(runs)])).await;
+        let epoch = updates.recv().await.unwrap().epoch;
         // Until its last task exits, the keeper gets only ordinary requests.
         let signal = Request::Signal {
             key: key.clone(),
             signal: 15,
         };
         let order = Order {
-            life,
+            epoch,
             task: key_of(&key).unwrap(),
             request: Request::Terminate {
                 key: key.clone(),
@@ -696,12 +710,12 @@ mod tests {
             },
         };
         orders.send(order).await.unwrap();
-        assert_eq!(hear(&mut agent, &mut frames).await, signal);
+        assert_eq!(receive(&mut agent, &mut frames).await, signal);
         let end = protocol::End::Signal(15);
-        say(&mut agent, 3, Body::Done).await;
+        reply(&mut agent, 3, Body::Done).await;
         let ended = protocol::State::Ended { end, at: 1 };
-        say(&mut agent, 0, Body::Task(task(ended))).await;
+        reply(&mut agent, 0, Body::Task(task(ended))).await;
         let end = Request::Shutdown { grace_ms: 0 };
-        assert_eq!(hear(&mut agent, &mut frames).await, end);
+        assert_eq!(receive(&mut agent, &mut frames).await, end);
     }
 }

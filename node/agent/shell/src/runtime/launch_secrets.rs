@@ -8,7 +8,7 @@ use shoal_api::TaskKey;
 
 /// The secrets of one task.
 #[derive(Default)]
-pub struct Given {
+pub struct SecretValues {
     /// Its secret variables.
     pub variables: Vec<(String, String)>,
     /// The values of all its secrets, for redaction.
@@ -17,10 +17,10 @@ pub struct Given {
 
 /// At most one entry for each task with a process. It is only in memory.
 #[derive(Default)]
-pub struct LaunchSecrets(Mutex<BTreeMap<TaskKey, Arc<Given>>>);
+pub struct LaunchSecrets(Mutex<BTreeMap<TaskKey, Arc<SecretValues>>>);
 
 impl LaunchSecrets {
-    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskKey, Arc<Given>>> {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskKey, Arc<SecretValues>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -54,7 +54,7 @@ pub enum LogError {
 pub struct Log {
     io: Arc<dyn Io>,
     path: PathBuf,
-    folder: File,
+    directory: File,
     file: File,
     mark: File,
     length: u64,
@@ -72,7 +72,7 @@ impl Log {
             path: path.to_owned(),
             error,
         };
-        let folder = lock(path)?;
+        let directory = lock(path)?;
         let mark = OpenOptions::new()
             .read(true)
             .write(true)
@@ -87,11 +87,11 @@ impl Log {
             Err(error) => return Err(disk(error)),
         };
         if bytes.len() < MAGIC.len() && MAGIC.starts_with(&bytes) && synced(&mark) == 0 {
-            let (file, length) = replace(&*io, path, &folder, &mark, &[]).map_err(disk)?;
+            let (file, length) = replace(&*io, path, &directory, &mark, &[]).map_err(disk)?;
             let log = Log {
                 io,
                 path: path.to_owned(),
-                folder,
+                directory,
                 file,
                 mark,
                 length,
@@ -117,13 +117,13 @@ impl Log {
             },
         })?;
         let file = OpenOptions::new().write(true).open(path).map_err(disk)?;
-        cut_tail(&file, path, &bytes, length).map_err(disk)?;
+        truncate_tail(&file, path, &bytes, length).map_err(disk)?;
         // A crash may have left a frame that was appended but not synced, and the agent is about to act on it.
         file.sync_all().map_err(disk)?;
         let log = Log {
             io,
             path: path.to_owned(),
-            folder,
+            directory,
             file,
             mark,
             length: length as u64,
@@ -138,7 +138,7 @@ impl Log {
     /// An I/O error; the old log is still in place.
     pub fn rewrite(&mut self, frames: &[u8]) -> io::Result<()> {
         let (io, path) = (&*self.io, &self.path);
-        (self.file, self.length) = replace(io, path, &self.folder, &self.mark, frames)?;
+        (self.file, self.length) = replace(io, path, &self.directory, &self.mark, frames)?;
         self.padded = 0;
         Ok(())
     }
@@ -177,7 +177,7 @@ impl Log {
 }
 
 /// Removes the padding and any torn frame after the first `length` bytes.
-fn cut_tail(file: &File, path: &Path, bytes: &[u8], length: usize) -> io::Result<()> {
+fn truncate_tail(file: &File, path: &Path, bytes: &[u8], length: usize) -> io::Result<()> {
     if let Some(last) = bytes[length..].iter().rposition(|byte| *byte != 0) {
         tracing::warn!(
             path = %path.display(),
@@ -197,17 +197,18 @@ fn lock(path: &Path) -> Result<File, LogError> {
         path: path.to_owned(),
         error,
     };
-    let folder = File::open(path.parent().expect("a log is in a folder")).map_err(disk)?;
+    let directory =
+        File::open(path.parent().expect("the log has a parent directory")).map_err(disk)?;
     let since = Instant::now();
     loop {
-        match folder.try_lock() {
-            Ok(()) => return Ok(folder),
+        match directory.try_lock() {
+            Ok(()) => return Ok(directory),
             Err(TryLockError::WouldBlock) if since.elapsed() > limits::LOCK_WAIT => {
                 return Err(LogError::Taken {
                     path: path.to_owned(),
                 });
             }
-            Err(TryLockError::WouldBlock) => std::thread::sleep(limits::LOCK_AGAIN),
+            Err(TryLockError::WouldBlock) => std::thread::sleep(limits::LOCK_RETRY),
             Err(TryLockError::Error(error)) => return Err(disk(error)),
         }
     }
@@ -246,7 +247,7 @@ fn set_mark(io: &dyn Io, mark: &File, length: u64) -> io::Result<()> {
 fn replace(
     io: &dyn Io,
     path: &Path,
-    folder: &File,
+    directory: &File,
     mark: &File,
     frames: &[u8],
 ) -> io::Result<(File, u64)> {
@@ -259,7 +260,7 @@ fn replace(
     io.write(mark, &mark_of(0), 0)?;
     io.sync(mark)?;
     std::fs::rename(&next, path)?;
-    folder.sync_all()?;
+    directory.sync_all()?;
     let length = bytes.len() as u64;
     set_mark(io, mark, length)?;
     Ok((file, length))
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_keeps_the_file_size_and_a_zeroed_frame_is_still_missed() {
+    fn an_append_keeps_the_file_size_and_a_zeroed_frame_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let (mut log, _) = Log::open(&path, Arc::new(System)).unwrap();
@@ -312,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_appended_is_read_again() {
+    fn appended_records_are_recovered() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let (mut log, records) = Log::open(&path, Arc::new(System)).unwrap();
@@ -370,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_is_missed_at_the_end_too() {
+    fn the_loss_of_a_synced_tail_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("log");
         let (mut log, _) = Log::open(&path, Arc::new(System)).unwrap();

@@ -34,49 +34,50 @@ const FILES: [(&str, &str); 2] = [
 #[derive(Debug)]
 pub struct Logs {
     /// The default size limit of each file. `None` is unlimited.
-    most: Option<u64>,
-    known: BTreeMap<ContainerId, [Marks; 2]>,
+    limit: Option<u64>,
+    known: BTreeMap<ContainerId, [History; 2]>,
     handles: Arc<LogHandles>,
 }
 
 /// The history of one log file.
 #[derive(Clone, Debug, Default)]
-struct Marks {
+struct History {
     /// Size samples in order of time. Older ones are sparser.
     sizes: Vec<(Timestamp, u64)>,
     /// Whether the last truncation failed, so that a failure is logged once.
-    is_lost: bool,
+    is_failing: bool,
 }
 
 impl Logs {
-    pub(super) fn new(most: Option<u64>, handles: Arc<LogHandles>) -> Logs {
+    pub(super) fn new(limit: Option<u64>, handles: Arc<LogHandles>) -> Logs {
         Logs {
             handles,
-            most,
+            limit,
             known: BTreeMap::new(),
         }
     }
 
     /// Samples and truncates the logs of running tasks.
-    pub fn look(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
-        self.cut(sandboxes, now, running);
+    pub fn poll(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
+        self.truncate(sandboxes, now, running);
         for one in running {
             let sandbox = sandboxes.path(one.task.agent, &one.task.key, one.container);
-            self.cut_handles(&one.task, &self.handles.get(one.container, &sandbox));
+            self.truncate_handles(&one.task, &self.handles.get(one.container, &sandbox));
         }
         self.forget(running);
     }
 
     /// Truncates the files that a task started with, even if they were renamed or deleted.
-    pub(super) fn cut_handles(&self, task: &Assignment, handles: &Handles) {
+    pub(super) fn truncate_handles(&self, task: &Assignment, handles: &Handles) {
         for ((_, variable), file) in FILES.iter().zip(handles.iter()) {
-            let Some((file, most)) = file.as_ref().zip(asked(task, variable).or(self.most)) else {
+            let Some((file, limit)) = file.as_ref().zip(requested(task, variable).or(self.limit))
+            else {
                 continue;
             };
             if file
                 .metadata()
-                .is_ok_and(|found| found.blocks() * 512 > most)
-                && let Err(error) = keep_newest(file, most)
+                .is_ok_and(|found| found.blocks() * 512 > limit)
+                && let Err(error) = keep_newest(file, limit)
             {
                 tracing::debug!(task = %task.key, %error, "cannot truncate the open log of a task");
             }
@@ -84,25 +85,25 @@ impl Logs {
     }
 
     /// Samples and truncates the log files at their usual paths.
-    pub fn cut(&mut self, sandboxes: &Sandboxes, now: Timestamp, tasks: &[Running]) {
+    pub fn truncate(&mut self, sandboxes: &Sandboxes, now: Timestamp, tasks: &[Running]) {
         for Running {
             task, container, ..
         } in tasks
         {
             let sandbox = sandboxes.path(task.agent, &task.key, *container);
             let known = self.known.entry(*container).or_default();
-            for ((name, variable), marks) in FILES.iter().zip(known) {
+            for ((name, variable), history) in FILES.iter().zip(known) {
                 let path = sandbox.join(name);
                 // A task may delete its log files.
                 let Ok(found) = fs::symlink_metadata(&path) else {
                     continue;
                 };
-                marks.put(modified(&found).min(now), found.size());
-                let most = asked(task, variable).or(self.most);
-                let most = most.filter(|most| found.blocks() * 512 > *most && found.is_file());
-                let cut = most.map_or(Ok(()), |most| cut_at(&sandbox, &path, most));
-                let was_lost = std::mem::replace(&mut marks.is_lost, cut.is_err());
-                if let (Err(error), false) = (cut, was_lost) {
+                history.put(modified(&found).min(now), found.size());
+                let limit = requested(task, variable).or(self.limit);
+                let limit = limit.filter(|limit| found.blocks() * 512 > *limit && found.is_file());
+                let cut = limit.map_or(Ok(()), |limit| truncate_at(&sandbox, &path, limit));
+                let was_failing = std::mem::replace(&mut history.is_failing, cut.is_err());
+                if let (Err(error), false) = (cut, was_failing) {
                     tracing::warn!(file = %path.display(), %error, "cannot truncate the log of a task");
                 }
             }
@@ -111,8 +112,8 @@ impl Logs {
 
     /// Bounds the histories of ended tasks. It keeps the most recently launched.
     fn forget(&mut self, running: &[Running]) {
-        let most = running.len() + limits::LOGS_ENDED;
-        if self.known.len() <= most {
+        let limit = running.len() + limits::LOGS_ENDED;
+        if self.known.len() <= limit {
             return;
         }
         let run: std::collections::BTreeSet<ContainerId> =
@@ -122,7 +123,7 @@ impl Logs {
             .keys()
             .filter(|container| !run.contains(*container));
         let ended: Vec<ContainerId> = ended.copied().collect();
-        for container in ended.iter().take(self.known.len() - most) {
+        for container in ended.iter().take(self.known.len() - limit) {
             self.known.remove(container);
         }
     }
@@ -130,8 +131,8 @@ impl Logs {
     /// An offset at or before the first output written since `then`. It is 0 without an earlier sample.
     pub fn since(&self, container: ContainerId, file: &str, then: Timestamp) -> u64 {
         let at = FILES.iter().position(|(name, _)| *name == file);
-        let marks = at.and_then(|at| Some(&self.known.get(&container)?[at]));
-        marks.map_or(0, |marks| marks.before(then))
+        let history = at.and_then(|at| Some(&self.known.get(&container)?[at]));
+        history.map_or(0, |history| history.before(then))
     }
 
     /// When a log reached which size, in order of size. The last sample is the file's current size.
@@ -145,11 +146,11 @@ impl Logs {
             return Vec::new();
         };
         let known = self.known.get(&container);
-        let mut marks = known.map(|both| both[at].clone()).unwrap_or_default();
+        let mut history = known.map(|both| both[at].clone()).unwrap_or_default();
         if let Ok(found) = fs::symlink_metadata(sandbox.join(file)) {
-            marks.put(modified(&found), found.size());
+            history.put(modified(&found), found.size());
         }
-        marks.sizes
+        history.sizes
     }
 }
 
@@ -160,12 +161,12 @@ fn modified(file: &fs::Metadata) -> Timestamp {
 }
 
 /// The size limit that the task requests.
-fn asked(task: &Assignment, variable: &str) -> Option<u64> {
-    let asked = size::parse(task.spec.environment.get(variable)?).ok()?;
-    Some(asked.max(crate::limits::TASK_LOG_LEAST))
+fn requested(task: &Assignment, variable: &str) -> Option<u64> {
+    let requested = size::parse(task.spec.environment.get(variable)?).ok()?;
+    Some(requested.max(crate::limits::TASK_LOG_LEAST))
 }
 
-impl Marks {
+impl History {
     fn put(&mut self, now: Timestamp, size: u64) {
         match self.sizes.last() {
             // Keep the time at which the file first reached this size.
@@ -174,7 +175,7 @@ impl Marks {
             Some((_, last)) if *last > size => self.sizes.clear(),
             Some(_) | None => {}
         }
-        if self.sizes.len() >= limits::LOG_MARKS {
+        if self.sizes.len() >= limits::LOG_SAMPLES {
             // Drops the sample that leaves the smallest gap for its age, so that old output keeps useful times.
             let age = |at: usize| now.as_nanos().abs_diff(self.sizes[at].0.as_nanos()) as f64 + 1e9;
             let gaps = (1..self.sizes.len() - 1).map(|at| (at, age(at - 1) / age(at + 1)));
@@ -191,13 +192,13 @@ impl Marks {
 }
 
 /// Keeps the newest 7/8 of the limit, so that the file is not truncated in every round.
-fn cut_at(sandbox: &Path, path: &Path, most: u64) -> io::Result<()> {
-    keep_newest(&open(sandbox, path, OpenOptions::new().write(true))?, most)
+fn truncate_at(sandbox: &Path, path: &Path, limit: u64) -> io::Result<()> {
+    keep_newest(&open(sandbox, path, OpenOptions::new().write(true))?, limit)
 }
 
-fn keep_newest(file: &File, most: u64) -> io::Result<()> {
-    let begin = file.metadata()?.size().saturating_sub(most - most / 8);
-    cut(file, begin / BLOCK * BLOCK)
+fn keep_newest(file: &File, limit: u64) -> io::Result<()> {
+    let begin = file.metadata()?.size().saturating_sub(limit - limit / 8);
+    truncate(file, begin / BLOCK * BLOCK)
 }
 
 /// Opens a log file that belongs to the sandbox's owner.
@@ -223,7 +224,7 @@ pub fn open(sandbox: &Path, path: &Path, options: &mut OpenOptions) -> io::Resul
 /// The granularity of holes.
 const BLOCK: u64 = 4096;
 
-fn cut(file: &File, begin: u64) -> io::Result<()> {
+fn truncate(file: &File, begin: u64) -> io::Result<()> {
     if begin == 0 {
         return Ok(());
     }
@@ -244,7 +245,7 @@ fn cut(file: &File, begin: u64) -> io::Result<()> {
 }
 
 /// The first offset, from `offset` on, that is not in a hole.
-pub fn begins(file: &File, offset: u64) -> u64 {
+pub fn first_data(file: &File, offset: u64) -> u64 {
     match rustix::fs::seek(file, SeekFrom::Data(offset)) {
         Ok(begins) => begins,
         // At the end of the file, or without support for `SEEK_DATA`.
@@ -258,47 +259,50 @@ mod tests {
 
     use super::*;
 
-    fn log(folder: &Path) -> (std::path::PathBuf, File) {
-        let path = folder.join("stdout");
+    fn log(directory: &Path) -> (std::path::PathBuf, File) {
+        let path = directory.join("stdout");
         let open = OpenOptions::new().create(true).append(true).open(&path);
         (path, open.unwrap())
     }
 
     #[test]
-    fn the_newest_part_stays_where_it_was() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, mut file) = log(folder.path());
+    fn truncation_preserves_offsets() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, mut file) = log(directory.path());
         let mut written = Vec::new();
         for number in 0..50_000 {
             writeln!(written, "line {number}").unwrap();
         }
         file.write_all(&written).unwrap();
-        cut_at(folder.path(), &path, 64 * 1024).unwrap();
+        truncate_at(directory.path(), &path, 64 * 1024).unwrap();
         let found = fs::metadata(&path).unwrap();
         assert_eq!(found.size(), written.len() as u64);
         assert!(found.blocks() * 512 <= 64 * 1024, "{}", found.blocks());
         let read = File::open(&path).unwrap();
-        let begin = usize::try_from(begins(&read, 0)).unwrap();
+        let begin = usize::try_from(first_data(&read, 0)).unwrap();
         assert!(begin > written.len() - 64 * 1024 && begin < written.len() - 56 * 1024 + 4096);
         assert_eq!(fs::read(&path).unwrap()[begin..], written[begin..]);
         let end = written.len() as u64;
-        assert_eq!((begins(&read, end), begins(&read, end - 1)), (end, end - 1));
+        assert_eq!(
+            (first_data(&read, end), first_data(&read, end - 1)),
+            (end, end - 1)
+        );
         // An open writer keeps appending.
         file.write_all(b"more\n").unwrap();
         assert!(fs::read(&path).unwrap().ends_with(b"9\nmore\n"));
     }
 
     #[test]
-    fn a_file_does_not_grow_to_the_end_of_its_file_system() {
-        let folder = tempfile::tempdir().unwrap();
-        let (path, mut file) = log(folder.path());
+    fn a_large_hole_is_collapsed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, mut file) = log(directory.path());
         file.set_len(limits::LOG_OFFSET_MOST).unwrap();
         let last = vec![b'x'; 100_000];
         file.write_all(&last).unwrap();
-        cut_at(folder.path(), &path, 64 * 1024).unwrap();
+        truncate_at(directory.path(), &path, 64 * 1024).unwrap();
         let found = fs::metadata(&path).unwrap();
         assert!(found.blocks() * 512 <= 64 * 1024);
-        let collapses = rustix::fs::statfs(folder.path()).unwrap().f_type == 0xef53;
+        let collapses = rustix::fs::statfs(directory.path()).unwrap().f_type == 0xef53;
         if collapses {
             assert!(found.size() < 100_000, "{}", found.size());
             assert!(fs::read(&path).unwrap().iter().all(|byte| *byte == b'x'));
@@ -306,44 +310,44 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_the_tasks_own_is_left_alone() {
-        let folder = tempfile::tempdir().unwrap();
-        let victim = folder.path().join("victim");
+    fn files_of_other_users_are_not_truncated() {
+        let directory = tempfile::tempdir().unwrap();
+        let victim = directory.path().join("victim");
         fs::write(&victim, vec![b'x'; 100_000]).unwrap();
-        let path = folder.path().join("stdout");
+        let path = directory.path().join("stdout");
         let intact = || fs::read(&victim).unwrap() == vec![b'x'; 100_000];
         std::os::unix::fs::symlink(&victim, &path).unwrap();
-        assert!(cut_at(folder.path(), &path, 4096).is_err() && intact());
+        assert!(truncate_at(directory.path(), &path, 4096).is_err() && intact());
         fs::remove_file(&path).unwrap();
         fs::hard_link(&victim, &path).unwrap();
         if rustix::process::getuid().is_root() {
             std::os::unix::fs::chown(&victim, Some(12_345), None).unwrap();
-            assert!(cut_at(folder.path(), &path, 4096).is_err() && intact());
+            assert!(truncate_at(directory.path(), &path, 4096).is_err() && intact());
             std::os::unix::fs::chown(&victim, Some(0), None).unwrap();
         } else {
             shoal_testkit::skip("the check of another user's file needs root");
         }
         // A hard link does not exempt the task's own file.
-        assert!(cut_at(folder.path(), &path, 4096).is_ok() && !intact());
+        assert!(truncate_at(directory.path(), &path, 4096).is_ok() && !intact());
     }
 
     #[test]
-    fn the_length_at_a_time_is_told_too_early_rather_than_too_late() {
+    fn the_offset_for_a_time_is_never_too_late() {
         let at = |seconds: i64| Timestamp::from_nanos(seconds * 1_000_000_000);
-        let mut marks = Marks::default();
+        let mut history = History::default();
         for (seconds, size) in [(1, 0), (2, 10), (3, 10), (4, 30)] {
-            marks.put(at(seconds), size);
+            history.put(at(seconds), size);
         }
-        let before = [0, 1, 2, 3, 4, 9].map(|seconds| marks.before(at(seconds)));
+        let before = [0, 1, 2, 3, 4, 9].map(|seconds| history.before(at(seconds)));
         assert_eq!(before, [0, 0, 10, 10, 30, 30]);
         for seconds in 5..5000 {
-            marks.put(at(seconds), 100 * seconds as u64);
+            history.put(at(seconds), 100 * seconds as u64);
         }
-        assert!(marks.sizes.len() <= limits::LOG_MARKS);
-        let told = marks.before(at(4000));
-        assert!((300_000..=400_000).contains(&told), "{told}");
-        assert!(marks.before(at(1000)) >= 80_000, "old samples are kept");
-        marks.put(at(6000), 5);
-        assert_eq!(marks.before(at(5900)), 0);
+        assert!(history.sizes.len() <= limits::LOG_SAMPLES);
+        let offset = history.before(at(4000));
+        assert!((300_000..=400_000).contains(&offset), "{offset}");
+        assert!(history.before(at(1000)) >= 80_000, "old samples are kept");
+        history.put(at(6000), 5);
+        assert_eq!(history.before(at(5900)), 0);
     }
 }

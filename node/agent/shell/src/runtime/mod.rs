@@ -243,41 +243,43 @@ impl Executor {
         masters: watch::Receiver<Vec<HostPort>>,
         stop: Stop,
     ) -> Result<Executor, ExecutorError> {
-        let data = make_home(&config.data).map_err(|error| folder(&config.data, error))?;
+        let data = create_data_directory(&config.data)
+            .map_err(|error| directory_error(&config.data, error))?;
         let keeper_dir = make_keeper_directory(&data)?;
-        let boot = BootId::current().map_err(|error| folder(Path::new("/proc"), error))?;
-        let (store_events, store_ears) = mpsc::channel(limits::EVENTS);
+        let boot = BootId::current().map_err(|error| directory_error(Path::new("/proc"), error))?;
+        let (store_events, store_reports) = mpsc::channel(limits::EVENTS);
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));
         let (store, records) = store::Store::start(&checkpoint, io, store_events)?;
-        let mut around = prepare::Surroundings::of(&config, &data)?;
-        around.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
-        let networks = Arc::clone(&around.networks);
+        let mut context = prepare::AgentContext::of(&config, &data)?;
+        context.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
+        let networks = Arc::clone(&context.networks);
         durability::recall_addresses(&records, |task, address| networks.recall(task, address));
         tokio::spawn(network::watch_firewall(Arc::downgrade(&networks)));
-        let (show, status) = watch::channel(Status::default());
+        let (publisher, status) = watch::channel(Status::default());
         let agent = Agent::new(clock::now(), config.machine(boot), &Recovered { records });
-        let (events, event_ears) = mpsc::channel(limits::EVENTS);
-        let (orders, order_ears) = mpsc::channel(limits::ORDERS);
-        let (news, keeper_ears) = mpsc::channel(limits::EVENTS);
-        let preparer = prepare::Preparer::new(&data, orders, events.clone(), around);
+        let (events, inputs) = mpsc::channel(limits::EVENTS);
+        let (orders, order_queue) = mpsc::channel(limits::ORDERS);
+        let (update, updates) = mpsc::channel(limits::EVENTS);
+        let launches = prepare::LaunchQueue::new(&data, orders, events.clone(), context);
         let (keeper, ends) = (config.keeper, config.ends);
-        tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_ears, news));
-        let caretaker = storage::Caretaker::new(config.storage, &config.info, &preparer.workshop);
-        let (site, workshop) = (site::SiteChannels::new(), &preparer.workshop);
-        let (window, asks, visits, lanes) =
-            Window::new(config.info, workshop, status.clone(), &caretaker, &site);
+        tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_queue, update));
+        let housekeeper =
+            storage::Housekeeper::new(config.storage, &config.info, &launches.launcher);
+        let (site, launcher) = (site::SiteChannels::new(), &launches.launcher);
+        let (window, snapshots, executors, lanes) =
+            Window::new(config.info, launcher, status.clone(), &housekeeper, &site);
         let (tunnels, opened) = mpsc::channel(limits::TUNNELS);
         let driver = drive::Driver {
             agent,
-            caretaker,
+            housekeeper,
             lanes,
             site,
             tunnels,
-            wires: wire::Wires::new(config.identity, events.clone()),
+            masters: wire::Connections::new(config.identity, events.clone()),
             store,
-            preparer,
-            status: show,
-            life: None,
+            launches,
+            status: publisher,
+            epoch: None,
             unwritten: drive::Unwritten::default(),
             checks: checks::Checks::new(),
             pids: BTreeMap::new(),
@@ -286,13 +288,13 @@ impl Executor {
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),
         };
-        let ears = drive::Ears {
-            events: event_ears,
-            keeper: keeper_ears,
-            store: store_ears,
+        let inbox = drive::Receivers {
+            events: inputs,
+            keeper: updates,
+            store: store_reports,
             masters,
-            asks,
-            visits,
+            snapshots,
+            executors,
             stop,
         };
         Ok(Executor {
@@ -301,7 +303,7 @@ impl Executor {
             tunnels: Some(opened),
             networks,
             events,
-            drive: tokio::spawn(driver.run(ears)),
+            drive: tokio::spawn(driver.run(inbox)),
         })
     }
 
@@ -348,7 +350,7 @@ impl Executor {
     }
 }
 
-fn folder(path: &Path, error: io::Error) -> ExecutorError {
+fn directory_error(path: &Path, error: io::Error) -> ExecutorError {
     ExecutorError::Folder {
         path: path.to_owned(),
         error,
@@ -356,8 +358,8 @@ fn folder(path: &Path, error: io::Error) -> ExecutorError {
 }
 
 /// Creates and syncs the agent's directory.
-fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
-    let home = make_folder(path, 0o755)?;
+fn create_data_directory(path: &PathBuf) -> io::Result<PathBuf> {
+    let home = create_directory(path, 0o755)?;
     shoal_disk::sync_path(&home)?;
     match home.to_str() {
         Some(_) => Ok(home),
@@ -369,11 +371,11 @@ fn make_home(path: &PathBuf) -> io::Result<PathBuf> {
 
 fn make_keeper_directory(data: &Path) -> Result<PathBuf, ExecutorError> {
     let path = data.join("keeper");
-    make_folder(&path, 0o700).map_err(|error| folder(&path, error))
+    create_directory(&path, 0o700).map_err(|error| directory_error(&path, error))
 }
 
 /// Creates a directory if necessary, and returns its canonical path.
-fn make_folder(path: &PathBuf, mode: u32) -> io::Result<PathBuf> {
+fn create_directory(path: &PathBuf, mode: u32) -> io::Result<PathBuf> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(mode).create(path)?;
     fs::canonicalize(path)

@@ -15,7 +15,7 @@ use shoal_keeper::protocol::{Fixture, Identity, Place};
 
 use super::file_access::FileAccess;
 use super::isolation::Isolation;
-use super::isolators::has_right;
+use super::isolators::has_capability;
 use super::private::{self, View};
 use super::sandbox::Sandboxes;
 use super::volumes::inside;
@@ -78,7 +78,7 @@ impl Isolation {
         if spec.mounts().is_empty() && named.is_empty() {
             return Ok(mounts);
         }
-        if !has_right("SYS_ADMIN") {
+        if !has_capability("SYS_ADMIN") {
             return Err(
                 "the task has volumes, but the agent must run as root to mount them".to_owned(),
             );
@@ -294,7 +294,7 @@ pub(super) fn make(
                 return match FileType::from_raw_mode(found.st_mode) {
                     // A hard link may lead to any user's file, so keep its owner. The mount covers it anyway.
                     FileType::RegularFile if found.st_nlink > 1 => Ok(()),
-                    FileType::RegularFile => own(&file, owner),
+                    FileType::RegularFile => set_owner(&file, owner),
                     _ => Err(Errno::EXIST),
                 };
             }
@@ -305,7 +305,7 @@ pub(super) fn make(
             };
             let next = rustix::fs::openat(&folder, *part, flags, Mode::empty())?;
             if new {
-                own(&next, owner)?;
+                set_owner(&next, owner)?;
             }
             folder = next;
         }
@@ -314,7 +314,7 @@ pub(super) fn make(
     made().map_err(|error| format!("cannot create the mount point in the sandbox: {error}"))
 }
 
-fn own(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
+fn set_owner(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
     let Some(owner) = owner else {
         return Ok(());
     };
@@ -352,12 +352,12 @@ fn options(bytes: u64, mode: Option<u32>, owner: Option<&Identity>) -> Vec<(Stri
 
 /// The tmpfs for secret files, which is added on first use.
 fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, String> {
-    let folder = sandbox.join(private::FOLDER).join(SECRETS);
+    let folder = sandbox.join(private::DIRECTORY).join(SECRETS);
     let target = text(&folder)?;
     let is_it = |one: &Fixture| matches!(one, Fixture::Memory { target: at, .. } if *at == target);
     if !fixtures.iter().any(is_it) {
-        let made = private::folder(&sandbox.join(private::FOLDER), 0o755)
-            .and_then(|()| private::folder(&folder, 0o755));
+        let made = private::create_dir(&sandbox.join(private::DIRECTORY), 0o755)
+            .and_then(|()| private::create_dir(&folder, 0o755));
         made.map_err(|error| error.to_string())?;
         let options = options(SECRET_BYTES, None, None);
         fixtures.push(Fixture::Memory { target, options });
@@ -373,7 +373,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_in_a_sandbox_lead_nowhere() {
+    fn mount_points_follow_no_links() {
         let (sandbox, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), sandbox.path().join("link")).unwrap();
         for (path, is_folder) in [("link", false), ("link/a", true), ("link/a", false)] {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_allowed_can_be_had() {
+    fn only_allowed_host_paths_are_mounted() {
         let machine = tempfile::tempdir().unwrap();
         let path = |name: &str| machine.path().join(name).display().to_string();
         for name in ["some", "some/deep", "read", "other"] {

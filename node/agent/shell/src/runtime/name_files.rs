@@ -31,8 +31,8 @@ pub fn of_network(place: &Place, spec: &TaskSpec, sandbox: &Path) -> Result<Vec<
 /// # Errors
 /// An I/O error, or another entry is in the way.
 fn fixtures(files: &[NameFile], sandbox: &Path) -> io::Result<Vec<Fixture>> {
-    let own = sandbox.join(private::FOLDER);
-    private::folder(&own, 0o755)?;
+    let own = sandbox.join(private::DIRECTORY);
+    private::create_dir(&own, 0o755)?;
     let mut fixtures = Vec::new();
     for NameFile { path, text } in files {
         let name = Path::new(path).file_name().expect("it has a name");
@@ -73,7 +73,7 @@ mod tests {
             text: "10.0.0.2 web-1\n".to_owned(),
         }];
         let sandbox = tempfile::tempdir().unwrap();
-        let own = sandbox.path().join(private::FOLDER);
+        let own = sandbox.path().join(private::DIRECTORY);
         fs::create_dir(&own).unwrap();
         let precious = sandbox.path().join("precious");
         fs::write(&precious, "x").unwrap();

@@ -20,7 +20,7 @@ use shoal_api::ContainerId;
 use shoal_api::task::Assignment;
 use shoal_network::{Place, RESOLV_CONF, UPSTREAM_FILE, with_dns_settings};
 
-use super::prepare::{Surroundings, Workshop};
+use super::prepare::{AgentContext, Launcher};
 use super::sandbox::Sandboxes;
 use super::storage::Running;
 use super::{docker, private, resolv_conf};
@@ -29,7 +29,7 @@ use super::{docker, private, resolv_conf};
 #[derive(Debug)]
 pub struct NameWatch {
     sandboxes: Sandboxes,
-    around: Surroundings,
+    context: AgentContext,
     /// The host's `resolv.conf` and that of systemd-resolved, at the last check.
     host: [String; 2],
     /// The result of the last check of each running process, with its network if it has its own.
@@ -37,10 +37,10 @@ pub struct NameWatch {
 }
 
 impl NameWatch {
-    pub fn new(workshop: &Workshop) -> NameWatch {
+    pub fn new(launcher: &Launcher) -> NameWatch {
         NameWatch {
-            sandboxes: workshop.sandboxes.clone(),
-            around: workshop.around.clone(),
+            sandboxes: launcher.sandboxes.clone(),
+            context: launcher.context.clone(),
             host: Default::default(),
             checked: BTreeMap::new(),
         }
@@ -49,7 +49,7 @@ impl NameWatch {
     /// Whether a task has its own name resolution files.
     pub fn concerns(&self, task: &Assignment) -> bool {
         (task.spec.image().is_some() || task.needs_network_namespace())
-            && docker::of(&self.around, task).is_none()
+            && docker::of(&self.context, task).is_none()
     }
 
     /// Whether [`NameWatch::check`] has nothing to do. Tasks without an image can lose their mounts at any time. It blocks.
@@ -96,7 +96,7 @@ impl NameWatch {
     }
 
     fn update(&self, task: &Assignment, sandbox: &Path) -> io::Result<Option<Place>> {
-        let place = self.around.networks.refresh(&task.key);
+        let place = self.context.networks.refresh(&task.key);
         let place = place.map_err(io::Error::other)?;
         let mut files = place.iter().flat_map(|place| &place.files);
         let text = match files.find(|file| file.path == RESOLV_CONF) {
@@ -129,7 +129,7 @@ fn private_copy(sandbox: &Path, path: &str) -> io::Result<File> {
         OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
         Mode::empty(),
     );
-    let directory = File::from(openat(CWD, sandbox.join(private::FOLDER), flags, mode)?);
+    let directory = File::from(openat(CWD, sandbox.join(private::DIRECTORY), flags, mode)?);
     let name = Path::new(path).file_name().unwrap_or_default();
     let file = File::from(openat(&directory, name, flags, mode)?);
     let (parent, found) = (directory.metadata()?, file.metadata()?);
@@ -211,8 +211,8 @@ mod tests {
     #[test]
     fn a_link_is_not_a_private_copy() {
         let (sandbox, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let own = sandbox.path().join(private::FOLDER);
-        private::folder(&own, 0o755).unwrap();
+        let own = sandbox.path().join(private::DIRECTORY);
+        private::create_dir(&own, 0o755).unwrap();
         fs::write(own.join("plain"), "").unwrap();
         fs::write(other.path().join("file"), "").unwrap();
         fs::hard_link(other.path().join("file"), own.join("hard")).unwrap();
@@ -220,7 +220,7 @@ mod tests {
         let found =
             ["plain", "hard", "soft"].map(|name| private_copy(sandbox.path(), name).is_ok());
         assert_eq!(found, [true, false, false]);
-        symlink(&own, other.path().join(private::FOLDER)).unwrap();
+        symlink(&own, other.path().join(private::DIRECTORY)).unwrap();
         assert!(private_copy(other.path(), "plain").is_err());
     }
 }

@@ -17,8 +17,8 @@ use shoal_images::{Root, remove_tree};
 use shoal_keeper::protocol::Identity;
 
 use super::docker;
-use super::isolators::has_right;
-use super::prepare::Workshop;
+use super::isolators::has_capability;
+use super::prepare::Launcher;
 use super::sandbox::Sandboxes;
 use super::volumes::Shared;
 
@@ -30,12 +30,12 @@ pub(super) fn is_linked(spec: &TaskSpec, mount: &NamedMount) -> bool {
     spec.image().is_none()
         && !mount.read_only
         && !mount.at.starts_with('/')
-        && !has_right("SYS_ADMIN")
+        && !has_capability("SYS_ADMIN")
 }
 
 /// Whether a directory is a named volume that tasks may reach only through their mounts, which can be read-only.
 pub(super) fn is_mounted(data: &Path, directory: &Path) -> bool {
-    directory.starts_with(data.join(DIRECTORY)) && has_right("SYS_ADMIN")
+    directory.starts_with(data.join(DIRECTORY)) && has_capability("SYS_ADMIN")
 }
 
 impl Sandboxes {
@@ -55,7 +55,7 @@ impl Sandboxes {
     }
 }
 
-impl Workshop {
+impl Launcher {
     /// Creates and fills the named volumes of a task.
     pub(super) fn provide_named(
         &self,
@@ -64,7 +64,7 @@ impl Workshop {
         root: Option<&Root>,
         cancel: &Cancel,
     ) -> Result<(), String> {
-        let daemon = docker::of(&self.around, &spawn.assignment);
+        let daemon = docker::of(&self.context, &spawn.assignment);
         self.carry(spawn, cancel)?;
         let spec = &spawn.assignment.spec;
         for mount in spec.named_volumes() {
@@ -73,7 +73,7 @@ impl Workshop {
             let container_root;
             let first = match is_docker {
                 true => {
-                    container_root = self.around.isolation.means(spec)?.owner(None)?;
+                    container_root = self.context.isolation.for_task(spec)?.owner(None)?;
                     Ownership::Docker(container_root.as_ref())
                 }
                 false => Ownership::Task(owner),
@@ -81,7 +81,7 @@ impl Workshop {
             let copy = |to: &Path| match (root, daemon) {
                 _ if mount.no_copy || !mount.at.starts_with('/') => Ok(()),
                 (Some(root), _) => self
-                    .around
+                    .context
                     .images
                     .copy_directory(root, &mount.at, to, cancel),
                 (None, Some(daemon)) => {

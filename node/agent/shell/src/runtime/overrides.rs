@@ -17,7 +17,7 @@ use shoal_host::cancel::Cancel;
 use tokio::sync::broadcast;
 
 use super::drive::Driver;
-use super::prepare::Workshop;
+use super::prepare::Launcher;
 use super::window::Window;
 use super::{pull, sandbox};
 use crate::limits;
@@ -88,9 +88,9 @@ impl Driver {
             .entry(spawn.task.clone())
             .or_default()
             .clone();
-        let workshop = self.preparer.workshop.clone();
+        let launcher = self.launches.launcher.clone();
         tokio::task::spawn_blocking(move || {
-            let result = workshop.prefetch_release(&spawn, &cancel);
+            let result = launcher.prefetch_release(&spawn, &cancel);
             if spawn
                 .assignment
                 .spec
@@ -98,7 +98,7 @@ impl Driver {
                 .is_some_and(|it| it.is_active)
             {
                 let _stopped =
-                    workshop
+                    launcher
                         .events
                         .blocking_send(Input::Override(OverrideInput::Prefetched(
                             spawn.task, result,
@@ -108,23 +108,25 @@ impl Driver {
     }
 }
 
-impl Workshop {
+impl Launcher {
     /// Downloads what the agent lacks of a task's image, secrets and files. It blocks.
     fn prefetch_release(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
-        let (task, around) = (&*spawn.assignment, &self.around);
-        let means = around.isolation.means(&task.spec)?;
-        around.isolation.run_as.check(task)?;
-        around.isolation.check_host_access(&task.spec, &means)?;
-        let owner = means.owner(around.isolation.run_as.identity(task)?)?;
+        let (task, context) = (&*spawn.assignment, &self.context);
+        let isolators = context.isolation.for_task(&task.spec)?;
+        context.isolation.run_as.check(task)?;
+        context
+            .isolation
+            .check_host_access(&task.spec, &isolators)?;
+        let owner = isolators.owner(context.isolation.run_as.identity(task)?)?;
         let (logins, secrets): (Vec<&Secret>, Vec<&Secret>) =
             task.spec.secrets().partition(|it| it.is_pull_config());
-        around.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
+        context.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
         for mount in task.spec.settings().bundles {
-            (around.images).provide_bundle(mount, spawn.container, means.users(), cancel)?;
+            (context.images).provide_bundle(mount, spawn.container, isolators.users(), cancel)?;
         }
         if let Some(image) = task.spec.image() {
             pull::pull(
-                around,
+                context,
                 &[task],
                 image.for_platform(task.spec.settings().platform),
                 logins.first().map(|it| &*it.name),
@@ -152,7 +154,7 @@ impl Workshop {
             .map_err(failed)?;
         shoal_images::fetch::empty(&partial).map_err(failed)?;
         fs::create_dir_all(&partial)
-            .and_then(|()| sandbox::take_back(&partial))
+            .and_then(|()| sandbox::reclaim(&partial))
             .map_err(failed)?;
         self.fetch(spawn, &partial, owner.as_ref(), cancel)?;
         sandbox::make_output(&partial);

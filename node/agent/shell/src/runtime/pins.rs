@@ -17,43 +17,43 @@ use super::controllers;
 
 const CONTROLLER: &str = "cpuset";
 /// The kernel's list of NUMA nodes.
-const NEAR: &str = "/sys/devices/system/node";
+const NUMA_NODES: &str = "/sys/devices/system/node";
 /// One CPU, in thousandths.
-const WHOLE: u64 = 1000;
+const ONE_CPU: u64 = 1000;
 
 /// The CPU assignments of all tasks.
 #[derive(Debug)]
-pub struct Pins {
+pub struct Cpusets {
     /// The parent of all task cgroups.
     parent: PathBuf,
     unified: bool,
     /// The agent's allowed CPUs, by NUMA node.
-    near: Vec<Vec<u32>>,
+    numa: Vec<Vec<u32>>,
     /// The agent's allowed memory nodes, in the kernel's list format.
     memory: String,
-    pinned: Mutex<BTreeMap<LaunchIndex, Pin>>,
+    pinned: Mutex<BTreeMap<LaunchIndex, Cpuset>>,
 }
 
 /// The CPUs of one task.
 #[derive(Clone, Debug)]
-struct Pin {
-    processors: Vec<u32>,
+struct Cpuset {
+    cpu_ids: Vec<u32>,
     /// The task's share of each CPU, in thousandths.
     load: u64,
 }
 
-impl Pins {
-    pub fn find(mounted: &[Hierarchy]) -> Result<Pins, String> {
+impl Cpusets {
+    pub fn find(mounted: &[Hierarchy]) -> Result<Cpusets, String> {
         let (parent, unified) = controllers::parent(CONTROLLER, mounted)?;
         let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
         let allowed = |name: &str| {
             let found = status.lines().find_map(|line| line.strip_prefix(name));
             found.unwrap_or_default().trim().to_owned()
         };
-        let pins = Pins {
+        let pins = Cpusets {
             parent,
             unified,
-            near: near(&list(&allowed("Cpus_allowed_list:")), Path::new(NEAR)),
+            numa: numa(&list(&allowed("Cpus_allowed_list:")), Path::new(NUMA_NODES)),
             memory: allowed("Mems_allowed_list:"),
             pinned: Mutex::default(),
         };
@@ -63,7 +63,7 @@ impl Pins {
     }
 
     fn all(&self) -> Vec<u32> {
-        self.near.concat()
+        self.numa.concat()
     }
 
     /// Assigns CPUs to a task, and returns its cgroup. The task keeps its CPUs while their count is unchanged.
@@ -83,24 +83,24 @@ impl Pins {
         let all = self.all();
         let thousandths = |amount: i64| u64::try_from(amount).unwrap_or(0);
         let count = wanted.map_or(all.len(), |cpus| {
-            let count = thousandths(cpus.0).div_ceil(WHOLE);
+            let count = thousandths(cpus.0).div_ceil(ONE_CPU);
             usize::try_from(count).map_or(all.len(), |count| count.clamp(1, all.len().max(1)))
         });
         let mut pinned = self.pinned();
-        let known = pinned.get(&launch).map(|pin| pin.processors.clone());
-        let processors = match known.filter(|known| known.len() == count) {
+        let known = pinned.get(&launch).map(|pin| pin.cpu_ids.clone());
+        let cpu_ids = match known.filter(|known| known.len() == count) {
             Some(known) => known,
             None => {
                 pinned.remove(&launch);
                 self.choose(&pinned, count)
             }
         };
-        let pin = Pin {
-            processors: processors.clone(),
+        let pin = Cpuset {
+            cpu_ids: cpu_ids.clone(),
             load: thousandths(own.0) / (count as u64).max(1),
         };
         pinned.insert(launch, pin);
-        self.group_at(self.folder(node, launch).display().to_string(), &processors)
+        self.group_at(self.folder(node, launch).display().to_string(), &cpu_ids)
     }
 
     fn folder(&self, node: NodeId, launch: LaunchIndex) -> PathBuf {
@@ -108,34 +108,34 @@ impl Pins {
     }
 
     /// The `count` least loaded CPUs, from one NUMA node if any is large enough.
-    fn choose(&self, pinned: &BTreeMap<LaunchIndex, Pin>, count: usize) -> Vec<u32> {
+    fn choose(&self, pinned: &BTreeMap<LaunchIndex, Cpuset>, count: usize) -> Vec<u32> {
         let mut loads: BTreeMap<u32, u64> = BTreeMap::new();
         for pin in pinned.values() {
-            for processor in &pin.processors {
-                *loads.entry(*processor).or_default() += pin.load;
+            for cpu in &pin.cpu_ids {
+                *loads.entry(*cpu).or_default() += pin.load;
             }
         }
-        let load = |processor: &u32| loads.get(processor).copied().unwrap_or(0);
+        let load = |cpu: &u32| loads.get(cpu).copied().unwrap_or(0);
         let least = |from: &[u32]| {
             let mut from = from.to_vec();
-            from.sort_by_key(|processor| (load(processor), *processor));
+            from.sort_by_key(|cpu| (load(cpu), *cpu));
             from.truncate(count);
             from.sort_unstable();
             from
         };
-        let near = self.near.iter().filter(|near| near.len() >= count);
-        let near = near.map(|near| least(near));
-        near.min_by_key(|some| some.iter().map(load).sum::<u64>())
+        let numa = self.numa.iter().filter(|numa| numa.len() >= count);
+        let numa = numa.map(|numa| least(numa));
+        numa.min_by_key(|some| some.iter().map(load).sum::<u64>())
             .unwrap_or_else(|| least(&self.all()))
     }
 
-    fn group_at(&self, folder: String, processors: &[u32]) -> Group {
+    fn group_at(&self, folder: String, cpu_ids: &[u32]) -> Group {
         let text = |some: &[u32]| {
             let some: Vec<String> = some.iter().map(u32::to_string).collect();
             some.join(",")
         };
         let value = |file: &str, value: String| (file.to_owned(), value);
-        let mut values = vec![value("cpuset.cpus", text(processors))];
+        let mut values = vec![value("cpuset.cpus", text(cpu_ids))];
         let around = match self.unified {
             true => vec![value("cgroup.subtree_control", format!("+{CONTROLLER}"))],
             false => {
@@ -155,13 +155,13 @@ impl Pins {
         }
     }
 
-    pub fn leave(&self, launch: LaunchIndex) {
+    pub fn release(&self, launch: LaunchIndex) {
         self.pinned().remove(&launch);
     }
 
     /// Releases the CPUs of all tasks but `living`. Assignments from before a restart are recovered from the
     /// cgroups, and count as fully loaded.
-    pub fn keep(&self, node: NodeId, living: &BTreeSet<LaunchIndex>) {
+    pub fn retain(&self, node: NodeId, living: &BTreeSet<LaunchIndex>) {
         let mut pinned = self.pinned();
         pinned.retain(|launch, _| living.contains(launch));
         for launch in living {
@@ -170,14 +170,14 @@ impl Pins {
             }
             let file = super::scope::locate(&self.folder(node, *launch)).join("cpuset.cpus");
             if let Ok(text) = fs::read_to_string(file) {
-                let processors = list(text.trim());
-                let load = WHOLE;
-                pinned.insert(*launch, Pin { processors, load });
+                let cpu_ids = list(text.trim());
+                let load = ONE_CPU;
+                pinned.insert(*launch, Cpuset { cpu_ids, load });
             }
         }
     }
 
-    fn pinned(&self) -> MutexGuard<'_, BTreeMap<LaunchIndex, Pin>> {
+    fn pinned(&self) -> MutexGuard<'_, BTreeMap<LaunchIndex, Cpuset>> {
         self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -192,36 +192,36 @@ fn list(text: &str) -> Vec<u32> {
 }
 
 /// Groups the allowed CPUs by NUMA node.
-fn near(allowed: &[u32], nodes: &Path) -> Vec<Vec<u32>> {
+fn numa(allowed: &[u32], nodes: &Path) -> Vec<Vec<u32>> {
     let mut left: BTreeSet<u32> = allowed.iter().copied().collect();
-    let mut near: Vec<Vec<u32>> = Vec::new();
+    let mut numa: Vec<Vec<u32>> = Vec::new();
     for node in fs::read_dir(nodes).into_iter().flatten().flatten() {
         let text = fs::read_to_string(node.path().join("cpulist")).unwrap_or_default();
         let some = list(text.trim()).into_iter();
-        near.push(some.filter(|processor| left.remove(processor)).collect());
+        numa.push(some.filter(|cpu| left.remove(cpu)).collect());
     }
-    near.push(left.into_iter().collect());
-    near.retain(|some| !some.is_empty());
-    near.sort();
-    near
+    numa.push(left.into_iter().collect());
+    numa.retain(|some| !some.is_empty());
+    numa.sort();
+    numa
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn pins(near: &[&[u32]]) -> Pins {
-        Pins {
+    fn pins(numa: &[&[u32]]) -> Cpusets {
+        Cpusets {
             parent: PathBuf::from("/groups/shoal"),
             unified: false,
-            near: near.iter().map(|some| some.to_vec()).collect(),
+            numa: numa.iter().map(|some| some.to_vec()).collect(),
             memory: "0-1".to_owned(),
             pinned: Mutex::default(),
         }
     }
 
     #[test]
-    fn tasks_run_where_others_do_not_and_near_each_other() {
+    fn tasks_get_the_least_loaded_cpus_of_one_numa_node() {
         let pins = pins(&[&[0, 1, 2], &[3, 4, 5]]);
         let place = |launch, cpus: &str, limit: Option<Ceiling>| {
             let resources = Resources::parse(&format!("cpus:{cpus}")).unwrap();
@@ -238,14 +238,14 @@ mod tests {
         assert_eq!(place(4, "0.1", None), "5");
         assert_eq!(place(1, "2", None), "0,1");
         assert_eq!(place(5, "4", None).split(',').count(), 4);
-        pins.leave(LaunchIndex(5));
-        pins.keep(NodeId(1), &BTreeSet::from([LaunchIndex(2)]));
+        pins.release(LaunchIndex(5));
+        pins.retain(NodeId(1), &BTreeSet::from([LaunchIndex(2)]));
         assert_eq!(place(6, "3", None), "0,1,2");
         assert_eq!(place(7, "1", Some(Ceiling::Infinite)), "0,1,2,3,4,5");
     }
 
     #[test]
-    fn processors_are_near_that_share_memory() {
+    fn cpus_are_grouped_by_numa_node() {
         assert_eq!(list("0-2,7"), [0, 1, 2, 7]);
         assert!(list("").is_empty());
         let nodes = tempfile::tempdir().unwrap();
@@ -254,8 +254,8 @@ mod tests {
             fs::write(nodes.path().join(name).join("cpulist"), text).unwrap();
         }
         fs::write(nodes.path().join("online"), "0-1\n").unwrap();
-        let found = near(&[1, 2, 5, 9], nodes.path());
+        let found = numa(&[1, 2, 5, 9], nodes.path());
         assert_eq!(found, [vec![1, 2], vec![5], vec![9]]);
-        assert_eq!(near(&[1, 2], Path::new("/nowhere")), [vec![1, 2]]);
+        assert_eq!(numa(&[1, 2], Path::new("/nowhere")), [vec![1, 2]]);
     }
 }

@@ -14,7 +14,7 @@ use super::usage;
 /// The kernel's tables of TCP sockets; the second is missing where there is no IPv6.
 const TABLES: [&str; 2] = ["/proc/self/net/tcp", "/proc/self/net/tcp6"];
 /// `TCP_LISTEN`. Source: the kernel's table of TCP states.
-const LISTENS: &str = "0A";
+const TCP_LISTEN: &str = "0A";
 
 /// Checks that the host exposes its TCP sockets.
 ///
@@ -28,7 +28,7 @@ pub fn possible() -> Result<(), String> {
 }
 
 /// The status message for a violation.
-pub fn why(port: u16) -> String {
+pub fn message(port: u16) -> String {
     format!(
         "The task listens on port {port}, which its agent offers but did not allocate to it: add \
          the port to the task's resources (ports)"
@@ -37,7 +37,7 @@ pub fn why(port: u16) -> String {
 
 /// Scans the listening sockets of tasks.
 #[derive(Debug)]
-pub struct Watch {
+pub struct PortWatch {
     node: NodeId,
     /// The agent's port resources.
     offered: Vec<Range>,
@@ -46,9 +46,9 @@ pub struct Watch {
     suspects: BTreeSet<(TaskKey, u16)>,
 }
 
-impl Watch {
-    pub fn of(info: &AgentInfo) -> Watch {
-        Watch {
+impl PortWatch {
+    pub fn of(info: &AgentInfo) -> PortWatch {
+        PortWatch {
             node: info.node,
             offered: ports(&info.resources).copied().collect(),
             suspects: BTreeSet::new(),
@@ -56,7 +56,7 @@ impl Watch {
     }
 
     /// The violations that both this scan and the previous one have found.
-    pub fn look(&mut self, running: &[Running]) -> Vec<(TaskKey, u16)> {
+    pub fn scan(&mut self, running: &[Running]) -> Vec<(TaskKey, u16)> {
         let tables = TABLES.map(|table| fs::read_to_string(table).unwrap_or_default());
         let listening: BTreeMap<u64, u16> = (tables.iter())
             .flat_map(|table| listeners(table))
@@ -64,7 +64,7 @@ impl Watch {
             .collect();
         let found = match listening.is_empty() {
             true => BTreeSet::new(),
-            false => self.trespassers(&listening, running),
+            false => self.violations(&listening, running),
         };
         let again = found.intersection(&self.suspects).cloned().collect();
         self.suspects = found;
@@ -72,7 +72,7 @@ impl Watch {
     }
 
     /// The tasks that own one of these sockets without holding its port.
-    fn trespassers(
+    fn violations(
         &self,
         listening: &BTreeMap<u64, u16>,
         running: &[Running],
@@ -87,8 +87,8 @@ impl Watch {
             groups.insert(format!("{}.{}", self.node, task.key.launch.0), task);
             // The tasks of an executor share its network and their ports.
             let holds = one.holds.as_ref().unwrap_or(&task.spec.resources);
-            let whose = task.host().unwrap_or_else(|| task.key.clone());
-            held.entry(whose).or_default().extend(ports(holds));
+            let owner = task.host().unwrap_or_else(|| task.key.clone());
+            held.entry(owner).or_default().extend(ports(holds));
         }
         let mut found = BTreeSet::new();
         for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -104,12 +104,12 @@ impl Watch {
             let Some(task) = task else {
                 continue;
             };
-            let whose = task.host().unwrap_or_else(|| task.key.clone());
+            let owner = task.host().unwrap_or_else(|| task.key.clone());
             for port in sockets(&process)
                 .iter()
                 .filter_map(|socket| listening.get(socket))
             {
-                if !has(&held[&whose], *port) {
+                if !has(&held[&owner], *port) {
                     found.insert((task.key.clone(), *port));
                 }
             }
@@ -141,7 +141,7 @@ fn listeners(table: &str) -> impl Iterator<Item = (u64, u16)> {
         let (_, port) = fields.get(1)?.rsplit_once(':')?;
         let port = u16::from_str_radix(port, 16).ok()?;
         let socket = fields.get(9)?.parse().ok()?;
-        (fields[3] == LISTENS).then_some((socket, port))
+        (fields[3] == TCP_LISTEN).then_some((socket, port))
     })
 }
 
@@ -168,7 +168,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_those_that_listen_count() {
+    fn only_listening_sockets_count() {
         let table = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n\
                      0: 0100007F:7918 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 77 1 0\n\
                      1: 0100007F:7919 0100007F:1F90 01 00000000:00000000 00:00000000 00000000 0 0 78 1 0\n";
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_listening_where_it_may_not_is_found() {
+    fn a_violation_is_reported_at_the_second_scan() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let (own, free) = (format!("ports:[{port}-{port}]"), "cpus:1");
@@ -191,17 +191,17 @@ mod tests {
                 pid: usage::group(&stat),
             }]
         };
-        let mut watch = Watch {
+        let mut watch = PortWatch {
             node: NodeId(1),
             offered: ports(&Resources::parse(&own).unwrap()).copied().collect(),
             suspects: BTreeSet::new(),
         };
-        let mut look = |holds: &str| watch.look(&running(holds));
-        assert!(look(free).is_empty());
+        let mut scan = |holds: &str| watch.scan(&running(holds));
+        assert!(scan(free).is_empty());
         let key = sample::assignment(None, &[]).key;
-        assert_eq!(look(free), [(key, port)]);
-        assert!(look(&own).is_empty() && look(free).is_empty());
+        assert_eq!(scan(free), [(key, port)]);
+        assert!(scan(&own).is_empty() && scan(free).is_empty());
         drop(listener);
-        assert!(look(free).is_empty());
+        assert!(scan(free).is_empty());
     }
 }

@@ -28,17 +28,17 @@ use super::file_access::FileAccess;
 use super::gpus::Gpus;
 use super::ipc::IpcSpaces;
 use super::isolation::Isolation;
-use super::isolators::Means;
-use super::keeper::{self, Life, Order};
+use super::isolators::IsolatorSet;
+use super::keeper::{self, KeeperEpoch, Order};
 use super::log_handles::LogHandles;
 use super::network::{Networks, Place};
 use super::private::View;
 use super::sandbox::{self, Sandboxes};
 use super::tokens::Tokens;
-use super::turns::Turns;
+use super::turns::FetchSlots;
 use super::{
-    ExecutorConfig, ExecutorError, command, controllers, durability, entry, folder, host_access,
-    image, image_user, init, name_files, weigh,
+    ExecutorConfig, ExecutorError, command, controllers, directory_error, durability, entry,
+    host_access, image, image_user, init, name_files, weigh,
 };
 use crate::exec::enter::Entry;
 use crate::exec::fork_server::ForkServer;
@@ -46,21 +46,21 @@ use crate::limits;
 
 /// Runs the preparation of tasks outside the event loop, at most one at a time for each task.
 #[derive(Debug)]
-pub struct Preparer {
-    pub workshop: Workshop,
+pub struct LaunchQueue {
+    pub launcher: Launcher,
     /// Preparations in progress. Finished ones are removed at the next start.
-    fetches: BTreeMap<TaskKey, Fetch>,
-    turns: Arc<Turns>,
+    fetches: BTreeMap<TaskKey, Preparation>,
+    slots: Arc<FetchSlots>,
 }
 
 /// Prepares tasks. Cheap to clone, for use on blocking threads.
 #[derive(Clone, Debug)]
-pub struct Workshop {
+pub struct Launcher {
     pub sandboxes: Sandboxes,
     pub orders: mpsc::Sender<Order>,
     pub events: mpsc::Sender<Input>,
-    pub around: Surroundings,
-    limits: Arc<Limits>,
+    pub context: AgentContext,
+    limits: Arc<CgroupUpdates>,
     /// The housekeeper sets it.
     pub(super) trash: Arc<OnceLock<super::trash::VolumeTrash>>,
 }
@@ -68,20 +68,20 @@ pub struct Workshop {
 /// The pending cgroup updates of executors. Only the newest is written: a delayed older one would limit an executor
 /// to less than its tasks were allocated.
 #[derive(Debug, Default)]
-struct Limits {
+struct CgroupUpdates {
     wanted: Mutex<BTreeMap<LaunchIndex, Vec<Group>>>,
     /// Serializes the writes.
-    turn: Mutex<()>,
+    writing: Mutex<()>,
 }
 
-impl Limits {
+impl CgroupUpdates {
     fn want(&self, executor: LaunchIndex, groups: Vec<Group>) {
         let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
         wanted.insert(executor, groups);
     }
 
     fn write(&self, executor: LaunchIndex) {
-        let _turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
         let newest = wanted.remove(&executor);
         drop(wanted);
@@ -93,7 +93,7 @@ impl Limits {
 
 /// The configuration and the host resources that all tasks of an agent share. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Surroundings {
+pub struct AgentContext {
     /// The agent's HTTP address, as its tasks see it.
     pub http: HostPort,
     pub node: NodeId,
@@ -124,31 +124,33 @@ pub struct Surroundings {
     pub(super) launch_secrets: Arc<super::launch_secrets::LaunchSecrets>,
 }
 
-impl Surroundings {
+impl AgentContext {
     /// Recovers the state that is stored in `data`.
     ///
     /// # Errors
     /// The directory cannot be used.
-    pub fn of(config: &ExecutorConfig, data: &Path) -> Result<Surroundings, ExecutorError> {
+    pub fn of(config: &ExecutorConfig, data: &Path) -> Result<AgentContext, ExecutorError> {
         let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
         let tokens = Tokens::of(data, config.asks_executors);
         let images = Images::new(data, config.isolation.images.clone().unwrap_or_default());
-        let told = config.isolation.networks.clone();
-        let networks = Networks::of(data, config.info.node, told);
+        let settings = config.isolation.networks.clone();
+        let networks = Networks::of(data, config.info.node, settings);
         let docker = Docker::of(data, config.info.node, config.isolation.daemon.as_ref());
-        Ok(Surroundings {
+        Ok(AgentContext {
             http: config.info.http.clone(),
             node: config.info.node,
             isolation: Arc::clone(&config.isolation),
-            tokens: Arc::new(tokens.map_err(|error| folder(data, error))?),
+            tokens: Arc::new(tokens.map_err(|error| directory_error(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
             fork_server: Arc::new(ForkServer::new(config.keeper.program.clone())),
             enforces_quota: config.storage.enforces_quota,
             cache: Arc::new(kept.with_downloads(images.downloads())),
             images: Arc::new(images),
-            networks: Arc::new(networks.map_err(|error| folder(data, error))?),
+            networks: Arc::new(networks.map_err(|error| directory_error(data, error))?),
             gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
-            docker: docker.map_err(|error| folder(data, error))?.map(Arc::new),
+            docker: docker
+                .map_err(|error| directory_error(data, error))?
+                .map(Arc::new),
             ipc: Arc::new(IpcSpaces::of(config.info.node)),
             nfs: super::nfs::NfsMounts::of(config.info.node),
             output_observer: config.output_observer.clone(),
@@ -160,76 +162,76 @@ impl Surroundings {
     }
 }
 
-impl Surroundings {
+impl AgentContext {
     /// Releases the GPUs, CPUs, mounts and secrets of a terminated task.
     pub fn free(&self, task: &TaskKey) {
-        self.gpus.leave(task);
+        self.gpus.release(task);
         self.launch_secrets.lock().remove(task);
-        self.ipc.leave(task.launch);
+        self.ipc.release(task.launch);
         self.nfs.retain(|launch| launch != task.launch);
         if let Some(pins) = &self.isolation.pins {
-            pins.leave(task.launch);
+            pins.release(task.launch);
         }
         if let Some(docker) = &self.docker {
-            docker.leave(task);
+            docker.release(task);
         }
     }
 
     /// Releases those of all tasks but `living`.
-    pub fn free_others(&self, living: &BTreeSet<&TaskKey>) {
-        self.gpus.keep(living);
+    pub fn retain_tasks(&self, living: &BTreeSet<&TaskKey>) {
+        self.gpus.retain(living);
         (self.launch_secrets.lock()).retain(|task, _| living.contains(task));
         self.ipc
             .retain(|launch| living.iter().any(|task| task.launch == launch));
         self.nfs
             .retain(|launch| living.iter().any(|task| task.launch == launch));
         if let Some(pins) = &self.isolation.pins {
-            pins.keep(self.node, &living.iter().map(|task| task.launch).collect());
+            pins.retain(self.node, &living.iter().map(|task| task.launch).collect());
         }
         if let Some(docker) = &self.docker {
-            docker.keep(living);
+            docker.retain(living);
         }
     }
 }
 
 #[derive(Debug)]
-struct Fetch {
+struct Preparation {
     cancel: Cancel,
     work: JoinHandle<()>,
     /// Set while the preparation waits for permission to start the process.
-    go: Option<oneshot::Sender<(Spawn, Life)>>,
+    go: Option<oneshot::Sender<(Spawn, KeeperEpoch)>>,
 }
 
 /// The keeper request, or the reason why the task cannot start.
 type Prepared = Result<Request, String>;
 
-impl Preparer {
+impl LaunchQueue {
     pub fn new(
         data: &Path,
         orders: mpsc::Sender<Order>,
         events: mpsc::Sender<Input>,
-        around: Surroundings,
-    ) -> Preparer {
-        let workshop = Workshop {
-            sandboxes: Sandboxes::new(data).with_access(around.isolation.sandbox_access),
+        context: AgentContext,
+    ) -> LaunchQueue {
+        let launcher = Launcher {
+            sandboxes: Sandboxes::new(data).with_access(context.isolation.sandbox_access),
             orders,
             events,
-            around,
+            context,
             limits: Arc::default(),
             trash: Arc::default(),
         };
-        Preparer {
-            workshop,
+        LaunchQueue {
+            launcher,
             fetches: BTreeMap::new(),
-            turns: Arc::new(Turns::new(limits::FETCHES, limits::SLOW_FETCHES)),
+            slots: Arc::new(FetchSlots::new(limits::FETCHES, limits::SLOW_FETCHES)),
         }
     }
 
     /// Prepares tasks, and orders each process as soon as its sandbox is ready. The tasks of one user share a
     /// thread: they would only wait for each other's directories, and a slow lookup of that user delays no other
     /// task. Tasks that fetch files have threads of their own.
-    pub fn start(&mut self, spawns: Vec<Spawn>, life: Life) {
-        let has_cluster_secrets = self.workshop.around.secrets.is_some();
+    pub fn start(&mut self, spawns: Vec<Spawn>, epoch: KeeperEpoch) {
+        let has_cluster_secrets = self.launcher.context.secrets.is_some();
         let fetches = |spawn: &Spawn| {
             let spec = &spawn.assignment.spec;
             !spec.uris().is_empty()
@@ -246,29 +248,29 @@ impl Preparer {
             by_user.entry(user).or_default().push(spawn);
         }
         for quick in by_user.into_values() {
-            let workshop = self.workshop.clone();
+            let launcher = self.launcher.clone();
             spawn_blocking(move || {
                 let (runtime, cancel) = (Handle::current(), Cancel::default());
                 for spawn in quick {
-                    let prepared = workshop.prepare(&spawn, &cancel);
-                    runtime.block_on(workshop.start(spawn.task, prepared, life, &cancel));
+                    let prepared = launcher.prepare(&spawn, &cancel);
+                    runtime.block_on(launcher.start(spawn.task, prepared, epoch, &cancel));
                 }
             });
         }
         self.fetches.retain(|_, fetch| !fetch.work.is_finished());
         for spawn in slow {
-            self.fetch(spawn, life);
+            self.fetch(spawn, epoch);
         }
     }
 
     /// Prepares a task while its launch is being checkpointed, unless it needs shared resources. If the launch is
     /// lost, its files are garbage-collected like those of a terminated task.
     pub fn expect(&mut self, spawn: Spawn) {
-        let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
+        let (launcher, slots) = (self.launcher.clone(), Arc::clone(&self.slots));
         let (task, cancel) = (spawn.task.clone(), Cancel::default());
         let earlier = self.fetches.remove(&task);
         let earlier = earlier.map(|earlier| (earlier.cancel, earlier.work));
-        let (go, word) = oneshot::channel();
+        let (go, permission) = oneshot::channel();
         let wanted = cancel.clone();
         let work = tokio::spawn(async move {
             // A preparation from an earlier keeper epoch would write to the same sandbox.
@@ -276,32 +278,34 @@ impl Preparer {
                 cancel.supersede();
                 let _ended = work.await;
             }
-            workshop.await_start(spawn, word, &turns, &wanted).await;
+            launcher
+                .await_start(spawn, permission, &slots, &wanted)
+                .await;
         });
         let go = Some(go);
-        self.fetches.insert(task, Fetch { cancel, work, go });
+        self.fetches.insert(task, Preparation { cancel, work, go });
     }
 
     /// Prepares a standby on a thread of its own, and reports the result to the agent.
     pub fn prepare_standby(&mut self, spawn: Spawn) {
-        let (workshop, turns) = (self.workshop.clone(), Arc::clone(&self.turns));
+        let (launcher, slots) = (self.launcher.clone(), Arc::clone(&self.slots));
         let (task, cancel) = (spawn.task.clone(), Cancel::default());
-        let (wanted, events) = (cancel.clone(), workshop.events.clone());
+        let (wanted, events) = (cancel.clone(), launcher.events.clone());
         let work = tokio::spawn(async move {
             let (task, own) = (spawn.task.clone(), wanted.clone());
             let work =
-                async { spawn_blocking(move || workshop.prepare_standby(&spawn, &own)).await };
+                async { spawn_blocking(move || launcher.prepare_standby(&spawn, &own)).await };
             // An error means that the agent stops.
-            if let Ok(result) = turns.take(&wanted, work).await {
+            if let Ok(result) = slots.take(&wanted, work).await {
                 let result = result.map_err(Arc::from);
                 let _stopped = events.send(Input::Prepared { task, result }).await;
             }
         });
         let go = None;
-        self.fetches.insert(task, Fetch { cancel, work, go });
+        self.fetches.insert(task, Preparation { cancel, work, go });
     }
 
-    fn fetch(&mut self, spawn: Spawn, life: Life) {
+    fn fetch(&mut self, spawn: Spawn, epoch: KeeperEpoch) {
         let waiting = self.fetches.get(&spawn.task);
         let go = waiting.and_then(|fetch| fetch.go.as_ref());
         if go.is_none_or(oneshot::Sender::is_closed) {
@@ -310,7 +314,7 @@ impl Preparer {
         let waiting = self.fetches.get_mut(&spawn.task);
         if let Some(go) = waiting.and_then(|fetch| fetch.go.take()) {
             // An error means that the agent stops.
-            let _stops = go.send((spawn, life));
+            let _stops = go.send((spawn, epoch));
         }
     }
 
@@ -323,11 +327,11 @@ impl Preparer {
     }
 }
 
-impl Workshop {
+impl Launcher {
     /// Updates an executor's cgroups after a change of its resources. One that runs without cgroups stays unlimited.
-    pub fn hold(&self, executor: &TaskKey, resources: &Resources, limits: ResourceLimits) {
-        let around = &self.around;
-        let groups = (around.isolation).groups(around.node, executor.launch, resources, limits);
+    pub fn update_limits(&self, executor: &TaskKey, resources: &Resources, limits: ResourceLimits) {
+        let context = &self.context;
+        let groups = (context.isolation).groups(context.node, executor.launch, resources, limits);
         if !groups.is_empty() {
             let (limits, launch) = (Arc::clone(&self.limits), executor.launch);
             limits.want(launch, groups);
@@ -336,7 +340,7 @@ impl Workshop {
     }
 
     /// The exec request for a check or a hook. `None` if the agent can spawn the command directly.
-    pub fn way(
+    pub fn check_entry(
         &self,
         task: &Assignment,
         pid: u32,
@@ -346,21 +350,21 @@ impl Workshop {
             command: Vec::new(),
             terminal: None,
         };
-        let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.around, wanted)?;
-        let goes = entry.seclusion != Seclusion::default() || entry::is_apart(pid);
-        Ok(goes.then_some(entry))
+        let entry = entry::entry(task, pid, sandbox, &self.sandboxes, &self.context, wanted)?;
+        let must_enter = entry.seclusion != Seclusion::default() || entry::has_namespaces(pid);
+        Ok(must_enter.then_some(entry))
     }
 
     /// Removes a task's root file system, and prepares a spare sandbox and overlay for the next launch.
-    pub fn leave_image(&self, task: TaskKey, container: ContainerId, life: Option<Life>) {
-        let Some((folder, layers)) = self.around.images.leave(container) else {
+    pub fn remove_rootfs(&self, task: TaskKey, container: ContainerId, epoch: Option<KeeperEpoch>) {
+        let Some((folder, layers)) = self.context.images.leave(container) else {
             return;
         };
         self.sandboxes.make_spare();
-        if let (Some(life), Some(folder)) = (life, folder.to_str()) {
+        if let (Some(epoch), Some(folder)) = (epoch, folder.to_str()) {
             let folder = folder.to_owned();
             let order = Order {
-                life,
+                epoch,
                 task,
                 request: Request::Stack { folder, layers },
             };
@@ -373,23 +377,23 @@ impl Workshop {
     async fn await_start(
         &self,
         expected: Spawn,
-        word: oneshot::Receiver<(Spawn, Life)>,
-        turns: &Turns,
+        permission: oneshot::Receiver<(Spawn, KeeperEpoch)>,
+        slots: &FetchSlots,
         cancel: &Cancel,
     ) {
         let prepare = |spawn: &Spawn| {
-            let (workshop, spawn, own) = (self.clone(), spawn.clone(), cancel.clone());
-            let work = async { spawn_blocking(move || workshop.prepare(&spawn, &own)).await };
-            turns.take(cancel, work)
+            let (launcher, spawn, own) = (self.clone(), spawn.clone(), cancel.clone());
+            let work = async { spawn_blocking(move || launcher.prepare(&spawn, &own)).await };
+            slots.take(cancel, work)
         };
-        let early = match self.takes_nothing(&expected) {
+        let early = match self.is_self_contained(&expected) {
             true => Some(prepare(&expected).await),
             false => None,
         };
-        let Ok((spawn, life)) = word.await else {
+        let Ok((spawn, epoch)) = permission.await else {
             if early.is_some() {
-                let workshop = self.clone();
-                let _ended = spawn_blocking(move || workshop.release(&expected)).await;
+                let launcher = self.clone();
+                let _ended = spawn_blocking(move || launcher.release(&expected)).await;
             }
             return;
         };
@@ -399,14 +403,14 @@ impl Workshop {
         };
         // An error means that the agent stops.
         if let Ok(prepared) = prepared {
-            self.start(spawn.task, prepared, life, cancel).await;
+            self.start(spawn.task, prepared, epoch, cancel).await;
         }
     }
 
     /// Whether preparing a task touches no shared resource. A task that is killed before its launch is durable
     /// terminates at once, so its ports, devices and volumes can be reassigned during the preparation.
-    fn takes_nothing(&self, spawn: &Spawn) -> bool {
-        let (spec, isolation) = (&spawn.assignment.spec, &self.around.isolation);
+    fn is_self_contained(&self, spawn: &Spawn) -> bool {
+        let (spec, isolation) = (&spawn.assignment.spec, &self.context.isolation);
         let has_devices = !isolation.gpus.is_empty() || isolation.pins.is_some();
         let volumes = [&spec.resources, &spawn.host_volumes].map(|all| self.sandboxes.volumes(all));
         !has_devices
@@ -416,16 +420,16 @@ impl Workshop {
             && spec.settings().kept_layer.is_none()
             && !spawn.assignment.needs_network_namespace()
             && spec.uris().is_empty()
-            && docker::of(&self.around, &spawn.assignment).is_none()
+            && docker::of(&self.context, &spawn.assignment).is_none()
     }
 
     /// Sends the request to the keeper, or reports the failure to the state machine.
-    async fn start(&self, task: TaskKey, prepared: Prepared, life: Life, cancel: &Cancel) {
+    async fn start(&self, task: TaskKey, prepared: Prepared, epoch: KeeperEpoch, cancel: &Cancel) {
         match prepared {
             Ok(request) => {
                 pass(Point::AgentOrder);
                 let order = Order {
-                    life,
+                    epoch,
                     task,
                     request,
                 };
@@ -449,43 +453,43 @@ impl Workshop {
 
     /// Undoes a preparation, except for the sandbox.
     fn release(&self, spawn: &Spawn) {
-        self.around.networks.leave(&spawn.task);
-        self.around.free(&spawn.task);
+        self.context.networks.leave(&spawn.task);
+        self.context.free(&spawn.task);
         if spawn.assignment.spec.image().is_some() {
-            self.around.images.leave(spawn.container);
+            self.context.images.leave(spawn.container);
         }
     }
 
     fn make(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
         let assignment = &spawn.assignment;
-        let means = self.around.isolation.means(&assignment.spec)?;
-        self.around.isolation.run_as.check(assignment)?;
-        (self.around.isolation).check_host_access(&assignment.spec, &means)?;
-        let root = image::provide(self, spawn, &means, cancel)?;
+        let isolators = self.context.isolation.for_task(&assignment.spec)?;
+        self.context.isolation.run_as.check(assignment)?;
+        (self.context.isolation).check_host_access(&assignment.spec, &isolators)?;
+        let root = image::provide(self, spawn, &isolators, cancel)?;
         if cancel.is_cancelled() {
             return Err("cancelled because the task was killed".to_owned());
         }
-        let own = self.around.isolation.run_as.identity(assignment)?;
-        let own = image::identity(own, assignment, &self.around, root.as_ref())?;
+        let own = self.context.isolation.run_as.identity(assignment)?;
+        let own = image::identity(own, assignment, &self.context, root.as_ref())?;
         image_user::advise(self, assignment, root.as_ref(), own.as_ref());
-        let identity = means.owner(own)?;
+        let identity = isolators.owner(own)?;
         self.provide_named(spawn, identity.as_ref(), root.as_ref(), cancel)?;
-        let with = (&means, root.as_ref(), cancel);
+        let with = (&isolators, root.as_ref(), cancel);
         // Other processes of the task's user may be running, so the agent owns the sandbox until it is complete.
         let failed = |error| format!("cannot create the sandbox: {error}");
         let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
         let lacks_files = super::overrides::select_sandbox(spawn, &sandbox).map_err(failed)?;
         // Even a first start may have been prepared before, for a keeper that never got the request.
-        sandbox::take_back(&sandbox).map_err(failed)?;
+        sandbox::reclaim(&sandbox).map_err(failed)?;
         let is_first = durability::recover(spawn, &sandbox).map_err(failed)? == Start::First;
         let is_first = lacks_files.unwrap_or(is_first);
-        let request = self.furnish(spawn, is_first, identity.clone(), with)?;
+        let request = self.populate(spawn, is_first, identity.clone(), with)?;
         sandbox::make_output(&sandbox);
         if is_first && durability::restarts_at_boot(&assignment.spec) {
             durability::sync_first(&assignment.spec, &sandbox)?;
         }
-        self.around.log_handles.open(spawn.container, &sandbox);
-        if let Some(observer) = &self.around.output_observer {
+        self.context.log_handles.open(spawn.container, &sandbox);
+        if let Some(observer) = &self.context.output_observer {
             observer.starting(assignment, sandbox.clone());
         }
         if let Some(owner) = &identity {
@@ -497,12 +501,12 @@ impl Workshop {
     }
 
     /// Populates the sandbox, sets up volumes and networks, and builds the keeper request.
-    fn furnish(
+    fn populate(
         &self,
         spawn: &Spawn,
         is_first: bool,
         identity: Option<Identity>,
-        (means, root, cancel): (&Means, Option<&Root>, &Cancel),
+        (isolators, root, cancel): (&IsolatorSet, Option<&Root>, &Cancel),
     ) -> Result<Request, String> {
         let assignment = &spawn.assignment;
         let (agent, task, container) = (assignment.agent, &spawn.task, spawn.container);
@@ -548,13 +552,13 @@ impl Workshop {
             sandbox: &sandbox,
             volumes,
         };
-        if let Some(daemon) = docker::of(&self.around, assignment) {
+        if let Some(daemon) = docker::of(&self.context, assignment) {
             let owner = identity.as_ref();
-            return docker::request(daemon, self, spawn, owner, &view, means, cancel);
+            return docker::request(daemon, self, spawn, owner, &view, isolators, cancel);
         }
         let place = self.network(assignment)?;
         let places = (place.as_ref(), root);
-        self.request(spawn, identity, &view, means, places, cancel)
+        self.request(spawn, identity, &view, isolators, places, cancel)
     }
 
     /// Creates the task's volumes, and returns them followed by `shared` and its named volumes.
@@ -587,7 +591,7 @@ impl Workshop {
         let resources = spawn.holds.as_ref().unwrap_or(&spec.resources);
         let (quota, _) = weigh::quotas(&self.sandboxes, resources);
         // An image chooses its user freely, so that user must not decide which files of the host can be read.
-        let run_as = &self.around.isolation.run_as;
+        let run_as = &self.context.isolation.run_as;
         let default = run_as.default_for(&spawn.assignment);
         let reader = match default
             .or(run_as.image_user(&spawn.assignment))
@@ -601,11 +605,11 @@ impl Workshop {
             fallback: fallback.as_deref(),
             owner,
             reader: reader.as_ref(),
-            cache: Some(&self.around.cache),
+            cache: Some(&self.context.cache),
             kept: spec.kept_uris(),
             version: spec.environment.first("MARATHON_APP_VERSION"),
             quota: quota
-                .filter(|_| self.around.enforces_quota)
+                .filter(|_| self.context.enforces_quota)
                 .map(weigh::bytes_of),
         };
         fetch::fetch(spec.uris(), sandbox, order, cancel.clone())
@@ -614,7 +618,7 @@ impl Workshop {
     /// Attaches a task to its container networks.
     fn network(&self, assignment: &Assignment) -> Result<Option<Place>, String> {
         let is_executor = assignment.key.task.is_executor();
-        let agent = self.around.http.ip();
+        let agent = self.context.http.ip();
         if is_executor
             && !assignment.spec.networks().is_empty()
             && agent.is_some_and(|ip| ip.is_loopback())
@@ -625,7 +629,7 @@ impl Workshop {
                     .to_owned(),
             );
         }
-        self.around.networks.attach(assignment)
+        self.context.networks.attach(assignment)
     }
 
     /// Builds the keeper request for a task that the Docker daemon does not run.
@@ -634,43 +638,44 @@ impl Workshop {
         spawn: &Spawn,
         identity: Option<Identity>,
         view: &View<'_>,
-        means: &Means,
+        isolators: &IsolatorSet,
         (place, root): (Option<&Place>, Option<&Root>),
         cancel: &Cancel,
     ) -> Result<Request, String> {
-        let (assignment, around) = (&spawn.assignment, &self.around);
-        let (key, isolation) = (keeper::key_text(&spawn.task), &around.isolation);
-        let mut confinement = isolation.confinement(around.node, spawn, view, means)?;
-        let (task, secrets) = around.reveal(assignment, view.sandbox, identity.as_ref(), cancel)?;
-        let access = FileAccess::of(assignment, around)?;
+        let (assignment, context) = (&spawn.assignment, &self.context);
+        let (key, isolation) = (keeper::key_text(&spawn.task), &context.isolation);
+        let mut confinement = isolation.confinement(context.node, spawn, view, isolators)?;
+        let (task, secrets) =
+            context.resolve_secrets(assignment, view.sandbox, identity.as_ref(), cancel)?;
+        let access = FileAccess::of(assignment, context)?;
         let mut mounts = isolation.mounts(&task, view, identity.as_ref(), &access)?;
         mounts.fixtures.splice(..0, host_access::sysctls(&task));
-        (mounts.fixtures).extend(around.nfs.provide(assignment, cancel)?);
+        (mounts.fixtures).extend(context.nfs.provide(assignment, cancel)?);
         if confinement.private.is_some() {
             view.check(&mounts.fixtures)?;
         }
-        let ipc = around
+        let ipc = context
             .ipc
-            .provide(assignment, means, &mut mounts.fixtures)?;
+            .provide(assignment, isolators, &mut mounts.fixtures)?;
         let resources = spawn.holds.as_ref().unwrap_or(&assignment.spec.resources);
-        let gpus = (around.gpus).give(&spawn.task, resources, root.is_some())?;
+        let gpus = (context.gpus).assign(&spawn.task, resources, root.is_some())?;
         mounts.fixtures.extend(gpus.fixtures);
         mounts.writes.extend(gpus.writes);
         if let Some(place) = place {
             (mounts.fixtures).extend(name_files::of_network(place, &task, view.sandbox)?);
         }
-        let mut seclusion = isolation.seclusion(&task, view, mounts, means)?;
+        let mut seclusion = isolation.seclusion(&task, view, mounts, isolators)?;
         isolation.grant(&task, identity.as_ref(), &mut seclusion)?;
         seclusion.network = place.map(|place| place.network.clone());
         seclusion.no_network &= place.is_none();
-        let mut spec = command::spec(assignment, view.sandbox, &around.http, identity);
+        let mut spec = command::spec(assignment, view.sandbox, &context.http, identity);
         if let Some(root) = root {
             let all = (&mut spec, &mut confinement, &mut seclusion);
-            image::enter(self, spawn, root, view, all)?;
+            image::configure(self, spawn, root, view, all)?;
             let container = Container {
-                around,
+                context,
                 task: assignment,
-                means,
+                isolators,
                 root,
             };
             container.protect(view.sandbox, &spec, &mut confinement, &mut seclusion)?;
@@ -682,7 +687,7 @@ impl Workshop {
         }
         if spawn.task.task.is_executor() {
             let environment = &mut spec.environment;
-            (around.tokens).give(&spawn.task, spawn.container, environment);
+            (context.tokens).issue(&spawn.task, spawn.container, environment);
         }
         let mut runtime = Runtime {
             output: output(assignment, &mut spec),
@@ -690,7 +695,7 @@ impl Workshop {
             ipc,
         };
         let all = (&mut spec, &mut confinement, &mut seclusion, &mut runtime);
-        super::processes::configure(around, assignment, all, cancel)?;
+        super::processes::configure(context, assignment, all, cancel)?;
         Ok(oldest_request(key, spec, confinement, seclusion, runtime))
     }
 }
@@ -754,9 +759,9 @@ mod tests {
     use super::super::{sample, volumes};
     use super::*;
 
-    fn workshop(data: &Path) -> Workshop {
+    fn launcher(data: &Path) -> Launcher {
         let (isolation, node) = (Arc::<Isolation>::default(), NodeId(1));
-        let around = Surroundings {
+        let context = AgentContext {
             http: HostPort::new("127.0.0.1", 5051),
             node,
             tokens: Arc::new(Tokens::of(data, false).unwrap()),
@@ -777,7 +782,7 @@ mod tests {
             launch_secrets: Arc::default(),
             isolation,
         };
-        Preparer::new(data, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop
+        LaunchQueue::new(data, mpsc::channel(1).0, mpsc::channel(1).0, context).launcher
     }
 
     fn spawn(change: impl FnOnce(&mut TaskSpec)) -> Spawn {
@@ -796,7 +801,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_is_made_ahead_for_a_task_that_takes_what_others_may_have() {
+    async fn a_task_with_shared_resources_is_not_prepared_early() {
         let uri = Uri {
             value: Arc::from("/dev/null"),
             file: Arc::from("null"),
@@ -815,12 +820,14 @@ mod tests {
             (hosted, false),
         ] {
             let data = tempfile::tempdir().unwrap();
-            let workshop = workshop(data.path());
-            assert_eq!(workshop.takes_nothing(&spawn), is_early, "{spawn:?}");
+            let launcher = launcher(data.path());
+            assert_eq!(launcher.is_self_contained(&spawn), is_early, "{spawn:?}");
             // The task is killed before its launch is durable.
-            let (_, word) = oneshot::channel();
-            let (turns, cancel) = (Turns::new(1, 1), Cancel::default());
-            workshop.await_start(spawn, word, &turns, &cancel).await;
+            let (_, permission) = oneshot::channel();
+            let (slots, cancel) = (FetchSlots::new(1, 1), Cancel::default());
+            launcher
+                .await_start(spawn, permission, &slots, &cancel)
+                .await;
             assert_eq!(data.path().join("slaves").exists(), is_early);
         }
     }

@@ -52,7 +52,7 @@ impl Pressures {
     }
 
     /// Registers listeners for these tasks, and drops all others.
-    pub fn look(&mut self, running: &[Running]) {
+    pub fn poll(&mut self, running: &[Running]) {
         let Some(memory) = &self.memory else {
             return;
         };
@@ -68,9 +68,9 @@ impl Pressures {
             };
             if !self.tasks.contains_key(&task.key) {
                 let groups = fs::read_to_string(format!("/proc/{pid}/cgroup"));
-                let folder = memory.folder_of(&groups.unwrap_or_default());
-                let levels = match cgroups::is_in(CGROUP_PARENT, &folder) {
-                    true => listen(&folder).unwrap_or_default(),
+                let cgroup = memory.folder_of(&groups.unwrap_or_default());
+                let levels = match cgroups::is_in(CGROUP_PARENT, &cgroup) {
+                    true => listen(&cgroup).unwrap_or_default(),
                     false => Vec::new(),
                 };
                 self.tasks.insert(task.key.clone(), levels);
@@ -102,8 +102,8 @@ fn listen(group: &Path) -> io::Result<Vec<Level>> {
     let pressure = File::open(group.join("memory.pressure_level"))?;
     let levels = LEVELS.iter().map(|level| {
         let counter = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        let wish = format!("{} {} {level}", counter.as_raw_fd(), pressure.as_raw_fd());
-        fs::write(group.join("cgroup.event_control"), wish)?;
+        let request = format!("{} {} {level}", counter.as_raw_fd(), pressure.as_raw_fd());
+        fs::write(group.join("cgroup.event_control"), request)?;
         Ok(Level { counter, count: 0 })
     });
     levels.collect()
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_kernel_counts_is_added_up() {
+    fn pressure_events_accumulate() {
         let flags = EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK;
         let level = || Level {
             counter: eventfd(0, flags).unwrap(),
@@ -137,7 +137,7 @@ mod tests {
             pressures.of(&key);
         }
         assert_eq!(pressures.of(&key), Some([0, 6, 0]));
-        pressures.look(&[]);
+        pressures.poll(&[]);
         assert!(!pressures.is_listening() && pressures.of(&key).is_none());
         // A task without its own cgroup is examined once, and has no counters.
         let own = Running {
@@ -146,7 +146,7 @@ mod tests {
             holds: None,
             pid: Some(std::process::id()),
         };
-        pressures.look(&[own]);
+        pressures.poll(&[own]);
         assert!(pressures.is_listening() && pressures.of(&key).is_none());
     }
 }

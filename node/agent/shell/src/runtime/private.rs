@@ -15,7 +15,7 @@ use super::mounts;
 
 /// The sandbox directory that backs these mounts, so that they count against the task's quota and are removed with
 /// it.
-pub const FOLDER: &str = shoal_images::fetch::PRIVATE_DIRECTORY;
+pub const DIRECTORY: &str = shoal_images::fetch::PRIVATE_DIRECTORY;
 /// The host's temporary directories, and the names of their private replacements.
 const TEMPORARY: [(&str, &str); 2] = [("/tmp", "tmp"), ("/var/tmp", "var-tmp")];
 
@@ -34,21 +34,21 @@ impl View<'_> {
     /// # Errors
     /// An I/O error, or another entry is in the way.
     pub fn mounts(&self) -> io::Result<Vec<Mount>> {
-        let own = self.sandbox.join(FOLDER);
-        folder(&own, 0o755)?;
+        let own = self.sandbox.join(DIRECTORY);
+        create_dir(&own, 0o755)?;
         let propagation = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
         let bind = MountFlags::BIND | MountFlags::REC;
         // The host's unmounts propagate to the task, and nothing propagates back.
         let mut mounts = vec![mount("none", "/", "", propagation.bits(), "")];
         let (mut inside, mut covers) = (None, Vec::new());
-        for (machines, name) in temporary() {
+        for (on_host, name) in temporary() {
             let tmp = own.join(name);
-            folder(&tmp, 0o1777)?;
+            create_dir(&tmp, 0o1777)?;
             // The keeper follows no link.
-            let machines = fs::canonicalize(machines)?;
-            covers.push(mount(text(&tmp)?, text(&machines)?, "", bind.bits(), ""));
+            let on_host = fs::canonicalize(on_host)?;
+            covers.push(mount(text(&tmp)?, text(&on_host)?, "", bind.bits(), ""));
             // An agent's directory below a temporary directory must stay reachable.
-            if let Ok(rest) = self.data.strip_prefix(machines) {
+            if let Ok(rest) = self.data.strip_prefix(on_host) {
                 inside = Some(Path::new(name).join(rest));
             }
         }
@@ -73,8 +73,8 @@ impl View<'_> {
         }
         mounts.extend(covers);
         let plain = MountFlags::NOSUID | MountFlags::NODEV;
-        let no_programs = plain | MountFlags::NOEXEC;
-        mounts.push(mount("proc", "/proc", "proc", no_programs.bits(), ""));
+        let noexec = plain | MountFlags::NOEXEC;
+        mounts.push(mount("proc", "/proc", "proc", noexec.bits(), ""));
         if Path::new("/dev/shm").is_dir() {
             mounts.push(mount("shm", "/dev/shm", "tmpfs", plain.bits(), "mode=1777"));
         }
@@ -116,12 +116,12 @@ impl View<'_> {
 /// The entries of [`TEMPORARY`] that exist. `/var/tmp` may be a link to `/tmp`.
 fn temporary() -> impl Iterator<Item = (&'static str, &'static str)> {
     let is_folder = |path: &str| fs::symlink_metadata(path).is_ok_and(|found| found.is_dir());
-    let [tmp, lasting] = TEMPORARY;
-    std::iter::once(tmp).chain(is_folder(lasting.0).then_some(lasting))
+    let [tmp, var_tmp] = TEMPORARY;
+    std::iter::once(tmp).chain(is_folder(var_tmp.0).then_some(var_tmp))
 }
 
 /// Creates a directory unless it exists, and sets its mode. Rejects a link.
-pub(super) fn folder(path: &Path, mode: u32) -> io::Result<()> {
+pub(super) fn create_dir(path: &Path, mode: u32) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
         made => made?,
@@ -158,9 +158,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_in_the_folders_place_is_refused() {
+    fn the_private_directory_must_not_be_a_link() {
         let data = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink("/etc", data.path().join(FOLDER)).unwrap();
+        std::os::unix::fs::symlink("/etc", data.path().join(DIRECTORY)).unwrap();
         let view = View {
             data: data.path(),
             sandbox: data.path(),
@@ -173,15 +173,15 @@ mod tests {
 
     #[test]
     fn no_link_within_it_is_followed() {
-        for (around, link) in [("/tmp", "tmp"), ("/var/tmp", "var-tmp"), (".", "agent")] {
-            let data = tempfile::tempdir_in(around).unwrap();
+        for (parent, link) in [("/tmp", "tmp"), ("/var/tmp", "var-tmp"), (".", "agent")] {
+            let data = tempfile::tempdir_in(parent).unwrap();
             let data = fs::canonicalize(data.path()).map(|path| (data, path));
             let (_kept, data) = data.unwrap();
             let (sandbox, victim) = (data.join("slaves/own"), data.join("victim"));
-            let mut link = sandbox.join(FOLDER).join(link);
+            let mut link = sandbox.join(DIRECTORY).join(link);
             if let Some((tmp, name)) = temporary().find(|(tmp, _)| data.starts_with(tmp)) {
                 let first = data.strip_prefix(tmp).unwrap().iter().next().unwrap();
-                link = sandbox.join(FOLDER).join(name).join(first);
+                link = sandbox.join(DIRECTORY).join(name).join(first);
             }
             fs::create_dir_all(link.parent().unwrap()).unwrap();
             fs::create_dir(&victim).unwrap();
@@ -191,7 +191,7 @@ mod tests {
                 sandbox: &sandbox,
                 volumes: Vec::new(),
             };
-            assert!(view.mounts().is_err(), "{around}");
+            assert!(view.mounts().is_err(), "{parent}");
             assert_eq!(fs::read_dir(&victim).unwrap().count(), 0);
         }
     }

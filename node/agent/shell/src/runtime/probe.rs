@@ -33,7 +33,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
 
-use super::beside::Hold;
+use super::beside::TaskCgroups;
 use super::check_output::CheckOutput;
 use super::command;
 use super::reach::{self, Connection, Host};
@@ -47,7 +47,7 @@ const FORK_FAILURES: [i32; 5] = [2, 126, 127, 128, 254];
 
 /// The task under a probe.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
+pub struct Target<'a> {
     pub assignment: &'a Assignment,
     pub sandbox: &'a Path,
     pub agent: &'a HostPort,
@@ -56,7 +56,7 @@ pub struct Subject<'a> {
     /// Its first process, if that is known.
     pub pid: Option<u32>,
     /// The fork server and the exec request. `None` if the agent spawns the command directly.
-    pub way: Option<(&'a ForkServer, &'a Entry)>,
+    pub exec: Option<(&'a ForkServer, &'a Entry)>,
     /// Receives what a command prints, or the body of an error response.
     pub output: &'a CheckOutput,
 }
@@ -77,18 +77,18 @@ pub struct AgentFault(pub String);
 
 /// Why a check has no answer from its task.
 #[derive(Debug)]
-pub enum Miss {
+pub enum ProbeError {
     /// This counts as a failed check.
     Task(String),
     Agent(AgentFault),
 }
 
-impl Miss {
+impl ProbeError {
     /// Blames the task unless the error is a shortage on the agent.
-    pub fn of(error: &io::Error, why: String) -> Miss {
+    pub fn of(error: &io::Error, why: String) -> ProbeError {
         match is_shortage(error) {
-            true => Miss::Agent(AgentFault(why)),
-            false => Miss::Task(why),
+            true => ProbeError::Agent(AgentFault(why)),
+            false => ProbeError::Task(why),
         }
     }
 }
@@ -113,8 +113,8 @@ pub fn is_shortage(error: &io::Error) -> bool {
 ///
 /// # Errors
 /// The agent could not run it.
-pub async fn look(
-    subject: Subject<'_>,
+pub async fn execute(
+    target: Target<'_>,
     probe: &Probe,
     timeout: Duration,
 ) -> Result<Report, AgentFault> {
@@ -130,19 +130,19 @@ pub async fn look(
     };
     // Waiting for a hung fork server must not use up the check's time.
     let mut inside = None;
-    if let Some((server, entry)) = subject.way {
+    if let Some((server, entry)) = target.exec {
         let control = server.supervisor().await;
         inside = Some((control.map_err(|it| AgentFault(cannot_run(it)))?, entry));
     }
-    let (begun, answer) = (Instant::now(), ask(subject, probe, inside));
+    let (started, answer) = (Instant::now(), dispatch(target, probe, inside));
     let (found, why, fallback) = match tokio::time::timeout(allowed, answer).await {
         Ok(Ok((found, fallback))) => (found, describe(found), fallback),
-        Ok(Err(Miss::Agent(fault))) => return Err(fault),
-        Ok(Err(Miss::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
+        Ok(Err(ProbeError::Agent(fault))) => return Err(fault),
+        Ok(Err(ProbeError::Task(why))) if matches!(probe, Probe::Tcp { .. }) => {
             (Found::Tcp(Some(false)), why, None)
         }
-        Ok(Err(Miss::Task(why))) => (probe.nothing(), why, None),
-        Err(_) if begun.elapsed().saturating_sub(allowed) > limits::PROBE_STALL => {
+        Ok(Err(ProbeError::Task(why))) => (probe.nothing(), why, None),
+        Err(_) if started.elapsed().saturating_sub(allowed) > limits::PROBE_STALL => {
             return Err(AgentFault("the agent stalled during the check".to_owned()));
         }
         Err(_) => {
@@ -169,30 +169,30 @@ fn describe(found: Found) -> String {
 /// A result, and [`Report::fallback`].
 type Answer = (Found, Option<String>);
 
-async fn ask(
-    subject: Subject<'_>,
+async fn dispatch(
+    target: Target<'_>,
     probe: &Probe,
     inside: Option<(UnixStream, &Entry)>,
-) -> Result<Answer, Miss> {
+) -> Result<Answer, ProbeError> {
     match probe {
-        Probe::Tcp { to } => Ok((Found::Tcp(Some(true)), open(subject, *to).await?.fallback)),
-        Probe::Http { to, path } => ask_server(subject, *to, path, Scheme::Http).await,
-        Probe::Https { to, path } => ask_server(subject, *to, path, Scheme::Https).await,
+        Probe::Tcp { to } => Ok((Found::Tcp(Some(true)), open(target, *to).await?.fallback)),
+        Probe::Http { to, path } => probe_http(target, *to, path, Scheme::Http).await,
+        Probe::Https { to, path } => probe_http(target, *to, path, Scheme::Https).await,
         Probe::Command {
             command,
             environment,
         } => {
-            let user = subject
-                .way
-                .map_or(subject.identity, |(_, entry)| entry.identity.as_ref());
-            let ran = subject
+            let user = target
+                .exec
+                .map_or(target.identity, |(_, entry)| entry.identity.as_ref());
+            let ran = target
                 .output
                 .capture(user.map(|user| user.uid), |streams| async move {
                     match inside {
                         Some((control, entry)) => {
                             run_inside(control, entry, command, environment, streams).await
                         }
-                        None => run(subject, command, environment, streams)
+                        None => run(target, command, environment, streams)
                             .await
                             .map(code_of),
                     }
@@ -206,28 +206,28 @@ async fn ask(
     }
 }
 
-async fn open(subject: Subject<'_>, to: SocketAddr) -> Result<Connection, Miss> {
+async fn open(target: Target<'_>, to: SocketAddr) -> Result<Connection, ProbeError> {
     match reach::fallback_of(to) {
-        Some(fallback) => subject.host.reach(fallback, subject.pid).await,
-        None => reach::connect(to, subject.pid).await,
+        Some(fallback) => target.host.reach(fallback, target.pid).await,
+        None => reach::connect(to, target.pid).await,
     }
 }
 
-async fn ask_server(
-    subject: Subject<'_>,
+async fn probe_http(
+    target: Target<'_>,
     to: SocketAddr,
     path: &str,
     scheme: Scheme,
-) -> Result<Answer, Miss> {
-    let mut connection = open(subject, to).await?;
+) -> Result<Answer, ProbeError> {
+    let mut connection = open(target, to).await?;
     let (peer, mut fallback) = (connection.to, connection.fallback.take());
     let loopback = reach::fallback_of(to).filter(|to| *to != peer || connection.name.is_some());
-    let mut found = Found::Http(Some(get(connection, path, scheme, subject).await?));
+    let mut found = Found::Http(Some(get(connection, path, scheme, target).await?));
     let output = &CheckOutput::default();
-    let retry = Subject { output, ..subject };
+    let retry = Target { output, ..target };
     // A server may accept the check only from loopback, or only with that Host header.
     if let (Found::Http(Some(status @ 400..500)), Some(loopback)) = (found, loopback)
-        && let Ok(connection) = reach::connect(loopback, subject.pid).await
+        && let Ok(connection) = reach::connect(loopback, target.pid).await
         && let Ok(second) = get(connection, path, scheme, retry).await
         && Found::Http(Some(second)).is_good()
     {
@@ -258,13 +258,13 @@ async fn get(
     first: Connection,
     path: &str,
     scheme: Scheme,
-    subject: Subject<'_>,
-) -> Result<u16, Miss> {
+    target: Target<'_>,
+) -> Result<u16, ProbeError> {
     let (to, name) = (first.to, first.name.as_deref());
     let (mut path, mut stream) = (path.to_owned(), first.stream);
     for _ in 0..limits::REDIRECTS {
-        let answer = get_once((to, name), stream, &path, scheme, subject.output).await;
-        let answer = answer.map_err(Miss::Task)?;
+        let answer = get_once((to, name), stream, &path, scheme, target.output).await;
+        let answer = answer.map_err(ProbeError::Task)?;
         let status = answer.status();
         let next = status
             .is_redirection()
@@ -273,9 +273,9 @@ async fn get(
             Some(next) => path = next,
             None => return Ok(status.as_u16()),
         }
-        stream = reach::connect(to, subject.pid).await?.stream;
+        stream = reach::connect(to, target.pid).await?.stream;
     }
-    Err(Miss::Task(format!("{to} redirected too many times")))
+    Err(ProbeError::Task(format!("{to} redirected too many times")))
 }
 
 /// The address of a listener, and the host name that led to it.
@@ -365,9 +365,9 @@ async fn run_inside(
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
     streams: [OwnedFd; 2],
-) -> Result<i32, Miss> {
+) -> Result<i32, ProbeError> {
     let (groups, mut entry) = (&entry.groups, entry.clone());
-    let (name, arguments) = command::words(what);
+    let (name, arguments) = command::argv(what);
     entry.command = [name]
         .into_iter()
         .chain(arguments.into_iter().skip(1))
@@ -380,7 +380,9 @@ async fn run_inside(
     {
         Outcome::Code(code) => Ok(code.into()),
         Outcome::Signal(signal) => Ok(128 + i32::from(signal)),
-        Outcome::Failed(why) if is_out_of_processes(groups) => Err(Miss::Task(cannot_run(why))),
+        Outcome::Failed(why) if is_out_of_processes(groups) => {
+            Err(ProbeError::Task(cannot_run(why)))
+        }
         Outcome::Failed(why) => Err(not_run(why)),
     }
 }
@@ -389,8 +391,8 @@ fn cannot_run(error: impl Display) -> String {
     format!("cannot run the command: {error}")
 }
 
-fn not_run(error: impl Display) -> Miss {
-    Miss::Agent(AgentFault(cannot_run(error)))
+fn not_run(error: impl Display) -> ProbeError {
+    ProbeError::Agent(AgentFault(cannot_run(error)))
 }
 
 /// Whether the task's own process limit leaves no room for a command and its supervisor.
@@ -420,38 +422,38 @@ async fn try_fork() -> io::Result<()> {
 /// Runs a command as a child of the agent, with the task's sandbox, cgroups, environment and user, but without
 /// supplementary groups.
 async fn run(
-    subject: Subject<'_>,
+    target: Target<'_>,
     what: &Command,
     more: &[(Arc<str>, Arc<str>)],
     [stdout, stderr]: [OwnedFd; 2],
-) -> Result<ExitStatus, Miss> {
-    let (program, arguments) = command::words(what);
-    let directory = subject.sandbox.display().to_string();
-    let hold = Hold::of(subject.pid);
-    let cgroups = hold.groups.clone();
+) -> Result<ExitStatus, ProbeError> {
+    let (program, arguments) = command::argv(what);
+    let directory = target.sandbox.display().to_string();
+    let joined = TaskCgroups::of(target.pid);
+    let cgroups = joined.groups.clone();
     let _shield =
         tokio::task::spawn_blocking(move || shoal_keeper::OomShield::raise(&cgroups)).await;
-    let mut process = hold.command(&program, &arguments, subject.sandbox, subject.identity);
+    let mut process = joined.command(&program, &arguments, target.sandbox, target.identity);
     process
         .env_clear()
         .envs(command::environment(
-            subject.assignment,
+            target.assignment,
             &directory,
-            subject.agent,
+            target.agent,
         ))
         .envs(more.iter().map(|(name, value)| (&**name, &**value)))
         .stdout(stdout)
         .stderr(stderr)
         .process_group(0);
-    let child = hold.spawn(&mut process);
-    let mut child = child.map_err(|error| Miss::of(&error, cannot_run(&error)))?;
+    let child = joined.spawn(&mut process);
+    let mut child = child.map_err(|error| ProbeError::of(&error, cannot_run(&error)))?;
     let group = Group::of(&child);
     // Changing a limit of another user's process needs a capability that containers often lack.
-    let may_limit = subject.identity.is_none() || super::isolators::has_right("SYS_RESOURCE");
+    let may_limit = target.identity.is_none() || super::isolators::has_capability("SYS_RESOURCE");
     if let Some(id) = child.id().filter(|_| may_limit) {
         shoal_host::descriptors::restore(id);
     }
-    hold.begin(&mut child).await.map_err(not_run)?;
+    joined.release(&mut child).await.map_err(not_run)?;
     // Kill the process group before reaping its leader, after which the id could be reused.
     if let Some(leader) = group.leader() {
         exited(leader).await;
@@ -501,17 +503,17 @@ mod tests {
     async fn on_host(host: &str, probe: Probe, timeout: Duration) -> Report {
         let assignment = sample::assignment(None, &[("A", "3")]);
         let output = CheckOutput::default();
-        let subject = Subject {
+        let target = Target {
             assignment: &assignment,
             sandbox: Path::new("/"),
             agent: &HostPort::new("127.0.0.1", 5051),
             host: &Host::named(&Arc::from(host)),
             identity: None,
             pid: None,
-            way: None,
+            exec: None,
             output: &output,
         };
-        let mut report = look(subject, &probe, timeout).await.unwrap();
+        let mut report = execute(target, &probe, timeout).await.unwrap();
         report.why += &output.text(&[]);
         report
     }
@@ -538,7 +540,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn commands_have_the_tasks_place_and_environment() {
+    async fn commands_have_the_sandbox_and_the_environment_of_the_task() {
         let (code, _) = found(shell("test $PWD = / && exit $A$B"), LONG).await;
         assert_eq!(code, Found::Command(Some(34)));
         let (code, why) = found(shell("kill -9 $$"), LONG).await;
@@ -547,9 +549,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_takes_too_long_is_ended_whole() {
-        let folder = tempfile::tempdir().unwrap();
-        let fifo = folder.path().join("fifo");
+    async fn a_slow_command_times_out() {
+        let directory = tempfile::tempdir().unwrap();
+        let fifo = directory.path().join("fifo");
         let line = format!(
             "mkfifo {0}; sleep 1000 & exec sleep 1000 > {0}",
             fifo.display()
@@ -560,22 +562,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_command_leaves_behind_ends_with_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("pid");
+    async fn the_children_of_a_command_are_killed_at_its_exit() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("pid");
         let line = format!("sleep 1000 & echo $! > {}", file.display());
         assert_eq!(found(shell(&line), LONG).await.0, Found::Command(Some(0)));
         let left = std::fs::read_to_string(&file).unwrap();
         let stat = format!("/proc/{}/stat", left.trim());
         let ended = || std::fs::read_to_string(&stat).map_or(true, |stat| stat.contains(") Z "));
-        let mut looks = tokio::time::interval(Duration::from_millis(10));
+        let mut polls = tokio::time::interval(Duration::from_millis(10));
         while !ended() {
-            looks.tick().await;
+            polls.tick().await;
         }
     }
 
     /// A server whose certificate is expired, untrusted and for another name.
-    fn shady() -> TlsAcceptor {
+    fn untrusted_server() -> TlsAcceptor {
         let pem = include_bytes!("probe_test.pem");
         let certificate = CertificateDer::from_pem_slice(pem).unwrap();
         let key = PrivateKeyDer::from_pem_slice(pem).unwrap();
@@ -601,7 +603,7 @@ mod tests {
                 match scheme {
                     Scheme::Http => answer(&mut stream, to, &head).await,
                     Scheme::Https => {
-                        let mut stream = shady().accept(stream).await.unwrap();
+                        let mut stream = untrusted_server().accept(stream).await.unwrap();
                         answer(&mut stream, to, &head).await;
                         // The client may have disconnected.
                         let _gone = stream.shutdown().await;
@@ -662,7 +664,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn by_https_any_certificate_will_do() {
+    async fn https_accepts_any_certificate() {
         let heads = ["/a 301 There\r\nlocation: https://ME/b", "/b 204 Yes"];
         let heads = heads.map(ToOwned::to_owned).to_vec();
         let to = serve(heads, Scheme::Https).await;
@@ -728,8 +730,8 @@ mod tests {
         };
         assert_eq!(found(probe, LONG).await.0, Found::Command(None));
         for code in [Errno::MFILE, Errno::NOMEM, Errno::AGAIN, Errno::NOSPC] {
-            let miss = Miss::of(&code.into(), String::new());
-            assert!(matches!(miss, Miss::Agent(_)), "{code}");
+            let miss = ProbeError::of(&code.into(), String::new());
+            assert!(matches!(miss, ProbeError::Agent(_)), "{code}");
         }
     }
 

@@ -10,7 +10,7 @@ use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Group, IpcNamespace, Part, Runtime, Seclusion, Spec};
 
 use super::controllers::group_name;
-use super::prepare::Surroundings;
+use super::prepare::AgentContext;
 use crate::limits;
 
 /// Statically linked init programs, which run in any image.
@@ -27,7 +27,7 @@ const INIT: &str = "/sbin/docker-init";
 
 /// Applies the task's settings to the request for its first process. A sidecar may wait for its main container.
 pub(super) fn configure(
-    around: &Surroundings,
+    context: &AgentContext,
     task: &Assignment,
     (spec, confinement, seclusion, runtime): (
         &mut Spec,
@@ -66,7 +66,7 @@ pub(super) fn configure(
             .splice(name, [INIT.to_owned(), "--".to_owned(), program]);
     }
     if settings.pod_pid {
-        let pid = await_main(around, task, &confinement.groups, cancel);
+        let pid = await_main(context, task, &confinement.groups, cancel);
         let pid = pid.map_err(|why| format!("cannot use `pid = \"pod\"`: {why}"))?;
         root.parts
             .push(Part::PidNamespace(format!("/proc/{pid}/ns/pid")));
@@ -104,7 +104,7 @@ fn init_program() -> Result<String, &'static str> {
 
 /// The first process of the pod's main container, from the cgroup beside the task's own.
 fn await_main(
-    around: &Surroundings,
+    context: &AgentContext,
     task: &Assignment,
     groups: &[Group],
     cancel: &Cancel,
@@ -114,7 +114,7 @@ fn await_main(
         .host()
         .and_then(|it| it.group)
         .filter(|_| task.is_sidecar());
-    let name = group_name(around.node, pod.ok_or("the task is not a sidecar")?.first);
+    let name = group_name(context.node, pod.ok_or("the task is not a sidecar")?.first);
     let own = groups.first().ok_or("this agent uses no cgroups")?;
     let list = Path::new(&own.folder)
         .with_file_name(name)

@@ -9,8 +9,8 @@ use shoal_client::limits::IMAGE_INSPECTION;
 use shoal_host::cancel::Cancel;
 use shoal_images::Description;
 
-use super::isolators::Means;
-use super::prepare::Surroundings;
+use super::isolators::IsolatorSet;
+use super::prepare::AgentContext;
 
 /// Pulls an image, and blocks meanwhile. `secret` names the credentials for its registry.
 ///
@@ -20,13 +20,13 @@ use super::prepare::Surroundings;
 /// # Errors
 /// Why the image cannot be pulled.
 pub(super) fn pull(
-    around: &Surroundings,
+    context: &AgentContext,
     tasks: &[&Assignment],
     mut image: Image,
     secret: Option<&str>,
     cancel: &Cancel,
 ) -> Result<(), String> {
-    let isolation = &around.isolation;
+    let isolation = &context.isolation;
     if let Some(name) = secret {
         let is_it = |secret: &&Secret| secret.is_pull_config() && *secret.name == *name;
         let mut users = tasks
@@ -36,28 +36,28 @@ pub(super) fn pull(
             return Ok(());
         };
         let owner = isolation
-            .means(&task.spec)?
+            .for_task(&task.spec)?
             .owner(isolation.run_as.identity(task)?)?;
-        let mut values = around.load_secrets(task, &[secret], owner.as_ref(), cancel)?;
+        let mut values = context.load_secrets(task, &[secret], owner.as_ref(), cancel)?;
         image.login = values.pop().map(Into::into);
     }
-    let means = Means::of_agent(isolation);
-    match around
+    let isolators = IsolatorSet::of_agent(isolation);
+    match context
         .docker
         .as_ref()
         .filter(|_| image.rules == Rules::Docker)
     {
-        Some(daemon) => super::docker::provide(daemon, isolation, &image, &means, cancel),
+        Some(daemon) => super::docker::provide(daemon, isolation, &image, &isolators, cancel),
         // An agent that cannot run images has no instance that the update would stop.
         None if isolation.images.is_none() => Ok(()),
-        None => around.images.fetch(&image, means.users(), cancel),
+        None => context.images.fetch(&image, isolators.users(), cancel),
     }
 }
 
 /// The digest and the configuration of the image that a task would get on this agent. It blocks.
-pub(super) fn inspect(around: &Surroundings, wanted: &Inspection) -> Result<Description, String> {
+pub(super) fn inspect(context: &AgentContext, wanted: &Inspection) -> Result<Description, String> {
     let image = &wanted.image;
-    let daemon = (around.docker.as_ref()).filter(|_| image.rules == Rules::Docker);
+    let daemon = (context.docker.as_ref()).filter(|_| image.rules == Rules::Docker);
     let cached = match daemon {
         Some(daemon) => daemon
             .inspect_image(image)
@@ -66,10 +66,10 @@ pub(super) fn inspect(around: &Surroundings, wanted: &Inspection) -> Result<Desc
                 process,
                 ..Description::default()
             }),
-        None if around.isolation.images.is_none() => {
+        None if context.isolation.images.is_none() => {
             return Err("images are disabled on this agent (image_providers)".to_owned());
         }
-        None => around.images.inspect_cached(image),
+        None => context.images.inspect_cached(image),
     };
     let trusts_cache = !image.fresh && (!wanted.resolves || daemon.is_some());
     if wanted.cached_only || cached.is_some() && trusts_cache {
@@ -85,7 +85,7 @@ pub(super) fn inspect(around: &Surroundings, wanted: &Inspection) -> Result<Desc
         fresh: image.fresh || wanted.resolves,
         ..image.clone()
     };
-    match around.images.inspect(&image, &cancel) {
+    match context.images.inspect(&image, &cancel) {
         Err(_) if cancel.is_cancelled() => {
             Err(format!("no source answered within {IMAGE_INSPECTION:?}"))
         }

@@ -12,7 +12,7 @@ use rustix::thread::LinkNameSpaceType;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::sync::oneshot;
 
-use super::probe::{AgentFault, Miss, is_shortage};
+use super::probe::{AgentFault, ProbeError, is_shortage};
 use crate::limits;
 
 /// The address at which other machines reach a task.
@@ -53,7 +53,11 @@ impl Host {
     }
 
     /// Connects to this host, or to `fallback` if that fails or takes long. `pid` is the task's first process.
-    pub async fn reach(&self, fallback: SocketAddr, pid: Option<u32>) -> Result<Connection, Miss> {
+    pub async fn reach(
+        &self,
+        fallback: SocketAddr,
+        pid: Option<u32>,
+    ) -> Result<Connection, ProbeError> {
         let mut first = std::pin::pin!(self.connect(fallback.port(), pid));
         let second = async {
             tokio::time::sleep(limits::PROBE_HEAD_START).await;
@@ -70,30 +74,30 @@ impl Host {
             }
         };
         match (miss, connect(fallback, pid).await) {
-            (Miss::Task(why) | Miss::Agent(AgentFault(why)), Ok(second)) => {
+            (ProbeError::Task(why) | ProbeError::Agent(AgentFault(why)), Ok(second)) => {
                 Ok(second.instead_of(why))
             }
-            (Miss::Task(_), Err(own @ Miss::Agent(_))) => Err(own),
+            (ProbeError::Task(_), Err(own @ ProbeError::Agent(_))) => Err(own),
             (miss, Err(_)) => Err(miss),
         }
     }
 
-    async fn connect(&self, port: u16, pid: Option<u32>) -> Result<Connection, Miss> {
-        let mut miss = Miss::Task("the task has no host address".to_owned());
+    async fn connect(&self, port: u16, pid: Option<u32>) -> Result<Connection, ProbeError> {
+        let mut miss = ProbeError::Task("the task has no host address".to_owned());
         for address in self.resolve().await? {
             match connect(SocketAddr::new(address, port), pid).await {
                 Ok(connection) => {
                     let name = self.name.clone();
                     return Ok(Connection { name, ..connection });
                 }
-                Err(_) if matches!(miss, Miss::Agent(_)) => {}
+                Err(_) if matches!(miss, ProbeError::Agent(_)) => {}
                 Err(next) => miss = next,
             }
         }
         Err(miss)
     }
 
-    async fn resolve(&self) -> Result<Vec<IpAddr>, Miss> {
+    async fn resolve(&self) -> Result<Vec<IpAddr>, ProbeError> {
         let known = || {
             self.addresses
                 .lock()
@@ -114,7 +118,7 @@ impl Host {
             Ok(found) => *known = found.map(|address| address.ip()).collect(),
             Err(error) if known.is_empty() => {
                 let why = format!("cannot resolve {name}: {error}");
-                return Err(Miss::of(&error, why));
+                return Err(ProbeError::of(&error, why));
             }
             Err(_) => {}
         }
@@ -139,12 +143,12 @@ pub fn fallback_of(to: SocketAddr) -> Option<SocketAddr> {
 }
 
 /// Connects from the network namespace of the task whose first process is `pid`.
-pub async fn connect(to: SocketAddr, pid: Option<u32>) -> Result<Connection, Miss> {
+pub async fn connect(to: SocketAddr, pid: Option<u32>) -> Result<Connection, ProbeError> {
     let socket = socket(to, pid).await.map_err(|error| {
         let why = format!("cannot open a socket for {to}: {error}");
         match Errno::from_io_error(&error) {
-            Some(Errno::AFNOSUPPORT) => Miss::Task(why),
-            _ => Miss::Agent(AgentFault(why)),
+            Some(Errno::AFNOSUPPORT) => ProbeError::Task(why),
+            _ => ProbeError::Agent(AgentFault(why)),
         }
     })?;
     let stream = socket.connect(to).await.map_err(|error| {
@@ -152,8 +156,8 @@ pub async fn connect(to: SocketAddr, pid: Option<u32>) -> Result<Connection, Mis
         // This error means that the local ports are exhausted, or that IPv6 is disabled.
         let lacks_port = Errno::from_io_error(&error) == Some(Errno::ADDRNOTAVAIL);
         match lacks_port && (to.is_ipv4() || is_routable(to)) {
-            true => Miss::Agent(AgentFault(why)),
-            false => Miss::of(&error, why),
+            true => ProbeError::Agent(AgentFault(why)),
+            false => ProbeError::of(&error, why),
         }
     })?;
     Ok(Connection {

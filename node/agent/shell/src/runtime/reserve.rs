@@ -8,7 +8,7 @@ use std::path::Path;
 
 use shoal_disk::{Io, System, create_private};
 
-use crate::limits::{RESERVE_BYTES, ROOM_AGAIN};
+use crate::limits::{FREE_BYTES_RESUME, RESERVE_BYTES};
 
 const FILE: &str = "reserve";
 
@@ -19,7 +19,7 @@ fn available(directory: &Path) -> Option<u64> {
 
 /// Deletes the reserve if the disk is nearly full.
 pub(super) fn release_if_full(directory: &Path) {
-    let is_full = available(directory).is_some_and(|bytes| bytes < ROOM_AGAIN);
+    let is_full = available(directory).is_some_and(|bytes| bytes < FREE_BYTES_RESUME);
     if is_full && fs::remove_file(directory.join(FILE)).is_ok() {
         let directory = directory.display();
         tracing::warn!(%directory, "the disk is full; the agent starts with its reserved space");

@@ -87,7 +87,7 @@ impl Sandboxes {
         let executor = self.executor(&agent.to_string(), task);
         let sandbox = self.path(agent, task, container);
         let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
-        make_folders(&executor, &sandbox)?;
+        create_directories(&executor, &sandbox)?;
         point(&executor.join("runs/latest"), &container.to_string())?;
         Ok(sandbox)
     }
@@ -119,7 +119,7 @@ impl Sandboxes {
             let spare = self.root.join(SPARE);
             // After a failure, the next launch creates its own sandbox and reports any error.
             let sandbox = spare.join(NEXT);
-            let made = make_folders(&spare, &sandbox).map(|()| make_output(&sandbox));
+            let made = create_directories(&spare, &sandbox).map(|()| make_output(&sandbox));
             self.has_spare.store(made.is_ok(), Ordering::Relaxed);
         }
     }
@@ -176,9 +176,10 @@ impl Sandboxes {
             return Err(FileError::Unreadable(Arc::from("not a regular file")));
         }
         // Skip the part that the size limit has removed.
-        let offset = logs::begins(&file, read.offset);
+        let offset = logs::first_data(&file, read.offset);
         let left = metadata.len().saturating_sub(offset);
-        let length = usize::try_from(left.min(u64::from(read.length))).expect("a piece is small");
+        let length =
+            usize::try_from(left.min(u64::from(read.length))).expect("a chunk fits in memory");
         let mut bytes = vec![0; length];
         let length = read_at(&file, &mut bytes, offset).map_err(unreadable)?;
         bytes.truncate(length);
@@ -211,10 +212,10 @@ impl Sandboxes {
         let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
         let old = SystemTime::now().checked_sub(age);
         let mut removed = 0;
-        for agent in folders(&self.root.join("slaves")) {
-            for framework in folders(&agent.join("frameworks")) {
-                for executor in folders(&framework.join("executors")) {
-                    let runs = folders(&executor.join("runs"));
+        for agent in subdirectories(&self.root.join("slaves")) {
+            for framework in subdirectories(&agent.join("frameworks")) {
+                for executor in subdirectories(&framework.join("executors")) {
+                    let runs = subdirectories(&executor.join("runs"));
                     let gone = sweep_runs(&runs, &known, old, self.access);
                     if gone == 0 && !runs.is_empty() {
                         continue;
@@ -236,7 +237,7 @@ impl Sandboxes {
     }
 }
 
-fn make_folders(executor: &Path, sandbox: &Path) -> io::Result<()> {
+fn create_directories(executor: &Path, sandbox: &Path) -> io::Result<()> {
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o755);
     // Parents first: they are usually missing, so starting with the sandbox would waste system calls.
@@ -259,20 +260,20 @@ pub(super) fn make_output(sandbox: &Path) {
 ///
 /// # Errors
 /// An I/O error.
-pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
+pub(super) fn reclaim(sandbox: &Path) -> io::Result<()> {
     match chown(sandbox, Some(rustix::process::geteuid().as_raw()), None) {
         // A power cut may have lost the sandbox.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         owned => owned?,
     }
     fs::set_permissions(sandbox, fs::Permissions::from_mode(0o700))?;
-    for name in [private::FOLDER, "stdout", "stderr"] {
+    for name in [private::DIRECTORY, "stdout", "stderr"] {
         let path = sandbox.join(name);
         match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
             Ok(found) if found.is_dir() => remove_tree(&path)?,
-            Ok(found) if found.is_file() && found.nlink() == 1 && name != private::FOLDER => {}
+            Ok(found) if found.is_file() && found.nlink() == 1 && name != private::DIRECTORY => {}
             Ok(_) => fs::remove_file(&path)?,
         }
     }
@@ -282,12 +283,12 @@ pub(super) fn take_back(sandbox: &Path) -> io::Result<()> {
 /// Whether permissions prevent the creation of sandboxes. It calls access(2) first, because a trial write would wake
 /// an idle disk. A denial ignores capabilities, so a trial confirms it.
 pub(super) fn is_closed(root: &Path) -> bool {
-    let closed = |folder: &Path| {
-        let asked = rustix::fs::access(folder, Access::WRITE_OK | Access::EXEC_OK);
+    let closed = |directory: &Path| {
+        let asked = rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK);
         if !matches!(asked, Err(Errno::ACCESS | Errno::PERM | Errno::ROFS)) {
             return false;
         }
-        let tried = folder.join(".room");
+        let tried = directory.join(".room");
         let (made, removed) = (fs::create_dir(&tried), fs::remove_dir(&tried));
         made.is_err() && removed.is_err()
     };
@@ -317,8 +318,8 @@ fn sweep_runs(
 }
 
 fn remove_dangling_links(executor: &Path) {
-    for folder in ["runs", ""] {
-        for entry in fs::read_dir(executor.join(folder)).into_iter().flatten() {
+    for directory in ["runs", ""] {
+        for entry in fs::read_dir(executor.join(directory)).into_iter().flatten() {
             let Ok(entry) = entry else {
                 continue;
             };
@@ -331,7 +332,7 @@ fn remove_dangling_links(executor: &Path) {
 }
 
 /// The subdirectories, excluding links.
-fn folders(path: &Path) -> Vec<PathBuf> {
+fn subdirectories(path: &Path) -> Vec<PathBuf> {
     fs::read_dir(path)
         .into_iter()
         .flatten()
@@ -405,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_that_take_nothing_are_seen() {
+    fn an_unwritable_directory_is_detected() {
         let dir = tempfile::tempdir().unwrap();
         assert!(!is_closed(dir.path()), "there is no sandbox so far");
         let slaves = dir.path().join("slaves");
@@ -428,12 +429,12 @@ mod tests {
         for own in ["stdout", "fetched"] {
             fs::write(sandbox.join(own), "its own").unwrap();
         }
-        take_back(&sandbox).unwrap();
+        reclaim(&sandbox).unwrap();
         let left = fs::read_dir(&sandbox).unwrap();
         let left: BTreeSet<_> = left.map(|entry| entry.unwrap().file_name()).collect();
         assert_eq!(Vec::from_iter(left), ["fetched", "stdout"]);
         symlink(dir.path(), sandbox.join(".private")).unwrap();
-        take_back(&sandbox).unwrap();
+        reclaim(&sandbox).unwrap();
         assert!(other.exists() && !sandbox.join(".private").exists());
     }
 
@@ -469,7 +470,7 @@ mod tests {
     }
 
     #[test]
-    fn a_spare_sandbox_is_as_a_new_one_and_replaces_none() {
+    fn a_spare_sandbox_counts_as_new_and_replaces_none() {
         let dir = tempfile::tempdir().unwrap();
         let (sandboxes, spare) = (Sandboxes::new(dir.path()), dir.path().join(SPARE));
         let make = |id: &str, launch: u64| {
@@ -485,7 +486,7 @@ mod tests {
         let other = make("b", 3);
         assert!(!spare.exists(), "it is taken");
         let runs = other.parent().unwrap();
-        assert_eq!(folders(runs), std::slice::from_ref(&other));
+        assert_eq!(subdirectories(runs), std::slice::from_ref(&other));
         assert!(runs.join("latest").is_dir());
         let hour = Duration::from_secs(3600);
         assert_eq!(sandboxes.sweep(&BTreeSet::new(), hour), 0);
@@ -503,7 +504,7 @@ mod tests {
     }
 
     #[test]
-    fn sweeping_does_not_disturb_making() {
+    fn a_sweep_does_not_race_with_a_launch() {
         let dir = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(dir.path());
         std::thread::scope(|scope| {

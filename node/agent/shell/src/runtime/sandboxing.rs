@@ -8,13 +8,13 @@ use shoal_api::isolation::{Capabilities, CapabilitySet, SystemCalls};
 use shoal_keeper::protocol::{self, Place, Seclusion};
 
 use super::isolation::Isolation;
-use super::isolators::{Means, has_right, possible, set_of};
+use super::isolators::{IsolatorSet, has_capability, parse_capabilities, possible};
 use super::mounts::Mounts;
 use super::private::View;
 use crate::settings::isolation::Isolator;
 
 /// The directories that Landlock leaves writable for every task.
-const FOLDERS: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/dev/pts"];
+const DIRECTORIES: [&str; 4] = ["/tmp", "/var/tmp", "/dev/shm", "/dev/pts"];
 /// The files that it leaves writable.
 const FILES: [&str; 5] = [
     "/dev/null",
@@ -34,7 +34,7 @@ impl Isolation {
         spec: &TaskSpec,
         view: &View<'_>,
         mounts: Mounts,
-        means: &Means,
+        isolators: &IsolatorSet,
     ) -> Result<Seclusion, String> {
         let filtered = match spec.system_calls() {
             Some(SystemCalls::All) => false,
@@ -42,7 +42,7 @@ impl Isolation {
                 possible(Isolator::Seccomp)?;
                 true
             }
-            None => means.has(Isolator::Seccomp),
+            None => isolators.has(Isolator::Seccomp),
         };
         let capabilities = capabilities(self.grants, spec.capabilities())?;
         let filter = match spec.seccomp_profile() {
@@ -57,15 +57,15 @@ impl Isolation {
         };
         Ok(Seclusion {
             capabilities,
-            writes: means.has(Isolator::Landlock).then(|| {
+            writes: isolators.has(Isolator::Landlock).then(|| {
                 let mut places = writes(view);
                 places.extend(mounts.writes);
                 places
             }),
             filter,
             fixtures: mounts.fixtures,
-            no_network: means.has(Isolator::NoNetwork),
-            users: means.users(),
+            no_network: isolators.has(Isolator::NoNetwork),
+            users: isolators.users(),
             root: None,
             network: None,
         })
@@ -75,7 +75,7 @@ impl Isolation {
     ///
     /// # Errors
     /// The task asks for more than this agent allows.
-    pub fn rights(&self, spec: &TaskSpec) -> Result<Option<CapabilitySet>, String> {
+    pub fn docker_capabilities(&self, spec: &TaskSpec) -> Result<Option<CapabilitySet>, String> {
         let found = capabilities(self.grants, spec.capabilities())?;
         Ok(found.map(|found| CapabilitySet(found.effective.unwrap_or(found.bounding))))
     }
@@ -115,7 +115,7 @@ fn capabilities(
     let Some(bounding) = bounding else {
         return Ok(None);
     };
-    if !has_right("SETPCAP") {
+    if !has_capability("SETPCAP") {
         return Err(
             "the task requests capabilities, but the agent must run as root to set them".to_owned(),
         );
@@ -140,7 +140,7 @@ fn writes(view: &View<'_>) -> Vec<Place> {
     let own = own.map(|volume| text(volume));
     let mut folders: Vec<String> = own.chain([text(view.sandbox)]).collect();
     let there = |path: &&str| Path::new(path).exists();
-    folders.extend(FOLDERS.into_iter().filter(there).map(str::to_owned));
+    folders.extend(DIRECTORIES.into_iter().filter(there).map(str::to_owned));
     let files = FILES.into_iter().filter(there).map(str::to_owned);
     let folders = folders.into_iter().map(Place::Folder);
     folders.chain(files.map(Place::File)).collect()
@@ -148,12 +148,15 @@ fn writes(view: &View<'_>) -> Vec<Place> {
 
 /// Adds the restrictions in a running task's `/proc/PID/status`, because the agent's configuration may have changed
 /// since its launch.
-pub fn as_held(mut seclusion: Seclusion, status: &str) -> Seclusion {
+pub fn as_running(mut seclusion: Seclusion, status: &str) -> Seclusion {
     let own = fs::read_to_string("/proc/self/status").unwrap_or_default();
     if seclusion.filter.is_empty() && has_own_filter(status, &own) {
         seclusion.filter = shoal_seccomp::filter();
     }
-    let (theirs, own) = (set_of(status, "CapBnd"), set_of(&own, "CapBnd"));
+    let (theirs, own) = (
+        parse_capabilities(status, "CapBnd"),
+        parse_capabilities(&own, "CapBnd"),
+    );
     if let Some(theirs) = theirs.filter(|_| theirs != own && seclusion.capabilities.is_none()) {
         seclusion.capabilities = Some(protocol::Capabilities {
             bounding: theirs.0,
@@ -202,8 +205,8 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gets_more_than_is_allowed() {
-        if !has_right("SETPCAP") {
+    fn capabilities_stay_within_the_bounding_set() {
+        if !has_capability("SETPCAP") {
             return shoal_testkit::skip("needs CAP_SETPCAP");
         }
         let set = |bits| Some(CapabilitySet(bits));

@@ -207,7 +207,7 @@ pub(super) async fn admit(keeper: u32) -> io::Result<bool> {
 /// Moves another process that must outlive the agent's unit to the keeper's cgroup. It blocks.
 pub fn detach(process: u32) {
     let Some(scope) = Scope::own() else {
-        return apart::set_apart(process);
+        return apart::leave_unit(process);
     };
     if let Err(error) = scope.admit(process) {
         tracing::warn!(scope = scope.name, process, %error, "cannot move a process into the systemd scope");

@@ -24,8 +24,8 @@ use tokio::runtime::Handle;
 
 use super::file_access::FileAccess;
 use super::isolation::Isolation;
-use super::launch_secrets::Given;
-use super::prepare::Surroundings;
+use super::launch_secrets::SecretValues;
+use super::prepare::AgentContext;
 use super::volumes::inside;
 use super::{command, image, templates};
 
@@ -35,21 +35,21 @@ const READ: u32 = 0o4;
 const SEARCH: u32 = 0o1;
 
 /// A task whose mounts include its secret files, and its secret variables.
-pub type Revealed<'a> = (Cow<'a, TaskSpec>, Vec<(String, String)>);
+pub type Resolved<'a> = (Cow<'a, TaskSpec>, Vec<(String, String)>);
 
-impl Surroundings {
+impl AgentContext {
     /// Loads a task's secrets and renders its templates. Without an `owner`, the task runs as the agent's user. It
     /// may wait for a master.
     ///
     /// # Errors
     /// Names the secret or the template that failed, and the cause.
-    pub fn reveal<'a>(
+    pub fn resolve_secrets<'a>(
         &self,
         task: &'a Assignment,
         sandbox: &Path,
         owner: Option<&Identity>,
         cancel: &Cancel,
-    ) -> Result<Revealed<'a>, String> {
+    ) -> Result<Resolved<'a>, String> {
         let spec = &*task.spec;
         let mut mounted = Vec::new();
         let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
@@ -101,7 +101,7 @@ impl Surroundings {
     ///
     /// # Errors
     /// Says which secret cannot be loaded, and why.
-    pub(super) fn given_secrets(&self, task: &Assignment) -> Result<Arc<Given>, String> {
+    pub(super) fn given_secrets(&self, task: &Assignment) -> Result<Arc<SecretValues>, String> {
         if let Some(known) = self.launch_secrets.lock().get(&task.key) {
             return Ok(Arc::clone(known));
         }
@@ -112,7 +112,7 @@ impl Surroundings {
         let root = self.images.root(task.container());
         let own = self.isolation.run_as.identity(task)?;
         let own = image::identity(own, task, self, root.as_ref())?;
-        let owner = self.isolation.means(&task.spec)?.owner(own)?;
+        let owner = self.isolation.for_task(&task.spec)?.owner(own)?;
         let values = self.load_secrets(task, &secrets, owner.as_ref(), &Cancel::default())?;
         self.remember(task, &secrets, &values)
     }
@@ -122,8 +122,8 @@ impl Surroundings {
         task: &Assignment,
         secrets: &[&Secret],
         values: &[Vec<u8>],
-    ) -> Result<Arc<Given>, String> {
-        let mut given = Given::default();
+    ) -> Result<Arc<SecretValues>, String> {
+        let mut given = SecretValues::default();
         for (secret, bytes) in secrets.iter().zip(values) {
             if let SecretPlace::Variable(name) = &secret.place {
                 let text = as_text(secret, bytes)?;
@@ -219,10 +219,10 @@ fn too_large() -> String {
 impl Isolation {
     /// Whether `secrets_dir` claims a name. A file that cannot be used still does, so that no other value replaces it.
     fn has_secret(&self, name: &str) -> bool {
-        let (Some(folder), Ok(name)) = (&self.secrets, inside(name)) else {
+        let (Some(directory), Ok(name)) = (&self.secrets, inside(name)) else {
             return false;
         };
-        match fs::symlink_metadata(folder.join(name)) {
+        match fs::symlink_metadata(directory.join(name)) {
             Ok(found) => !found.is_dir(),
             Err(error) => !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
         }
@@ -230,15 +230,15 @@ impl Isolation {
 
     /// Reads a secret of at most `room` bytes from `secrets_dir`.
     fn secret(&self, name: &str, owner: Option<&Identity>, room: usize) -> Result<Vec<u8>, String> {
-        let folder = self.secrets.as_ref();
-        let folder = folder.ok_or(
+        let directory = self.secrets.as_ref();
+        let directory = directory.ok_or(
             "secrets_dir is not set on this agent, and a cluster secret needs TLS and a name such as /shop/db",
         )?;
         let name = inside(name).map_err(|error| error.to_string())?;
-        let folder = fs::canonicalize(folder).map_err(|error| error.to_string())?;
-        let opened = open(&folder.join(name));
+        let directory = fs::canonicalize(directory).map_err(|error| error.to_string())?;
+        let opened = open(&directory.join(name));
         let (file, path) = opened.map_err(|error| error.to_string())?;
-        if !path.starts_with(&folder) {
+        if !path.starts_with(&directory) {
             return Err("it is a symbolic link that points outside secrets_dir".to_owned());
         }
         let known = file.metadata().map_err(|error| error.to_string())?;
@@ -246,9 +246,10 @@ impl Isolation {
             return Err("it is not a regular file".to_owned());
         }
         let may_have = |owner: &Identity| {
-            let mut around = path.ancestors().skip(1).take_while(|one| *one != folder);
-            let finds = |one: &Path| fs::metadata(one).is_ok_and(|one| may(owner, SEARCH, &one));
-            may(owner, READ, &known) && around.all(finds)
+            let mut parents = path.ancestors().skip(1).take_while(|one| *one != directory);
+            let finds =
+                |one: &Path| fs::metadata(one).is_ok_and(|one| permits(owner, SEARCH, &one));
+            permits(owner, READ, &known) && parents.all(finds)
         };
         if let Some(owner) = owner.filter(|owner| !may_have(owner)) {
             let user = owner.uid;
@@ -274,7 +275,7 @@ fn open(path: &Path) -> io::Result<(File, PathBuf)> {
 }
 
 /// Checks the mode bits of one inode, as the kernel would.
-fn may(user: &Identity, right: u32, file: &Metadata) -> bool {
+fn permits(user: &Identity, right: u32, file: &Metadata) -> bool {
     let is_member = user.gid == file.gid() || user.groups.contains(&file.gid());
     let bit = match (user.uid == file.uid(), is_member) {
         (true, _) => right << 6,
@@ -293,16 +294,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_is_for_who_may_read_it() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+    fn a_secret_file_needs_read_permission() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("in")).unwrap();
         fs::write(path("in/word"), "x").unwrap();
         fs::write(path("large"), vec![0; BYTES + 1]).unwrap();
         std::os::unix::fs::symlink("/etc/passwd", path("link")).unwrap();
         let mode = Mode::from_raw_mode(0o600);
         rustix::fs::mknodat(CWD, path("pipe"), FileType::Fifo, mode, 0).unwrap();
-        let isolation = Isolation::default().knowing(Some(folder.path().to_owned()));
+        let isolation = Isolation::default().knowing(Some(directory.path().to_owned()));
         let secret = |name: &str, user: Option<&Identity>| isolation.secret(name, user, BYTES);
         let known = fs::metadata(path("in/word")).unwrap();
         let user = |uid, gid| Identity {

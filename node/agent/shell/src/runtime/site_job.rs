@@ -8,16 +8,16 @@ use shoal_api::{AgentId, ContainerId, TaskKey};
 use shoal_host::cancel::Cancel;
 use shoal_images::fetch;
 
-use super::prepare::Workshop;
+use super::prepare::Launcher;
 use super::{durability, image};
 
-impl Workshop {
+impl Launcher {
     /// Downloads what the agent lacks for the runs of a pin. It blocks.
     pub(super) fn prepare_job(&self, pin: &Spawn, cancel: &Cancel) -> Result<(), String> {
         let task = &pin.assignment;
-        let means = self.around.isolation.means(&task.spec)?;
-        if image::provide(self, pin, &means, cancel)?.is_some() {
-            self.around.images.leave(pin.container);
+        let isolators = self.context.isolation.for_task(&task.spec)?;
+        if image::provide(self, pin, &isolators, cancel)?.is_some() {
+            self.context.images.leave(pin.container);
         }
         if task.spec.uris().is_empty() {
             return Ok(());
@@ -32,7 +32,7 @@ impl Workshop {
         fetch::keep_copies(
             task.spec.uris(),
             &directory,
-            &self.around.cache,
+            &self.context.cache,
             cancel.clone(),
         )?;
         durability::sync(&sandbox)

@@ -10,10 +10,10 @@ use shoal_api::secret::Secret;
 use shoal_host::cancel::Cancel;
 use shoal_images::fetch;
 
-use super::prepare::Workshop;
+use super::prepare::Launcher;
 use super::{durability, image, sandbox};
 
-impl Workshop {
+impl Launcher {
     /// Does for a standby, or for the pin of a site job, everything that needs another machine. It blocks.
     ///
     /// # Errors
@@ -23,27 +23,29 @@ impl Workshop {
             let warn = |error: &String| tracing::warn!(job = %job.name, error, "cannot prepare a site job");
             return self.prepare_job(spawn, cancel).inspect_err(warn);
         }
-        let (task, around) = (&spawn.assignment, &self.around);
-        let means = around.isolation.means(&task.spec)?;
-        around.isolation.run_as.check(task)?;
-        around.isolation.check_host_access(&task.spec, &means)?;
-        around.isolation.devices(&task.spec)?;
-        let root = image::provide(self, spawn, &means, cancel)?;
-        let own = around.isolation.run_as.identity(task);
-        let own = own.and_then(|own| image::identity(own, task, around, root.as_ref()));
+        let (task, context) = (&spawn.assignment, &self.context);
+        let isolators = context.isolation.for_task(&task.spec)?;
+        context.isolation.run_as.check(task)?;
+        context
+            .isolation
+            .check_host_access(&task.spec, &isolators)?;
+        context.isolation.devices(&task.spec)?;
+        let root = image::provide(self, spawn, &isolators, cancel)?;
+        let own = context.isolation.run_as.identity(task);
+        let own = own.and_then(|own| image::identity(own, task, context, root.as_ref()));
         if root.is_some() {
-            around.images.leave(spawn.container);
+            context.images.leave(spawn.container);
         }
-        let owner = means.owner(own?)?;
+        let owner = isolators.owner(own?)?;
         let secrets = task.spec.secrets().filter(|one| !one.is_pull_config());
         let secrets: Vec<&Secret> = secrets.collect();
-        around.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
+        context.load_secrets(task, &secrets, owner.as_ref(), cancel)?;
 
         let failed = |error: io::Error| format!("cannot create the sandbox: {error}");
         let make = || (self.sandboxes).make(task.agent, &spawn.task, spawn.container);
         let path = (self.sandboxes).path(task.agent, &spawn.task, spawn.container);
         // The agent may have restarted during an earlier attempt.
-        sandbox::take_back(&path).map_err(failed)?;
+        sandbox::reclaim(&path).map_err(failed)?;
         fetch::empty(&path).map_err(failed)?;
         make().map_err(failed)?;
         let fetches = !task.spec.uris().is_empty();

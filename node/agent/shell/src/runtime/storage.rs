@@ -21,8 +21,8 @@ use super::forward::Forwarder;
 use super::log_handles::{Handles, LogHandles};
 use super::logs::Logs;
 use super::name_watch::NameWatch;
-use super::ports::{self, Watch};
-use super::prepare::Workshop;
+use super::ports::{self, PortWatch};
+use super::prepare::Launcher;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::trash::VolumeTrash;
@@ -58,7 +58,7 @@ impl Default for Storage {
             enforces_quota: false,
             kept: limits::SANDBOX_KEPT,
             headroom: 100,
-            fetched_bytes: limits::KEPT_BYTES,
+            fetched_bytes: limits::FETCHER_CACHE_BYTES,
             trash_retention: shoal_volumes::limits::TRASH_RETENTION,
         }
     }
@@ -85,8 +85,8 @@ pub struct Running {
 
 /// Runs each kind of periodic work on a blocking thread, at most one round at a time.
 #[derive(Clone, Debug)]
-pub struct Caretaker {
-    rules: Storage,
+pub struct Housekeeper {
+    policy: Storage,
     sandboxes: Sandboxes,
     images: Arc<Images>,
     trash: VolumeTrash,
@@ -97,54 +97,54 @@ pub struct Caretaker {
     /// Set with `task_log_forward`.
     forwarder: Option<Arc<Mutex<Forwarder>>>,
     observer: Option<Arc<dyn OutputObserver>>,
-    /// Tasks that have ended since the last round. At most [`limits::LAST_WORDS`].
+    /// Tasks that have ended since the last round. At most [`limits::ENDED_TASK_LOGS`].
     ended: Arc<Mutex<Vec<(Running, Handles)>>>,
     pressures: Arc<Mutex<Pressures>>,
     /// Whether pressure listeners remain, which need one more round after the last task exits.
     listens: Arc<AtomicBool>,
     /// Set with the isolator `network/ports`.
-    ports: Option<Arc<Mutex<Watch>>>,
+    ports: Option<Arc<Mutex<PortWatch>>>,
     /// The earliest time of the next scan of quotas and ports.
-    examines: Arc<Mutex<Instant>>,
+    next_scan: Arc<Mutex<Instant>>,
     /// The time of the last sandbox collection, and the maximum age that it used.
     swept: Arc<Mutex<Option<(Instant, Duration)>>>,
     /// Whether the sandboxes of the tasks that ran when the agent started were synced.
     adopted: Arc<AtomicBool>,
-    looking: Arc<Semaphore>,
+    monitoring: Arc<Semaphore>,
     sweeping: Arc<Semaphore>,
 }
 
-impl Caretaker {
+impl Housekeeper {
     /// Violations are reported to the state machine through the launcher's event queue.
-    pub fn new(rules: Storage, info: &AgentInfo, workshop: &Workshop) -> Caretaker {
-        workshop.sandboxes.record_volumes(&info.resources);
-        let isolators = workshop.around.isolation.isolators();
+    pub fn new(policy: Storage, info: &AgentInfo, launcher: &Launcher) -> Housekeeper {
+        launcher.sandboxes.record_volumes(&info.resources);
+        let isolators = launcher.context.isolation.isolators();
         let watches = isolators.contains(&Isolator::Ports);
-        let log = rules.machine_log.clone();
-        let forwarder = log.map(|log| Forwarder::new(log, workshop.sandboxes.clone()));
-        let log_handles = Arc::clone(&workshop.around.log_handles);
-        let logs = Logs::new(rules.log_bytes, Arc::clone(&log_handles));
-        Caretaker {
-            sandboxes: workshop.sandboxes.clone(),
-            images: Arc::clone(&workshop.around.images),
-            trash: (workshop.trash)
-                .get_or_init(|| VolumeTrash::new(&workshop.sandboxes, rules.trash_retention))
+        let log = policy.machine_log.clone();
+        let forwarder = log.map(|log| Forwarder::new(log, launcher.sandboxes.clone()));
+        let log_handles = Arc::clone(&launcher.context.log_handles);
+        let logs = Logs::new(policy.log_bytes, Arc::clone(&log_handles));
+        Housekeeper {
+            sandboxes: launcher.sandboxes.clone(),
+            images: Arc::clone(&launcher.context.images),
+            trash: (launcher.trash)
+                .get_or_init(|| VolumeTrash::new(&launcher.sandboxes, policy.trash_retention))
                 .clone(),
-            events: workshop.events.clone(),
+            events: launcher.events.clone(),
             logs: Arc::new(Mutex::new(logs)),
             log_handles,
-            names: Arc::new(NameWatch::new(workshop).into()),
-            rules,
+            names: Arc::new(NameWatch::new(launcher).into()),
+            policy,
             forwarder: forwarder.map(|forwarder| Arc::new(Mutex::new(forwarder))),
-            observer: workshop.around.output_observer.clone(),
+            observer: launcher.context.output_observer.clone(),
             ended: Arc::default(),
             pressures: Arc::new(Mutex::new(Pressures::new())),
             listens: Arc::default(),
-            ports: watches.then(|| Arc::new(Mutex::new(Watch::of(info)))),
-            examines: Arc::new(Mutex::new(Instant::now())),
+            ports: watches.then(|| Arc::new(Mutex::new(PortWatch::of(info)))),
+            next_scan: Arc::new(Mutex::new(Instant::now())),
             swept: Arc::default(),
             adopted: Arc::default(),
-            looking: Arc::new(Semaphore::new(1)),
+            monitoring: Arc::new(Semaphore::new(1)),
             sweeping: Arc::new(Semaphore::new(1)),
         }
     }
@@ -155,7 +155,7 @@ impl Caretaker {
 
     /// The time between two sweeps. A short trash retention shortens it.
     pub fn sweep_interval(&self) -> Duration {
-        (self.rules.trash_retention).clamp(limits::DISK_WATCH_LEAST, limits::DISK_WATCH)
+        (self.policy.trash_retention).clamp(limits::DISK_WATCH_LEAST, limits::DISK_WATCH)
     }
 
     pub fn logs(&self) -> Arc<Mutex<Logs>> {
@@ -196,7 +196,7 @@ impl Caretaker {
             .pressures
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        pressures.look(running);
+        pressures.poll(running);
         self.listens
             .store(pressures.is_listening(), Ordering::Relaxed);
     }
@@ -205,7 +205,7 @@ impl Caretaker {
     pub fn leave(&self, task: Running) {
         let handles = self.log_handles.close(task.container);
         let mut ended = self.ended();
-        if ended.len() < limits::LAST_WORDS {
+        if ended.len() < limits::ENDED_TASK_LOGS {
             ended.push((task, handles));
         }
     }
@@ -220,7 +220,7 @@ impl Caretaker {
         }
         if let Some(forwarder) = &self.forwarder {
             let mut forwarder = forwarder.lock().unwrap_or_else(PoisonError::into_inner);
-            forwarder.look(running, ended);
+            forwarder.poll(running, ended);
         }
     }
 
@@ -237,8 +237,8 @@ impl Caretaker {
     }
 
     /// Starts a round over the running tasks, unless one is in progress.
-    pub fn look(&self, running: Vec<Running>) {
-        let Ok(turn) = Arc::clone(&self.looking).try_acquire_owned() else {
+    pub fn monitor(&self, running: Vec<Running>) {
+        let Ok(permit) = Arc::clone(&self.monitoring).try_acquire_owned() else {
             // A slow disk must not delay name resolution, and this thread must not read files.
             self.follow_names(&running, |_, _| false);
             return;
@@ -250,60 +250,63 @@ impl Caretaker {
             let ended = std::mem::take(&mut *own.ended());
             let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
             let cut = |(one, handles): (Running, Handles)| {
-                logs.cut_handles(&one.task, &handles);
+                logs.truncate_handles(&one.task, &handles);
                 one
             };
             let ended: Vec<Running> = ended.into_iter().map(cut).collect();
-            logs.cut(&own.sandboxes, clock::calendar(), &ended);
-            logs.look(&own.sandboxes, clock::calendar(), &running);
+            logs.truncate(&own.sandboxes, clock::calendar(), &ended);
+            logs.poll(&own.sandboxes, clock::calendar(), &running);
             drop(logs);
             own.adopt(&running);
             own.listen(&running);
             own.forward(&running, &ended);
-            if own.rules.enforces_quota || own.ports.is_some() {
-                own.examine(&running);
+            if own.policy.enforces_quota || own.ports.is_some() {
+                own.enforce(&running);
             }
-            drop(turn);
+            drop(permit);
             // This job rotates through the blocking threads and keeps them alive. They have no idle hook.
             shoal_keeper::trim_heap();
         });
     }
 
     /// Enforces ports and disk quotas. The pause between scans is proportional to their duration.
-    fn examine(&self, running: &[Running]) {
-        let mut next = self.examines.lock().unwrap_or_else(PoisonError::into_inner);
+    fn enforce(&self, running: &[Running]) {
+        let mut next = self
+            .next_scan
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         let started = Instant::now();
         if started < *next {
             return;
         }
         if let Some(watch) = &self.ports {
             let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
-            for (task, port) in watch.look(running) {
-                let why = Arc::from(ports::why(port));
-                self.tell(Input::PortTaken { task, port, why });
+            for (task, port) in watch.scan(running) {
+                let why = Arc::from(ports::message(port));
+                self.report(Input::PortTaken { task, port, why });
             }
         }
-        if self.rules.enforces_quota {
-            self.weigh(running);
+        if self.policy.enforces_quota {
+            self.enforce_quotas(running);
         }
-        let pause = started.elapsed() * limits::WEIGH_REST;
-        *next = Instant::now() + pause.min(limits::WEIGH_LATE);
+        let pause = started.elapsed() * limits::SCAN_PAUSE_FACTOR;
+        *next = Instant::now() + pause.min(limits::SCAN_PAUSE_MAX);
     }
 
-    fn tell(&self, input: Input) {
+    fn report(&self, input: Input) {
         // An error means that the agent has stopped.
         let _stopped = self.events.blocking_send(input);
     }
 
     /// Reports the tasks that exceed a disk quota.
-    fn weigh(&self, running: &[Running]) {
+    fn enforce_quotas(&self, running: &[Running]) {
         let groups = running.iter().filter_map(|one| one.pid).collect();
-        let nameless = weigh::nameless(&groups, &self.sandboxes.root);
+        let deleted_open = weigh::deleted_open(&groups, &self.sandboxes.root);
         for one in running {
-            if let Some((quota, used)) = weigh::excess(&self.sandboxes, one, &nameless) {
+            if let Some((quota, used)) = weigh::excess(&self.sandboxes, one, &deleted_open) {
                 // With this layer, its replacement would exceed the quota too.
                 self.images.unkeep(one.container);
-                self.tell(Input::DiskExceeded {
+                self.report(Input::DiskExceeded {
                     task: one.task.key.clone(),
                     quota,
                     why: Arc::from(excess(quota, used)),
@@ -317,12 +320,12 @@ impl Caretaker {
     pub fn sweep(&self, known: BTreeSet<ContainerId>, kept: BTreeSet<String>) {
         // Not on another thread: `known` would miss the tasks that start meanwhile.
         self.log_handles.sweep(&known);
-        let Ok(turn) = Arc::clone(&self.sweeping).try_acquire_owned() else {
+        let Ok(permit) = Arc::clone(&self.sweeping).try_acquire_owned() else {
             return;
         };
         let own = self.clone();
         tokio::task::spawn_blocking(move || {
-            let age = own.rules.age(used(&own.sandboxes.root));
+            let age = own.policy.age(used(&own.sandboxes.root));
             own.images.sweep(&known);
             own.images.collect_kept(age, Instant::now());
             let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -344,7 +347,7 @@ impl Caretaker {
             if let Err(error) = own.trash.copies.sweep(shoal_volumes::limits::STAGING_IDLE) {
                 tracing::warn!(%error, "cannot delete abandoned copies of volumes");
             }
-            drop(turn);
+            drop(permit);
         });
     }
 }
@@ -365,8 +368,8 @@ fn excess(quota: Amount, used: u64) -> String {
 }
 
 /// The usage of a directory's file system in thousandths, or 0 if unknown.
-fn used(folder: &Path) -> u16 {
-    let Ok(disk) = rustix::fs::statvfs(folder) else {
+fn used(directory: &Path) -> u16 {
+    let Ok(disk) = rustix::fs::statvfs(directory) else {
         return 0;
     };
     let taken = disk.f_blocks.saturating_sub(disk.f_bfree);
@@ -382,17 +385,17 @@ mod tests {
 
     #[test]
     fn the_fuller_the_disk_the_sooner_sandboxes_go() {
-        let rules = Storage::default();
-        let days = |used| rules.age(used).as_secs_f64() / 86_400.0;
+        let policy = Storage::default();
+        let days = |used| policy.age(used).as_secs_f64() / 86_400.0;
         assert!((days(0) - 6.3).abs() < 0.001);
         assert!((days(400) - 3.5).abs() < 0.001);
-        assert_eq!(rules.age(900), Duration::ZERO);
-        assert_eq!(rules.age(1000), Duration::ZERO);
+        assert_eq!(policy.age(900), Duration::ZERO);
+        assert_eq!(policy.age(1000), Duration::ZERO);
         assert!(used(Path::new("/")) <= 1000);
     }
 
     #[test]
-    fn what_is_kept_shortly_is_looked_for_often() {
+    fn a_short_maximum_age_causes_frequent_sweeps() {
         let [minute, day] = [limits::DISK_WATCH, limits::SWEEP * 24];
         assert!(may_wait(minute, day, day));
         assert!(!may_wait(limits::SWEEP, day, day) && !may_wait(minute, day, day / 2));
@@ -401,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn an_excess_is_told_as_mesos_tells_it() {
+    fn the_quota_message_matches_mesos() {
         assert_eq!(
             excess(Amount(10_000), 24 << 20),
             "Disk usage (24MB) exceeds quota (10MB)"

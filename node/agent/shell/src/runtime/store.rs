@@ -41,7 +41,7 @@ pub struct Store {
     busy: bool,
     length: u64,
     /// The log's length after its last compaction.
-    shortest: u64,
+    compacted: u64,
 }
 
 impl Store {
@@ -70,7 +70,7 @@ impl Store {
             orders,
             busy: false,
             length,
-            shortest: 0,
+            compacted: 0,
         };
         Ok((store, records))
     }
@@ -94,17 +94,17 @@ impl Store {
     /// Starts replacing the log with a snapshot that covers the records up to `last`.
     pub fn rewrite(&mut self, frames: Vec<u8>, last: Ticket) {
         self.length = frames.len() as u64;
-        self.shortest = self.length;
+        self.compacted = self.length;
         self.order(Order::Rewrite { frames, last });
     }
 
     /// Whether the log is due for compaction.
-    pub fn is_long(&self) -> bool {
-        self.length > limits::LOG_BYTES.max(4 * self.shortest)
+    pub fn needs_compaction(&self) -> bool {
+        self.length > limits::LOG_BYTES.max(4 * self.compacted)
     }
 
     fn order(&mut self, order: Order) {
-        assert!(!self.busy, "the store takes one order at a time");
+        assert!(!self.busy, "a write is already in flight");
         self.busy = true;
         // The thread exits early only after reporting a failure, which stops the agent.
         let _ended = self.orders.send(order);
@@ -117,22 +117,22 @@ fn write(
     orders: &Receiver<Order>,
     events: &mpsc::Sender<StoreEvent>,
 ) {
-    let mut room = Lookout {
+    let mut room = DiskMonitor {
         folder,
-        told: Room::Free,
-        looked: Instant::now(),
+        reported: Room::Free,
+        checked: Instant::now(),
         events,
     };
-    room.look();
+    room.check();
     loop {
-        let order = orders.recv_timeout(limits::ROOM_LOOK);
-        if room.looked.elapsed() >= limits::ROOM_LOOK {
-            room.look();
+        let order = orders.recv_timeout(limits::DISK_POLL);
+        if room.checked.elapsed() >= limits::DISK_POLL {
+            room.check();
         }
         match order {
-            Ok(order) => match carry_out(&mut log, &order, &mut room) {
-                Ok(last) => tell(events, StoreEvent::Written(last)),
-                Err(error) => return tell(events, StoreEvent::Failed(error)),
+            Ok(order) => match execute(&mut log, &order, &mut room) {
+                Ok(last) => report(events, StoreEvent::Written(last)),
+                Err(error) => return report(events, StoreEvent::Failed(error)),
             },
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => return,
@@ -140,38 +140,38 @@ fn write(
     }
 }
 
-fn tell(events: &mpsc::Sender<StoreEvent>, event: StoreEvent) {
+fn report(events: &mpsc::Sender<StoreEvent>, event: StoreEvent) {
     // An error means that the agent has stopped.
     let _stopped = events.blocking_send(event);
 }
 
 /// Checks that the disk is writable, and reports changes.
 #[derive(Debug)]
-struct Lookout<'a> {
+struct DiskMonitor<'a> {
     folder: PathBuf,
-    told: Room,
-    looked: Instant,
+    reported: Room,
+    checked: Instant,
     events: &'a mpsc::Sender<StoreEvent>,
 }
 
-impl Lookout<'_> {
+impl DiskMonitor<'_> {
     /// Detects a shortage before a launch fails on it.
-    fn look(&mut self) {
-        self.looked = Instant::now();
+    fn check(&mut self) {
+        self.checked = Instant::now();
         if sandbox::is_closed(&self.folder) {
             self.set(Room::ReadOnly);
             return;
         }
         reserve::replenish(&self.folder);
-        let least = match self.told {
-            Room::Free | Room::ReadOnly | Room::ShuttingDown => limits::ROOM_LEAST,
-            Room::Full => limits::ROOM_AGAIN,
+        let least = match self.reported {
+            Room::Free | Room::ReadOnly | Room::ShuttingDown => limits::FREE_BYTES_MIN,
+            Room::Full => limits::FREE_BYTES_RESUME,
         };
         // If `statvfs` fails, the next write decides.
         if let Ok(about) = rustix::fs::statvfs(&self.folder) {
             let bytes = about.f_bavail.saturating_mul(about.f_frsize);
             // File systems with dynamic inodes report a total of 0.
-            let no_files = about.f_files > 0 && about.f_favail < limits::FILES_LEAST;
+            let no_files = about.f_files > 0 && about.f_favail < limits::FREE_INODES_MIN;
             self.set(match bytes < least || no_files {
                 true => Room::Full,
                 false => Room::Free,
@@ -180,10 +180,10 @@ impl Lookout<'_> {
     }
 
     fn set(&mut self, room: Room) {
-        if self.told == room {
+        if self.reported == room {
             return;
         }
-        self.told = room;
+        self.reported = room;
         let folder = self.folder.display();
         match room {
             Room::ShuttingDown => {}
@@ -197,19 +197,19 @@ impl Lookout<'_> {
                 tracing::error!(%folder, "the directory is not writable; the agent accepts no tasks until it is");
             }
         }
-        tell(self.events, StoreEvent::Room(room));
+        report(self.events, StoreEvent::Room(room));
     }
 }
 
 /// Executes a write durably. Each frame is synced before the next is written, so that recovery can distinguish a
 /// torn write from corruption.
-fn carry_out(log: &mut Log, order: &Order, room: &mut Lookout<'_>) -> io::Result<Ticket> {
+fn execute(log: &mut Log, order: &Order, room: &mut DiskMonitor<'_>) -> io::Result<Ticket> {
     match order {
         Order::Append { frames, last } => {
             let mut rest = &frames[..];
             while let Some((frame, more)) = split_first(rest) {
                 pass(Point::CheckpointAppend);
-                once_there_is_room(room, || log.append(frame))?;
+                retry_while_full(room, || log.append(frame))?;
                 pass(Point::CheckpointSync);
                 log.sync()?;
                 pass(Point::CheckpointSynced);
@@ -218,26 +218,26 @@ fn carry_out(log: &mut Log, order: &Order, room: &mut Lookout<'_>) -> io::Result
             Ok(*last)
         }
         Order::Rewrite { frames, last } => {
-            once_there_is_room(room, || log.rewrite(frames))?;
+            retry_while_full(room, || log.rewrite(frames))?;
             Ok(*last)
         }
     }
 }
 
 /// Reports a full disk, and retries until it has space. Any other error is final.
-fn once_there_is_room(
-    room: &mut Lookout<'_>,
+fn retry_while_full(
+    room: &mut DiskMonitor<'_>,
     mut attempt: impl FnMut() -> io::Result<()>,
 ) -> io::Result<()> {
     loop {
         match attempt() {
             Err(error) if is_full(&error) => {
                 room.set(Room::Full);
-                std::thread::sleep(limits::WRITE_AGAIN);
+                std::thread::sleep(limits::WRITE_RETRY);
             }
             result => {
-                if room.told != Room::Free {
-                    room.look();
+                if room.reported != Room::Free {
+                    room.check();
                 }
                 return result;
             }

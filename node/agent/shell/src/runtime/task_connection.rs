@@ -6,8 +6,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use shoal_api::TaskKey;
 use tokio::net::TcpStream;
 
-use super::prepare::Surroundings;
-use super::probe::{AgentFault, Miss};
+use super::prepare::AgentContext;
+use super::probe::{AgentFault, ProbeError};
 use super::reach::Host;
 use super::window::Seen;
 use crate::limits;
@@ -22,7 +22,7 @@ pub enum TaskAddress {
 }
 
 pub(super) async fn connect(
-    around: &Surroundings,
+    context: &AgentContext,
     seen: &Seen,
     key: &TaskKey,
     address: TaskAddress,
@@ -33,10 +33,10 @@ pub(super) async fn connect(
     let task = task.ok_or_else(not_running)?;
     let connecting = async {
         let known = seen.pids.get(key).copied();
-        let pid = around.first(&task.assignment, known).await;
+        let pid = context.pid_of(&task.assignment, known).await;
         let pid = pid.ok_or_else(not_running)?;
         let (host, port) = match address {
-            TaskAddress::Host(port) => (Host::named(&around.http.host), port),
+            TaskAddress::Host(port) => (Host::named(&context.http.host), port),
             TaskAddress::Container(port) => {
                 let mut reported = task.updates.iter().map(|it| it.source.networks());
                 let networks = reported.rfind(|it| !it.is_empty()).unwrap_or_default();
@@ -53,7 +53,7 @@ pub(super) async fn connect(
         match host.reach(loopback, Some(pid)).await {
             Ok(connection) if is_confined() => Ok(connection.stream),
             Ok(_) => Err(not_running()),
-            Err(Miss::Task(why) | Miss::Agent(AgentFault(why))) => Err(why),
+            Err(ProbeError::Task(why) | ProbeError::Agent(AgentFault(why))) => Err(why),
         }
     };
     let connected = tokio::time::timeout(limits::FORWARD_CONNECT, connecting).await;

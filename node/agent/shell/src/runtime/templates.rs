@@ -133,10 +133,10 @@ fn store(
 ) -> Result<Option<Mount>, String> {
     let describe = |error: io::Error| error.to_string();
     let (path, mount) = if template.path.starts_with('/') {
-        let private = sandbox.join(private::FOLDER);
-        private::folder(&private, 0o755).map_err(describe)?;
-        private::folder(&private.join(DIRECTORY), 0o755).map_err(describe)?;
-        let path: Arc<str> = format!("{}/{DIRECTORY}/{number}", private::FOLDER).into();
+        let private = sandbox.join(private::DIRECTORY);
+        private::create_dir(&private, 0o755).map_err(describe)?;
+        private::create_dir(&private.join(DIRECTORY), 0o755).map_err(describe)?;
+        let path: Arc<str> = format!("{}/{DIRECTORY}/{number}", private::DIRECTORY).into();
         (Arc::clone(&path), Some(Mount::Sandbox(path)))
     } else {
         (Arc::clone(&template.path), None)
@@ -165,7 +165,7 @@ pub(super) fn write_inline(
             .rfind(|it| path.starts_with(it.0))?;
         let groups = Vec::new();
         isolation
-            .means(spec)
+            .for_task(spec)
             .ok()?
             .owner(Some(Identity { uid, gid, groups }))
             .ok()?

@@ -53,7 +53,7 @@ impl Tokens {
                     file = file.display()
                 )));
             }
-            Err(error) if error.kind() == io::ErrorKind::NotFound => made(&file),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => generate_key(&file),
             Err(error) => return Err(error),
         };
         Ok(Tokens {
@@ -63,20 +63,20 @@ impl Tokens {
     }
 
     /// Sets the token in an executor's environment, replacing any previous value.
-    pub fn give(
+    pub fn issue(
         &self,
         executor: &TaskKey,
         container: ContainerId,
         environment: &mut Vec<(String, String)>,
     ) {
-        let whose = text(&executor.framework, &executor.task.executor(), container);
-        let tag = hmac::sign(&self.key, &whose);
+        let message = text(&executor.framework, &executor.task.executor(), container);
+        let tag = hmac::sign(&self.key, &message);
         environment.retain(|(name, _)| name != VARIABLE);
         environment.push((VARIABLE.to_owned(), URL_SAFE_NO_PAD.encode(tag)));
     }
 
     /// Verifies a token in constant time. `container` is `None` if the agent has no such executor.
-    pub fn know(
+    pub fn verify(
         &self,
         framework: &FrameworkId,
         executor: &ExecutorId,
@@ -90,14 +90,14 @@ impl Tokens {
             // The state machine rejects calls for an unknown executor.
             return true;
         };
-        let whose = text(framework, executor, container);
+        let message = text(framework, executor, container);
         let tag = URL_SAFE_NO_PAD.decode(token);
-        tag.is_ok_and(|tag| hmac::verify(&self.key, &whose, &tag).is_ok())
+        tag.is_ok_and(|tag| hmac::verify(&self.key, &message, &tag).is_ok())
     }
 }
 
 /// Generates a key. If it cannot be saved, it is valid until the agent restarts.
-fn made(file: &Path) -> Vec<u8> {
+fn generate_key(file: &Path) -> Vec<u8> {
     let key = [entropy::bits(), entropy::bits()]
         .map(u128::to_le_bytes)
         .concat();
@@ -124,8 +124,8 @@ mod tests {
 
     #[test]
     fn a_token_is_of_one_executor_and_outlives_its_agent() {
-        let folder = tempfile::tempdir().unwrap();
-        let tokens = Tokens::of(folder.path(), false).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let tokens = Tokens::of(directory.path(), false).unwrap();
         let agent = AgentId {
             origin: Origin(1),
             number: 2,
@@ -138,41 +138,41 @@ mod tests {
         };
         let container = ContainerId(7);
         let mut environment = vec![(VARIABLE.to_owned(), "mine".to_owned())];
-        tokens.give(&executor, container, &mut environment);
+        tokens.issue(&executor, container, &mut environment);
         assert_eq!(environment.len(), 1);
         let token = Token(environment[0].1.clone());
 
-        let file = fs::metadata(folder.path().join(FILE)).unwrap();
+        let file = fs::metadata(directory.path().join(FILE)).unwrap();
         assert_eq!(file.permissions().mode() & 0o777, 0o600);
-        let strict = Tokens::of(folder.path(), true).unwrap();
+        let strict = Tokens::of(directory.path(), true).unwrap();
         let framework = &executor.framework;
         let other = ExecutorId::new("other").unwrap();
         for tokens in [&tokens, &strict] {
-            let knows = |executor, container, token: &Token| {
-                tokens.know(
+            let accepts = |executor, container, token: &Token| {
+                tokens.verify(
                     framework,
                     executor,
                     Some(ContainerId(container)),
                     Some(token),
                 )
             };
-            assert!(knows(&name, 7, &token));
-            assert!(!knows(&other, 7, &token));
-            assert!(!knows(&name, 8, &token));
+            assert!(accepts(&name, 7, &token));
+            assert!(!accepts(&other, 7, &token));
+            assert!(!accepts(&name, 8, &token));
             for wrong in ["", "mine", "?"] {
-                assert!(!knows(&name, 7, &Token(wrong.to_owned())), "{wrong}");
+                assert!(!accepts(&name, 7, &Token(wrong.to_owned())), "{wrong}");
             }
         }
-        assert!(tokens.know(framework, &name, Some(container), None));
-        assert!(!strict.know(framework, &name, Some(container), None));
-        assert!(!strict.know(framework, &name, None, None));
+        assert!(tokens.verify(framework, &name, Some(container), None));
+        assert!(!strict.verify(framework, &name, Some(container), None));
+        assert!(!strict.verify(framework, &name, None, None));
     }
 
     #[test]
     fn a_damaged_key_is_not_replaced() {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join(FILE), "short").unwrap();
-        let why = Tokens::of(folder.path(), false).unwrap_err();
+        let directory = tempfile::tempdir().unwrap();
+        fs::write(directory.path().join(FILE), "short").unwrap();
+        let why = Tokens::of(directory.path(), false).unwrap_err();
         assert!(why.to_string().contains(FILE), "{why}");
     }
 }

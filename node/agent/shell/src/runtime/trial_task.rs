@@ -21,21 +21,21 @@ use shoal_keeper::protocol::{Body, End, Request, State};
 use tokio::sync::mpsc;
 
 use super::log_handles::LogHandles;
-use super::prepare::{Preparer, Surroundings};
+use super::prepare::{AgentContext, LaunchQueue};
 use super::sample;
 use crate::limits::{KEEPER_RETRY_MIN, TRIAL_TASK};
 
 /// Runs the task to its end, and removes `directory`. It blocks.
-pub(super) fn run(directory: &Path, mut around: Surroundings) -> io::Result<()> {
+pub(super) fn run(directory: &Path, mut context: AgentContext) -> io::Result<()> {
     let _absent = fs::remove_dir_all(directory);
     let keeper = directory.join("keeper");
     fs::create_dir_all(directory)?;
     DirBuilder::new().mode(0o700).create(&keeper)?;
-    around.output_observer = None;
-    around.log_handles = Arc::new(LogHandles::new(directory));
-    let workshop =
-        Preparer::new(directory, mpsc::channel(1).0, mpsc::channel(1).0, around).workshop;
-    let mut child = process::Command::new(&*workshop.around.program)
+    context.output_observer = None;
+    context.log_handles = Arc::new(LogHandles::new(directory));
+    let launcher =
+        LaunchQueue::new(directory, mpsc::channel(1).0, mpsc::channel(1).0, context).launcher;
+    let mut child = process::Command::new(&*launcher.context.program)
         .arg0(shoal_program::NAME)
         .args(["keeper", "--lifeline", "--dir"])
         .arg(&keeper)
@@ -43,13 +43,13 @@ pub(super) fn run(directory: &Path, mut around: Surroundings) -> io::Result<()> 
         .stdout(Stdio::null())
         .spawn()?;
     let spawn = task();
-    let request = workshop.prepare(&spawn, &Cancel::default());
+    let request = launcher.prepare(&spawn, &Cancel::default());
     let result = request
         .map_err(io::Error::other)
         .and_then(|it| launch(&keeper, &it));
     // Waiting closes the lifeline.
     let _reaped = child.wait();
-    workshop.around.free(&spawn.task);
+    launcher.context.free(&spawn.task);
     let _removed_by_the_next_trial = fs::remove_dir_all(directory);
     result
 }

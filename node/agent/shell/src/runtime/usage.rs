@@ -8,7 +8,7 @@ use shoal_host::clock;
 use shoal_host::process_stat::{Stat, parse};
 use shoal_mesos::agent::Usage;
 
-use super::gauge::Gauge;
+use super::gauge::StatsReader;
 
 /// Measures the tasks with these first processes in one scan of `/proc`. Exited tasks are omitted.
 pub fn measure(pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
@@ -34,7 +34,7 @@ pub fn measure(pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
     }
     let ticks = rustix::param::clock_ticks_per_second() as f64;
     let page = rustix::param::page_size() as u64;
-    let (at, gauge) = (clock::calendar(), Gauge::new());
+    let (at, gauge) = (clock::calendar(), StatsReader::new());
     let measured = pids.iter().filter_map(|(task, pid)| {
         let sum = groups.get(pid)?;
         let own = gauge.read(*pid);

@@ -75,10 +75,10 @@ impl Sandboxes {
         let container = ContainerId::of(assignment.agent, host.launch);
         let sandbox = self.make(assignment.agent, &host, container)?;
         let shared = folders.iter().map(|shared| {
-            let folder = own(&sandbox, &inside(&shared.path)?)?;
+            let folder = resolve_shared(&sandbox, &inside(&shared.path)?)?;
             Ok(Shared {
                 // A volume of the executor has a link there.
-                folder: fs::read_link(&folder).map_or(folder, |link| self.up_to(&link)),
+                folder: fs::read_link(&folder).map_or(folder, |link| self.resolve_link(&link)),
                 at: Arc::clone(&shared.at),
             })
         });
@@ -109,10 +109,10 @@ impl Sandboxes {
                 continue;
             };
             let at = inside(&volume.container_path)?;
-            if let Some(around) = shared.iter().find(|path| is_within(&at, path)) {
+            if let Some(enclosing) = shared.iter().find(|path| is_within(&at, path)) {
                 return Err(io::Error::other(format!(
                     "the task shares '{}', which contains a volume: share '{}' directly",
-                    around.display(),
+                    enclosing.display(),
                     at.display()
                 )));
             }
@@ -120,9 +120,9 @@ impl Sandboxes {
                 continue;
             }
             self.make_volume(&folder, owner)?;
-            let link = way(&links(&sandbox, &at), &at)?;
+            let link = link_path(&links(&sandbox, &at), &at)?;
             let parent = link.parent().unwrap_or(&sandbox);
-            let linked = symlink(self.as_seen_from(parent, &folder), &link);
+            let linked = symlink(self.link_target(parent, &folder), &link);
             // Another task of the executor may have created the link.
             if !link.is_symlink() {
                 linked?;
@@ -165,29 +165,29 @@ impl Sandboxes {
         }
         for (inside, folder) in wanted {
             self.make_volume(&folder, owner)?;
-            let link = way(sandbox, &inside)?;
+            let link = link_path(sandbox, &inside)?;
             let parent = link.parent().unwrap_or(sandbox);
-            symlink(self.as_seen_from(parent, &folder), &link)?;
+            symlink(self.link_target(parent, &folder), &link)?;
         }
         Ok(())
     }
 
     /// The link target for a volume. It is relative within the agent's data, because the task's user may be unable
     /// to search the directories above.
-    fn as_seen_from(&self, stand: &Path, folder: &Path) -> PathBuf {
+    fn link_target(&self, from: &Path, folder: &Path) -> PathBuf {
         let within = (
-            stand.strip_prefix(&self.root),
+            from.strip_prefix(&self.root),
             folder.strip_prefix(&self.root),
         );
-        let (Ok(stand), Ok(folder)) = within else {
+        let (Ok(from), Ok(folder)) = within else {
             return folder.to_owned();
         };
-        let up: PathBuf = stand.components().map(|_| Component::ParentDir).collect();
+        let up: PathBuf = from.components().map(|_| Component::ParentDir).collect();
         up.join(folder)
     }
 
-    /// The directory that a link of [`Sandboxes::as_seen_from`] leads to.
-    fn up_to(&self, link: &Path) -> PathBuf {
+    /// The directory that a link of [`Sandboxes::link_target`] leads to.
+    fn resolve_link(&self, link: &Path) -> PathBuf {
         let parts = link.components();
         let down: PathBuf = parts
             .skip_while(|part| *part == Component::ParentDir)
@@ -270,8 +270,8 @@ fn subdirectories(directory: PathBuf) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Whether a path is below another one.
-fn is_within(path: &Path, around: &Path) -> bool {
-    path != around && path.starts_with(around)
+fn is_within(path: &Path, enclosing: &Path) -> bool {
+    path != enclosing && path.starts_with(enclosing)
 }
 
 /// The base for the link to an executor's volume. A nested path goes below the private directory, because tasks
@@ -279,15 +279,15 @@ fn is_within(path: &Path, around: &Path) -> bool {
 fn links(sandbox: &Path, at: &Path) -> PathBuf {
     match at.iter().count() {
         1 => sandbox.to_owned(),
-        _ => sandbox.join(private::FOLDER).join("volumes"),
+        _ => sandbox.join(private::DIRECTORY).join("volumes"),
     }
 }
 
 /// Creates the parents of a volume's link, and returns its path. Rejects a path inside another volume, where tasks
 /// can plant links.
-fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
-    let mut around = inside.ancestors().skip(1);
-    if let Some(outer) = around.find(|part| base.join(part).is_symlink()) {
+fn link_path(base: &Path, inside: &Path) -> io::Result<PathBuf> {
+    let mut enclosing = inside.ancestors().skip(1);
+    if let Some(outer) = enclosing.find(|part| base.join(part).is_symlink()) {
         let (inside, outer) = (inside.display(), outer.display());
         let why = format!("'{inside}' is inside '{outer}', which is also a volume");
         return Err(io::Error::other(why));
@@ -299,9 +299,9 @@ fn way(base: &Path, inside: &Path) -> io::Result<PathBuf> {
 
 /// Rejects the private directory, which holds the agent's links to volumes.
 fn refuse_private(inside: &Path) -> io::Result<()> {
-    match inside.starts_with(private::FOLDER) {
+    match inside.starts_with(private::DIRECTORY) {
         true => {
-            let why = format!("'{}' is reserved for the agent", private::FOLDER);
+            let why = format!("'{}' is reserved for the agent", private::DIRECTORY);
             Err(io::Error::other(why))
         }
         false => Ok(()),
@@ -310,11 +310,11 @@ fn refuse_private(inside: &Path) -> io::Result<()> {
 
 /// Resolves a shared directory in an executor's sandbox or volume. Rejects links in the components that tasks
 /// control.
-fn own(sandbox: &Path, inside: &Path) -> io::Result<PathBuf> {
+fn resolve_shared(sandbox: &Path, inside: &Path) -> io::Result<PathBuf> {
     refuse_private(inside)?;
-    let ways: Vec<&Path> = inside.ancestors().collect();
+    let prefixes: Vec<&Path> = inside.ancestors().collect();
     // From the shortest prefix, which is empty, to the whole path.
-    let linked = ways.iter().rev().skip(2).find(|part| {
+    let linked = prefixes.iter().rev().skip(2).find(|part| {
         let link = links(sandbox, part).join(part);
         link.is_symlink()
     });
@@ -322,7 +322,7 @@ fn own(sandbox: &Path, inside: &Path) -> io::Result<PathBuf> {
         Some(volume) => (links(sandbox, volume), volume.iter().count()),
         None => (sandbox.to_owned(), 1),
     };
-    let mut below = ways.iter().filter(|part| part.iter().count() > trusted);
+    let mut below = prefixes.iter().filter(|part| part.iter().count() > trusted);
     match below.any(|part| base.join(part).is_symlink()) {
         true => Err(io::Error::other(format!(
             "a task has placed a symbolic link in the path '{}'",
@@ -388,7 +388,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn data_is_found_by_the_next_task_and_goes_with_its_volume_only() {
+    fn data_outlives_tasks_and_is_deleted_with_its_volume() {
         let folder = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(folder.path());
         let run = |name: &str, resources: &Resources| {
@@ -423,7 +423,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn volumes_side_by_side_in_one_folder_are_all_there() {
+    fn sibling_volumes_are_all_linked() {
         let folder = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(folder.path());
         let sandbox = folder.path().join("task");
@@ -499,17 +499,20 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn no_task_leads_another_out_of_what_they_share() {
+    fn a_link_in_a_shared_directory_is_rejected() {
         let sandbox = tempfile::tempdir().unwrap();
         let path = sandbox.path();
         fs::create_dir(path.join("a")).unwrap();
         symlink("/etc", path.join("a/link")).unwrap();
         symlink("/volume", path.join("volume")).unwrap();
         for good in ["a", "a/b", "volume", "volume/b"] {
-            assert_eq!(own(path, Path::new(good)).unwrap(), path.join(good));
+            assert_eq!(
+                resolve_shared(path, Path::new(good)).unwrap(),
+                path.join(good)
+            );
         }
         for bad in ["a/link", "a/link/b"] {
-            assert!(own(path, Path::new(bad)).is_err(), "{bad}");
+            assert!(resolve_shared(path, Path::new(bad)).is_err(), "{bad}");
         }
     }
 

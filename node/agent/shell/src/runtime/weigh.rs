@@ -31,22 +31,24 @@ pub fn excess(
         holds,
         pid,
     }: &Running,
-    nameless: &BTreeMap<u32, u64>,
+    deleted_open: &BTreeMap<u32, u64>,
 ) -> Option<(Amount, u64)> {
     let resources = holds.as_ref().unwrap_or(&task.spec.resources);
     let (own, volumes) = quotas(sandboxes, resources);
     let volumes = volumes.into_iter();
-    let mut folders: Vec<_> = volumes.map(|(folder, quota)| (folder, quota, 0)).collect();
+    let mut paths: Vec<_> = volumes
+        .map(|(directory, quota)| (directory, quota, 0))
+        .collect();
     if let Some(quota) = own {
         let sandbox = sandboxes.path(task.agent, &task.key, *container);
-        let nameless = pid.and_then(|pid| nameless.get(&pid));
+        let deleted_open = pid.and_then(|pid| deleted_open.get(&pid));
         // The writable layer counts against the sandbox's quota.
         let changes = shoal_images::changes(&sandboxes.root, *container);
-        let changed = weigh(&changes, bytes_of(quota), 0);
-        folders.push((sandbox, quota, nameless.copied().unwrap_or(0) + changed));
+        let changed = disk_usage(&changes, bytes_of(quota), 0);
+        paths.push((sandbox, quota, deleted_open.copied().unwrap_or(0) + changed));
     }
-    folders.into_iter().find_map(|(folder, quota, more)| {
-        let used = weigh(&folder, bytes_of(quota), more);
+    paths.into_iter().find_map(|(directory, quota, more)| {
+        let used = disk_usage(&directory, bytes_of(quota), more);
         (used > bytes_of(quota)).then_some((quota, used))
     })
 }
@@ -75,10 +77,10 @@ pub fn quotas(
 
 /// The bytes of deleted but open files on a directory's file system, by process group. Only closing them frees the
 /// space.
-pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
+pub fn deleted_open(groups: &BTreeSet<u32>, directory: &Path) -> BTreeMap<u32, u64> {
     let (mut found, mut seen) = (BTreeMap::new(), BTreeSet::new());
     // Files on tmpfs or on another disk do not count.
-    let Ok(disk) = fs::metadata(folder).map(|folder| folder.dev()) else {
+    let Ok(disk) = fs::metadata(directory).map(|directory| directory.dev()) else {
         return found;
     };
     for process in fs::read_dir("/proc").into_iter().flatten().flatten() {
@@ -103,22 +105,22 @@ pub fn nameless(groups: &BTreeSet<u32>, folder: &Path) -> BTreeMap<u32, u64> {
 
 /// The allocated bytes below a directory, plus `more`. Hard links count once. It stops above `most`, which bounds
 /// the scan of a task that fills the disk.
-fn weigh(folder: &Path, most: u64, more: u64) -> u64 {
+fn disk_usage(directory: &Path, most: u64, more: u64) -> u64 {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let Ok(top) = rustix::fs::openat(CWD, folder, flags, Mode::empty()) else {
+    let Ok(top) = rustix::fs::openat(CWD, directory, flags, Mode::empty()) else {
         return more;
     };
-    let mut scale = Scale {
+    let mut walker = Walker {
         most,
         sum: more,
         seen: BTreeSet::new(),
         flags,
     };
-    scale.add_folder(&top, 0);
-    scale.sum
+    walker.add_directory(&top, 0);
+    walker.sum
 }
 
-struct Scale {
+struct Walker {
     most: u64,
     sum: u64,
     /// The device and inode of files with several links.
@@ -126,10 +128,10 @@ struct Scale {
     flags: OFlags,
 }
 
-impl Scale {
+impl Walker {
     /// Skips entries that were deleted meanwhile or cannot be read.
-    fn add_folder(&mut self, folder: &OwnedFd, depth: usize) {
-        let Ok(entries) = Dir::read_from(folder) else {
+    fn add_directory(&mut self, directory: &OwnedFd, depth: usize) {
+        let Ok(entries) = Dir::read_from(directory) else {
             return;
         };
         let mut below: Vec<CString> = Vec::new();
@@ -141,16 +143,16 @@ impl Scale {
             if matches!(name.to_bytes(), b"." | b"..") {
                 continue;
             }
-            let Ok(stat) = rustix::fs::statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) else {
+            let Ok(stat) = rustix::fs::statat(directory, name, AtFlags::SYMLINK_NOFOLLOW) else {
                 continue;
             };
-            let is_folder = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
-            if !is_folder && stat.st_nlink > 1 && !self.seen.insert((stat.st_dev, stat.st_ino)) {
+            let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
+            if !is_directory && stat.st_nlink > 1 && !self.seen.insert((stat.st_dev, stat.st_ino)) {
                 continue;
             }
             let blocks = u64::try_from(stat.st_blocks).unwrap_or(0);
             self.sum = self.sum.saturating_add(blocks * 512);
-            if is_folder {
+            if is_directory {
                 below.push(name.to_owned());
             }
         }
@@ -160,8 +162,8 @@ impl Scale {
             return;
         }
         for name in below {
-            if let Ok(next) = rustix::fs::openat(folder, &name, self.flags, Mode::empty()) {
-                self.add_folder(&next, depth + 1);
+            if let Ok(next) = rustix::fs::openat(directory, &name, self.flags, Mode::empty()) {
+                self.add_directory(&next, depth + 1);
             }
         }
     }
@@ -172,53 +174,50 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_file_weighs_once_and_links_lead_nowhere() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = |name: &str| folder.path().join(name);
+    fn hard_links_count_once_and_symlinks_are_not_followed() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name: &str| directory.path().join(name);
         fs::create_dir(path("below")).unwrap();
         fs::write(path("below/file"), vec![1; 1 << 20]).unwrap();
         fs::hard_link(path("below/file"), path("again")).unwrap();
         std::os::unix::fs::symlink("/", path("out")).unwrap();
-        let weight = weigh(folder.path(), u64::MAX, 0);
-        assert!(
-            (1 << 20..(1 << 20) + 64 * 1024).contains(&weight),
-            "{weight}"
-        );
-        assert!(weigh(folder.path(), 1000, 0) > 1000);
-        assert_eq!(weigh(&path("nothing"), 0, 7), 7);
+        let bytes = disk_usage(directory.path(), u64::MAX, 0);
+        assert!((1 << 20..(1 << 20) + 64 * 1024).contains(&bytes), "{bytes}");
+        assert!(disk_usage(directory.path(), 1000, 0) > 1000);
+        assert_eq!(disk_usage(&path("nothing"), 0, 7), 7);
     }
 
     #[test]
-    fn who_nests_folders_without_end_hides_nothing() {
-        let folder = tempfile::tempdir().unwrap();
+    fn excessive_nesting_exceeds_the_quota() {
+        let directory = tempfile::tempdir().unwrap();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
-        let mut at = rustix::fs::open(folder.path(), flags, Mode::empty()).unwrap();
+        let mut at = rustix::fs::open(directory.path(), flags, Mode::empty()).unwrap();
         for _ in 0..limits::WEIGH_DEPTH + 2 {
             rustix::fs::mkdirat(&at, "x", Mode::RWXU).unwrap();
             at = rustix::fs::openat(&at, "x", flags, Mode::empty()).unwrap();
         }
-        assert_eq!(weigh(folder.path(), 1 << 40, 0), (1 << 40) + 1);
+        assert_eq!(disk_usage(directory.path(), 1 << 40, 0), (1 << 40) + 1);
     }
 
     #[test]
-    fn a_deleted_file_weighs_once_until_it_is_closed() {
+    fn a_deleted_file_counts_once_until_it_is_closed() {
         let own = fs::read_to_string("/proc/self/stat").unwrap();
         let group = usage::group(&own).unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let weighed = |group| nameless(&BTreeSet::from([group]), folder.path());
-        let mut file = tempfile::tempfile_in(folder.path()).unwrap();
+        let directory = tempfile::tempdir().unwrap();
+        let measure = |group| deleted_open(&BTreeSet::from([group]), directory.path());
+        let mut file = tempfile::tempfile_in(directory.path()).unwrap();
         let mut again = file.try_clone().unwrap();
         let flags = rustix::fs::MemfdFlags::CLOEXEC;
         let mut memory = fs::File::from(rustix::fs::memfd_create("none", flags).unwrap());
         for file in [&mut file, &mut again, &mut memory] {
             std::io::Write::write_all(file, &vec![1; 1 << 23]).unwrap();
         }
-        let bytes = weighed(group)[&group];
+        let bytes = measure(group)[&group];
         // Concurrent tests may hold small deleted files too.
         assert!(
             ((1 << 24)..(1 << 24) + (1 << 22)).contains(&bytes),
             "{bytes}"
         );
-        assert!(weighed(u32::MAX).is_empty());
+        assert!(measure(u32::MAX).is_empty());
     }
 }

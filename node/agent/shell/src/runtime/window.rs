@@ -20,11 +20,11 @@ use super::files::Files;
 use super::lanes::{LaneStreams, Lanes};
 use super::logs::Logs;
 use super::nested::Containers;
-use super::prepare::{Surroundings, Workshop};
+use super::prepare::{AgentContext, Launcher};
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::site::{self, Notes, SiteChannels};
-use super::storage::Caretaker;
+use super::storage::Housekeeper;
 use super::task_connection::{self, TaskAddress};
 use super::tokens::Token;
 use super::trash::VolumeTrash;
@@ -50,8 +50,8 @@ pub struct Window {
     pub logs: Arc<Mutex<Logs>>,
     pressures: Arc<Mutex<Pressures>>,
     sandboxes: Sandboxes,
-    around: Surroundings,
-    asks: mpsc::Sender<oneshot::Sender<Seen>>,
+    context: AgentContext,
+    snapshots: mpsc::Sender<oneshot::Sender<Seen>>,
     /// Passes the calls of custom executors to the event loop.
     pub executors: mpsc::Sender<Visit>,
     /// The nested containers.
@@ -59,7 +59,7 @@ pub struct Window {
 }
 
 /// Requests to the event loop for a snapshot.
-pub type Asks = mpsc::Receiver<oneshot::Sender<Seen>>;
+pub type SnapshotRequests = mpsc::Receiver<oneshot::Sender<Seen>>;
 
 /// The agent's tasks at one moment.
 #[derive(Debug)]
@@ -73,35 +73,35 @@ impl Window {
     /// Returns the handle, and the event loop's ends of its channels.
     pub fn new(
         info: AgentInfo,
-        workshop: &Workshop,
+        launcher: &Launcher,
         status: watch::Receiver<Status>,
-        caretaker: &Caretaker,
+        housekeeper: &Housekeeper,
         site: &SiteChannels,
-    ) -> (Window, Asks, mpsc::Receiver<Visit>, LaneStreams) {
-        let (asks, asked) = mpsc::channel(limits::VIEWS);
-        let (executors, visits) = mpsc::channel(limits::VISITS);
-        let (streams, lanes) = LaneStreams::new(&workshop.sandboxes);
-        let (site, notes) = site.ends(workshop.events.clone());
+    ) -> (Window, SnapshotRequests, mpsc::Receiver<Visit>, LaneStreams) {
+        let (snapshots, requests) = mpsc::channel(limits::VIEWS);
+        let (executors, calls) = mpsc::channel(limits::EXECUTOR_CALLS);
+        let (streams, lanes) = LaneStreams::new(&launcher.sandboxes);
+        let (site, notes) = site.ends(launcher.events.clone());
         let window = Window {
             lanes,
             info,
-            files: Files::new(&workshop.sandboxes.root),
+            files: Files::new(&launcher.sandboxes.root),
             status,
             site,
             notes,
-            trash: caretaker.trash(),
-            logs: caretaker.logs(),
-            pressures: caretaker.pressures(),
-            sandboxes: workshop.sandboxes.clone(),
-            around: workshop.around.clone(),
-            asks,
+            trash: housekeeper.trash(),
+            logs: housekeeper.logs(),
+            pressures: housekeeper.pressures(),
+            sandboxes: launcher.sandboxes.clone(),
+            context: launcher.context.clone(),
+            snapshots,
             executors,
             containers: Containers::find(
-                &workshop.sandboxes.root,
-                Arc::clone(&workshop.around.program),
+                &launcher.sandboxes.root,
+                Arc::clone(&launcher.context.program),
             ),
         };
-        (window, asked, visits, streams)
+        (window, requests, calls, streams)
     }
 
     /// The agent's tasks. `None` if the agent has stopped.
@@ -112,7 +112,7 @@ impl Window {
     /// Like [`Self::view`], with the pids.
     pub async fn look(&self) -> Option<Seen> {
         let (reply, seen) = oneshot::channel();
-        self.asks.send(reply).await.ok()?;
+        self.snapshots.send(reply).await.ok()?;
         seen.await.ok()
     }
 
@@ -121,8 +121,8 @@ impl Window {
     /// # Errors
     /// The task did not start, or failed.
     pub async fn run_trial_task(&self) -> std::io::Result<()> {
-        let (directory, around) = (self.sandboxes.root.join("trial"), self.around.clone());
-        tokio::task::spawn_blocking(move || super::trial_task::run(&directory, around)).await?
+        let (directory, context) = (self.sandboxes.root.join("trial"), self.context.clone());
+        tokio::task::spawn_blocking(move || super::trial_task::run(&directory, context)).await?
     }
 
     /// Connects to a port of a running task.
@@ -131,7 +131,7 @@ impl Window {
     /// The task is not running, or does not accept the connection.
     pub async fn connect(&self, task: &TaskKey, to: TaskAddress) -> Result<TcpStream, String> {
         let seen = self.look().await.ok_or("the agent is stopping")?;
-        task_connection::connect(&self.around, &seen, task, to).await
+        task_connection::connect(&self.context, &seen, task, to).await
     }
 
     /// Measures the usage and the memory pressure of tasks. It scans `/proc`, and blocks.
@@ -151,7 +151,7 @@ impl Window {
 
     /// The user that a task names, or else the agent's `default_user`. Empty if there is neither.
     pub fn user_of<'a>(&'a self, task: &'a Assignment) -> &'a str {
-        let default = self.around.isolation.run_as.default_for(task);
+        let default = self.context.isolation.run_as.default_for(task);
         default.unwrap_or_else(|| shoal_auth::authorize::user_of(task))
     }
 
@@ -189,8 +189,8 @@ impl Window {
     pub fn is_executor(&self, task: &TaskView, token: &Token) -> bool {
         let key = &task.assignment.key;
         let (executor, container) = (key.task.executor(), Some(task.container));
-        let tokens = &self.around.tokens;
-        key.task.is_executor() && tokens.know(&key.framework, &executor, container, Some(token))
+        let tokens = &self.context.tokens;
+        key.task.is_executor() && tokens.verify(&key.framework, &executor, container, Some(token))
     }
 
     /// The digest, the user and the volumes of an image. It blocks.
@@ -201,7 +201,7 @@ impl Window {
         &self,
         wanted: &shoal_client::copy::Inspection,
     ) -> Result<shoal_client::copy::InspectedImage, String> {
-        let found = super::pull::inspect(&self.around, wanted)?;
+        let found = super::pull::inspect(&self.context, wanted)?;
         let check = found.health.filter(|it| it.command().is_some());
         Ok(shoal_client::copy::InspectedImage {
             id: found.digest.map(|it| it.to_string()).unwrap_or_default(),
@@ -219,7 +219,7 @@ impl Window {
 
     /// Connects to instances, and returns the error of each. It blocks.
     pub fn probe(&self, addresses: Vec<String>) -> Vec<Option<String>> {
-        let probing = shoal_network::private::probe(&self.around.networks, addresses);
+        let probing = shoal_network::private::probe(&self.context.networks, addresses);
         tokio::runtime::Handle::current().block_on(probing)
     }
 
@@ -232,15 +232,15 @@ impl Window {
         image: shoal_api::Image,
         secret: Option<String>,
     ) -> Result<(), String> {
-        let (view, around) = (
+        let (view, context) = (
             self.view().await.ok_or("the agent is stopping")?,
-            self.around.clone(),
+            self.context.clone(),
         );
         let pulled = tokio::task::spawn_blocking(move || {
             let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
             let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
             super::pull::pull(
-                &around,
+                &context,
                 &tasks,
                 image,
                 secret.as_deref(),
@@ -256,11 +256,11 @@ impl Window {
     /// Why the update must not stop the container.
     pub async fn hold_data(&self, carry: shoal_api::layer::CarryOver) -> Result<(), String> {
         let view = self.view().await.ok_or("the agent is stopping")?;
-        let (around, volumes) = (self.around.clone(), self.trash.named_directory());
+        let (context, volumes) = (self.context.clone(), self.trash.named_directory());
         let held = tokio::task::spawn_blocking(move || {
             let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
             let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
-            super::carry::hold(&around, &volumes, &tasks, &carry)
+            super::carry::hold(&context, &volumes, &tasks, &carry)
         });
         held.await.map_err(|error| error.to_string())?
     }
@@ -275,7 +275,7 @@ impl Window {
         url: String,
         launches: u32,
     ) -> Result<(), String> {
-        let cache = Arc::clone(&self.around.cache);
+        let cache = Arc::clone(&self.context.cache);
         let stage = move || shoal_images::fetch::stage(&cache, &version, &url, launches);
         tokio::task::spawn_blocking(stage)
             .await
@@ -284,12 +284,12 @@ impl Window {
 
     /// The agent's image store.
     pub fn images(&self) -> &shoal_images::Images {
-        &self.around.images
+        &self.context.images
     }
 
     /// An NFS export that a task cannot use, and why.
     pub fn nfs_problem(&self) -> watch::Receiver<Option<String>> {
-        self.around.nfs.problem.subscribe()
+        self.context.nfs.problem.subscribe()
     }
 
     /// Removes all images that no task uses, except those with these names and those in the site plan.
@@ -297,7 +297,7 @@ impl Window {
     /// # Errors
     /// Some may be left.
     pub async fn prune_images(&self, kept: Vec<String>) -> Result<(), String> {
-        let images = Arc::clone(&self.around.images);
+        let images = Arc::clone(&self.context.images);
         let name = |name: &String| ImageName::parse(name).ok().map(|name| name.to_string());
         let mut kept: BTreeSet<String> = kept.iter().filter_map(name).collect();
         kept.extend(site::kept_images(self.site.borrow().as_deref(), []));
@@ -312,8 +312,8 @@ impl Window {
     /// The task's user has been removed, or the agent's current configuration rejects the task.
     pub fn entry(&self, task: &TaskView, pid: u32, wanted: Wanted) -> Result<Entry, String> {
         let sandbox = PathBuf::from(self.directory(task));
-        let (sandboxes, around) = (&self.sandboxes, &self.around);
-        entry::entry(&task.assignment, pid, &sandbox, sandboxes, around, wanted)
+        let (sandboxes, context) = (&self.sandboxes, &self.context);
+        entry::entry(&task.assignment, pid, &sandbox, sandboxes, context, wanted)
     }
 
     /// Like [`Self::entry`], with the task's secret variables. A missing secret does not lock an operator out.
@@ -333,10 +333,10 @@ impl Window {
         } = request;
         let mut entered = task.clone();
         if let Some(user) = user {
-            entered.assignment = entry::with_user(&task.assignment, &user, &self.around)?.into();
+            entered.assignment = entry::with_user(&task.assignment, &user, &self.context)?.into();
         }
         let mut entry = self.entry(&entered, pid, Wanted { command, terminal })?;
-        match self.around.given_secrets(&task.assignment) {
+        match self.context.given_secrets(&task.assignment) {
             Ok(given) => entry.environment.extend_from_slice(&given.variables),
             Err(error) => tracing::warn!(error, "exec runs without the task's secret variables"),
         }

@@ -18,8 +18,8 @@ use crate::limits;
 
 /// All connections of an agent.
 #[derive(Debug)]
-pub struct Wires {
-    me: Identity,
+pub struct Connections {
+    identity: Identity,
     events: mpsc::Sender<Input>,
     writers: BTreeMap<ConnectionId, Writer>,
     tasks: JoinSet<()>,
@@ -37,11 +37,11 @@ struct Writer {
 /// The last refusal of each master, so that it is logged once. A successful connection clears all.
 type Refusals = Arc<Mutex<BTreeMap<HostPort, String>>>;
 
-impl Wires {
+impl Connections {
     /// Connection events and received messages go to `events`.
-    pub fn new(me: Identity, events: mpsc::Sender<Input>) -> Wires {
-        Wires {
-            me,
+    pub fn new(identity: Identity, events: mpsc::Sender<Input>) -> Connections {
+        Connections {
+            identity,
             events,
             writers: BTreeMap::new(),
             tasks: JoinSet::new(),
@@ -50,9 +50,9 @@ impl Wires {
     }
 
     /// Sets the cluster id for future handshakes.
-    pub fn belongs_to(&self, cluster: ClusterId) {
+    pub fn set_cluster(&self, cluster: ClusterId) {
         // It is set once: an agent stays with the first cluster that admits it.
-        let _known = self.me.cluster.set(cluster);
+        let _known = self.identity.cluster.set(cluster);
     }
 
     pub fn dial(&mut self, connection: ConnectionId, to: HostPort) {
@@ -65,30 +65,30 @@ impl Wires {
             words: Backlog::default(),
         };
         self.writers.insert(connection, writer);
-        let (me, events) = (self.me.clone(), self.events.clone());
+        let (identity, events) = (self.identity.clone(), self.events.clone());
         let refusals = Arc::clone(&self.refusals);
         self.tasks.spawn(async move {
-            let why = live(
-                &me, connection, &to, messages, &protocol, &events, &refusals,
+            let why = serve(
+                &identity, connection, &to, messages, &protocol, &events, &refusals,
             )
             .await;
             if let Some(why) = why {
-                tell(&events, Input::Disconnected { connection, why }).await;
+                report(&events, Input::Disconnected { connection, why }).await;
             }
         });
     }
 
     /// Opens a connection for a master's request, and passes it to the API server.
     pub fn open_tunnel(&mut self, tunnel: Tunnel, answers: &mpsc::Sender<Stream>) {
-        let Ok(place) = answers.clone().try_reserve_owned() else {
+        let Ok(permit) = answers.clone().try_reserve_owned() else {
             tracing::warn!("refused a request from a master: too many requests are in progress");
             return;
         };
-        let me = self.me.clone();
+        let identity = self.identity.clone();
         // Not in `tasks`, so that it does not delay the agent's shutdown.
         tokio::spawn(async move {
-            match tunnel::dial(&me, &tunnel).await {
-                Ok(stream) => drop(place.send(stream)),
+            match tunnel::dial(&identity, &tunnel).await {
+                Ok(stream) => drop(permit.send(stream)),
                 Err(error) => tracing::debug!(%error, "cannot open a tunnel to a master"),
             }
         });
@@ -143,37 +143,37 @@ impl Wires {
         self.writers.clear();
         let all = async { while self.tasks.join_next().await.is_some() {} };
         // A master that does not read in time misses the last messages.
-        let _late = tokio::time::timeout(limits::FAREWELL, all).await;
+        let _late = tokio::time::timeout(limits::SHUTDOWN_FLUSH, all).await;
     }
 }
 
-async fn tell(events: &mpsc::Sender<Input>, event: Input) {
+async fn report(events: &mpsc::Sender<Input>, event: Input) {
     // An error means that the agent has stopped.
     let _stopped = events.send(event).await;
 }
 
 /// Logs a refusal, which indicates a misconfiguration. An unreachable master is not logged here.
-fn complain(to: &HostPort, error: &DialError, refusals: &Refusals) {
+fn log_refusal(to: &HostPort, error: &DialError, refusals: &Refusals) {
     match error {
         DialError::Unreachable { .. } | DialError::TooSlow { .. } => {}
         DialError::Refused { .. } | DialError::Handshake { .. } => {
             let why = error.to_string();
-            let mut told = refusals.lock().expect("nobody panics with it");
-            if told.get(to) != Some(&why) {
+            let mut logged = refusals.lock().expect("the lock is not poisoned");
+            if logged.get(to) != Some(&why) {
                 tracing::warn!(
                     master = %to,
                     why,
                     "a master rejected this agent; run `shoal doctor` on this node to find the cause"
                 );
-                told.insert(to.clone(), why);
+                logged.insert(to.clone(), why);
             }
         }
     }
 }
 
 /// Dials and serves a connection. Returns why it broke, or `None` if the agent closed it.
-async fn live(
-    me: &Identity,
+async fn serve(
+    identity: &Identity,
     connection: ConnectionId,
     to: &HostPort,
     mut messages: mpsc::Receiver<(Protocol, Bytes)>,
@@ -182,7 +182,7 @@ async fn live(
     refusals: &Refusals,
 ) -> Option<Arc<str>> {
     let opened = tokio::select! {
-        opened = shoal_peer::dial(me, to, Purpose::Session) => opened,
+        opened = shoal_peer::dial(identity, to, Purpose::Session) => opened,
         () = closed(&mut messages) => return None,
     };
     let Connection {
@@ -193,13 +193,13 @@ async fn live(
     } = match opened {
         Ok(opened) => opened,
         Err(error) => {
-            complain(to, &error, refusals);
+            log_refusal(to, &error, refusals);
             return Some(Arc::from(error.to_string()));
         }
     };
-    refusals.lock().expect("nobody panics with it").clear();
+    refusals.lock().expect("the lock is not poisoned").clear();
     protocol.get_or_init(|| peer.protocol);
-    tell(events, Input::Connected { connection }).await;
+    report(events, Input::Connected { connection }).await;
     tokio::select! {
         why = read(connection, reader, events) => Some(why),
         why = write(writer, peer.protocol, messages) => why,
@@ -228,7 +228,7 @@ async fn read(
                     connection,
                     message,
                 };
-                tell(events, input).await;
+                report(events, input).await;
             }
             Err(error) => return Arc::from(format!("the master sent an invalid message: {error}")),
         }

@@ -150,7 +150,7 @@ impl Isolator {
     }
 
     /// Whether a task can request it individually.
-    pub fn is_for_one(self) -> bool {
+    pub fn is_per_task(self) -> bool {
         match self {
             Isolator::Privileges
             | Isolator::Namespaces

@@ -101,7 +101,7 @@ pub enum LogKind {
 }
 
 impl LogKind {
-    fn word(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             LogKind::Journald => "journald",
             LogKind::Syslog => "syslog",
@@ -119,12 +119,12 @@ impl LogKind {
 
 impl MachineLog {
     pub fn parse(text: &str) -> Result<MachineLog, String> {
-        let (word, path) = match text.split_once(':') {
-            Some((word, path)) => (word, Some(path)),
+        let (name, path) = match text.split_once(':') {
+            Some((name, path)) => (name, Some(path)),
             None => (text, None),
         };
         let kinds = [LogKind::Journald, LogKind::Syslog];
-        let kind = kinds.into_iter().find(|kind| kind.word() == word);
+        let kind = kinds.into_iter().find(|kind| kind.name() == name);
         let kind = kind.ok_or_else(|| format!("'{text}' is neither `journald` nor `syslog`"))?;
         match path.unwrap_or(kind.socket()) {
             path if path.starts_with('/') => Ok(MachineLog {
@@ -138,7 +138,7 @@ impl MachineLog {
 
 impl fmt::Display for MachineLog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.kind.word())?;
+        f.write_str(self.kind.name())?;
         match self.socket.to_str() == Some(self.kind.socket()) {
             true => Ok(()),
             false => write!(f, ":{}", self.socket.display()),

@@ -24,18 +24,18 @@ use crate::settings::docker::Daemon;
 /// An OOM event at most this long before a container's exit counts as its cause. Ours.
 const OOM_SECONDS: i64 = 30;
 /// The timeout of the query for OOM events. Ours: it delays the report of the exit.
-pub const OOM_PATIENCE: Duration = Duration::from_secs(3);
+pub const OOM_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The label with the id of the node that owns a container.
 pub const LABEL: &str = "shoal.node";
 /// The label with the agent's PID namespace, in which the container's attach process is visible.
-pub const PROCESSES: &str = "shoal.processes";
+pub const PID_NS_LABEL: &str = "shoal.processes";
 /// The format for `docker ps`. No field contains the separator.
-const LISTED: &str =
+const LIST_FORMAT: &str =
     r#"{{.Names}}|{{.Label "shoal.node"}}|{{.Label "shoal.processes"}}|{{.Status}}"#;
 /// The default stop signal.
 const TERM: &str = "TERM";
 /// The format for `docker inspect`, which produces JSON.
-const ABOUT: &str =
+const INSPECT_FORMAT: &str =
     "[{{json .State.Pid}},{{json .Config.StopSignal}},{{json .NetworkSettings.Networks}}]";
 type About = (
     u32,
@@ -48,12 +48,12 @@ type About = (
 pub struct Client {
     program: String,
     /// The global options, which select the daemon and the registry credentials.
-    ahead: [String; 2],
+    global_options: [String; 2],
 }
 
 /// The result of `docker inspect`.
 #[derive(Debug)]
-pub struct Seen {
+pub struct Inspected {
     /// Its first process, if it runs.
     pub process: Option<u32>,
     /// Its stop signal.
@@ -68,8 +68,8 @@ pub struct Listed {
     pub name: String,
     /// The value of [`LABEL`].
     pub node: String,
-    /// The value of [`PROCESSES`], or empty.
-    pub processes: String,
+    /// The value of [`PID_NS_LABEL`], or empty.
+    pub pid_namespace: String,
     /// Whether it has started and not exited.
     pub runs: bool,
 }
@@ -88,42 +88,42 @@ impl Client {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn of(folder: &Path, told: &Daemon) -> io::Result<Client> {
-        let config = folder.join("config.json");
+    pub fn of(directory: &Path, daemon: &Daemon) -> io::Result<Client> {
+        let config = directory.join("config.json");
         match fs::remove_file(&config) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}
         }
-        if let Some(logins) = &told.logins {
+        if let Some(logins) = &daemon.logins {
             symlink(std::path::absolute(logins)?, &config)?;
         }
         Ok(Client {
-            program: told.client.0.clone(),
-            ahead: [
-                format!("--host=unix://{}", told.socket.0),
-                format!("--config={}", folder.display()),
+            program: daemon.client.0.clone(),
+            global_options: [
+                format!("--host=unix://{}", daemon.socket.0),
+                format!("--config={}", directory.display()),
             ],
         })
     }
 
-    fn ask(&self, words: &[&str]) -> Result<String, String> {
-        self.tell(words, "", limits::TOOL_TIME, &Cancel::default())
+    fn query(&self, args: &[&str]) -> Result<String, String> {
+        self.run(args, "", limits::TOOL_TIME, &Cancel::default())
     }
 
-    fn tell(
+    fn run(
         &self,
-        words: &[impl AsRef<OsStr>],
+        args: &[impl AsRef<OsStr>],
         input: &str,
         time: Duration,
         cancel: &Cancel,
     ) -> Result<String, String> {
         let mut command = Command::new(&self.program);
-        command.args(&self.ahead).args(words);
+        command.args(&self.global_options).args(args);
         let output = finish_within(&mut command, input.as_bytes(), time, cancel);
         let output = output.map_err(|error| format!("cannot run '{}': {error}", self.program))?;
         match output.status.code() {
             Some(0) => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
-            Some(_) => Err(complaint(&String::from_utf8_lossy(&output.stderr))),
+            Some(_) => Err(error_message(&String::from_utf8_lossy(&output.stderr))),
             None if cancel.is_cancelled() => {
                 Err("cancelled because the task was killed".to_owned())
             }
@@ -152,7 +152,7 @@ impl Client {
         };
         if !image.fresh
             && self
-                .tell(&has_it, "", limits::TOOL_TIME, cancel)
+                .run(&has_it, "", limits::TOOL_TIME, cancel)
                 .is_ok_and(fits)
         {
             return Ok(());
@@ -160,7 +160,7 @@ impl Client {
         let platform = wanted.map(|it| format!("--platform={it}"));
         let mut pull = vec!["pull", "--quiet", &*image.name];
         pull.extend(platform.as_deref());
-        let pulled = self.tell(&pull, "", limits::FETCH_TIME, cancel);
+        let pulled = self.run(&pull, "", limits::FETCH_TIME, cancel);
         let failed = |why| format!("cannot pull image '{}': {why}", image.name);
         pulled.map(drop).map_err(failed)
     }
@@ -171,7 +171,7 @@ impl Client {
     /// The daemon's message.
     pub fn user(&self, image: &Image) -> Result<String, String> {
         let format = "--format={{json .Config}}";
-        let config = self.ask(&["image", "inspect", format, &image.name])?;
+        let config = self.query(&["image", "inspect", format, &image.name])?;
         // Newer daemons omit the field when it is empty.
         let config: serde_json::Value = serde_json::from_str(&config).unwrap_or_default();
         Ok(config["User"].as_str().unwrap_or_default().to_owned())
@@ -182,7 +182,7 @@ impl Client {
         let format = "--format=[{{json .Id}},{{json .Config}}]";
         serde_json::from_str(
             &self
-                .ask(&["image", "inspect", format, "--", &image.name])
+                .query(&["image", "inspect", format, "--", &image.name])
                 .ok()?,
         )
         .ok()
@@ -193,7 +193,7 @@ impl Client {
     /// # Errors
     /// The daemon's message.
     pub fn configuration<T: serde::de::DeserializeOwned>(&self, name: &str) -> Result<T, String> {
-        let config = self.ask(&["container", "inspect", "--format={{json .Config}}", name])?;
+        let config = self.query(&["container", "inspect", "--format={{json .Config}}", name])?;
         serde_json::from_str(&config).map_err(|error| error.to_string())
     }
 
@@ -204,12 +204,12 @@ impl Client {
     pub fn create(
         &self,
         name: &str,
-        words: &[String],
+        args: &[String],
         variables: &str,
         cancel: &Cancel,
     ) -> Result<(), String> {
         let create = || {
-            let made = self.tell(words, variables, limits::FETCH_TIME, cancel);
+            let made = self.run(args, variables, limits::FETCH_TIME, cancel);
             made.map(drop)
         };
         let Err(why) = create() else {
@@ -218,11 +218,11 @@ impl Client {
         if cancel.is_cancelled() {
             return Err(why);
         }
-        match self.look(name) {
+        match self.inspect(name) {
             // A previous keeper started it, and the next one attaches to it.
-            Some(seen) if seen.process.is_some() => Ok(()),
+            Some(state) if state.process.is_some() => Ok(()),
             // The agent was killed between creating and starting it.
-            Some(_) => self.ask(&["rm", name]).and_then(|_| create()),
+            Some(_) => self.query(&["rm", name]).and_then(|_| create()),
             None => Err(why),
         }
     }
@@ -230,11 +230,14 @@ impl Client {
     /// The process that starts a container, copies its output and exits with its status.
     pub fn attach(&self, name: &str, sandbox: &Path) -> Spec {
         let file = |name: &str| sandbox.join(name).display().to_string();
-        let words = ["start", "--attach", name].map(str::to_owned);
+        let args = ["start", "--attach", name].map(str::to_owned);
         let arguments = [self.program.clone()].into_iter();
         Spec {
             program: self.program.clone(),
-            arguments: arguments.chain(self.ahead.clone()).chain(words).collect(),
+            arguments: arguments
+                .chain(self.global_options.clone())
+                .chain(args)
+                .collect(),
             environment: vec![("PATH".to_owned(), search_path())],
             directory: "/".to_owned(),
             stdout: file("stdout"),
@@ -245,10 +248,10 @@ impl Client {
     }
 
     /// `None` if the container does not exist or the daemon does not answer.
-    pub fn look(&self, name: &str) -> Option<Seen> {
-        let format = format!("--format={ABOUT}");
-        let told = self.ask(&["inspect", "--type=container", &format, name]);
-        parse(&told.ok()?)
+    pub fn inspect(&self, name: &str) -> Option<Inspected> {
+        let format = format!("--format={INSPECT_FORMAT}");
+        let reply = self.query(&["inspect", "--type=container", &format, name]);
+        parse(&reply.ok()?)
     }
 
     /// Sends KILL or the container's stop signal. Returns whether the container was running.
@@ -259,18 +262,23 @@ impl Client {
         let word = match signal {
             Signal::Kill => "KILL".to_owned(),
             Signal::Term => {
-                let seen = self.look(name);
-                let is_term = |seen: &&Seen| [TERM, "SIGTERM", "15"].contains(&&*seen.signal);
-                if let Some(init) = seen.as_ref().filter(is_term).and_then(|seen| seen.process) {
+                let state = self.inspect(name);
+                let is_term =
+                    |state: &&Inspected| [TERM, "SIGTERM", "15"].contains(&&*state.signal);
+                if let Some(init) = state
+                    .as_ref()
+                    .filter(is_term)
+                    .and_then(|state| state.process)
+                {
                     shoal_keeper::terminate_behind_init(init);
                 }
-                seen.map_or_else(|| TERM.to_owned(), |seen| seen.signal)
+                state.map_or_else(|| TERM.to_owned(), |state| state.signal)
             }
         };
-        let Err(why) = self.ask(&["kill", &format!("--signal={word}"), name]) else {
+        let Err(why) = self.query(&["kill", &format!("--signal={word}"), name]) else {
             return Ok(true);
         };
-        match self.ask(&["ps", "--quiet", &format!("--filter=name={name}")]) {
+        match self.query(&["ps", "--quiet", &format!("--filter=name={name}")]) {
             Ok(running) if running.is_empty() => Ok(false),
             Ok(_) | Err(_) => Err(why),
         }
@@ -287,7 +295,7 @@ impl Client {
         let until = format!("--until={}.{:09}", now / SECOND, now % SECOND);
         // An earlier container may have had the same name.
         let (start, oom) = ("--filter=event=start", "--filter=event=oom");
-        let words = [
+        let args = [
             "events",
             &since,
             &until,
@@ -296,21 +304,21 @@ impl Client {
             oom,
             "--format={{.Action}}",
         ];
-        let told = self.tell(&words, "", OOM_PATIENCE, &Cancel::default());
-        told.is_ok_and(|events| events.lines().last() == Some("oom"))
+        let reply = self.run(&args, "", OOM_QUERY_TIMEOUT, &Cancel::default());
+        reply.is_ok_and(|events| events.lines().last() == Some("oom"))
     }
 
     /// Lists the containers of all agents.
     ///
     /// # Errors
     /// The daemon's message.
-    pub fn all(&self) -> Result<Vec<Listed>, String> {
+    pub fn list(&self) -> Result<Vec<Listed>, String> {
         let (filter, format) = (
             format!("--filter=label={LABEL}"),
-            format!("--format={LISTED}"),
+            format!("--format={LIST_FORMAT}"),
         );
-        let told = self.ask(&["ps", "--all", &format, &filter])?;
-        Ok(told.lines().filter_map(listed).collect())
+        let reply = self.query(&["ps", "--all", &format, &filter])?;
+        Ok(reply.lines().filter_map(listed).collect())
     }
 
     /// Kills a container, and removes it with its anonymous volumes.
@@ -318,13 +326,13 @@ impl Client {
     /// # Errors
     /// The daemon's message. Some versions also fail if the container does not exist.
     pub fn remove(&self, name: &str) -> Result<(), String> {
-        let removed = self.ask(&["rm", "--force", "--volumes", name]);
+        let removed = self.query(&["rm", "--force", "--volumes", name]);
         removed.map(drop)
     }
 
     /// Whether a network's addresses are routable only from this host.
     pub fn is_local(&self, network: &str) -> bool {
-        let driver = self.ask(&["network", "inspect", "--format={{.Driver}}", network]);
+        let driver = self.query(&["network", "inspect", "--format={{.Driver}}", network]);
         driver.map_or(true, |driver| driver == "bridge")
     }
 }
@@ -334,13 +342,13 @@ fn listed(line: &str) -> Option<Listed> {
     Some(Listed {
         name: parts.next()?,
         node: parts.next()?,
-        processes: parts.next()?,
+        pid_namespace: parts.next()?,
         // Source: Docker, as in "Up 3 minutes".
         runs: parts.next()?.starts_with("Up"),
     })
 }
 
-fn parse(about: &str) -> Option<Seen> {
+fn parse(about: &str) -> Option<Inspected> {
     let (process, signal, networks) = serde_json::from_str::<About>(about).ok()?;
     let networks = networks.into_iter().flatten();
     let networks = networks.filter_map(|(name, endpoint)| {
@@ -350,7 +358,7 @@ fn parse(about: &str) -> Option<Seen> {
         (!addresses.is_empty()).then_some((name, addresses))
     });
     let signal = signal.filter(|signal| !signal.is_empty());
-    Some(Seen {
+    Some(Inspected {
         process: (process > 0).then_some(process),
         signal: signal.unwrap_or_else(|| TERM.to_owned()),
         networks: networks.collect(),
@@ -358,13 +366,13 @@ fn parse(about: &str) -> Option<Seen> {
 }
 
 /// Extracts the error from Docker's stderr, without warnings and hints.
-fn complaint(text: &str) -> String {
+fn error_message(text: &str) -> String {
     const HEAD: &str = "Error response from daemon: ";
     let lines = text.lines().map(str::trim);
     let mut lines = lines.filter(|line| !line.is_empty() && !line.starts_with("WARNING:"));
     let first = lines.clone().next().unwrap_or("no error message");
-    let told = lines.find_map(|line| line.split_once(HEAD));
-    let why = told.map_or(first, |(_, why)| why);
+    let reply = lines.find_map(|line| line.split_once(HEAD));
+    let why = reply.map_or(first, |(_, why)| why);
     why[..why.floor_char_boundary(STATUS_MESSAGE_BYTES)].to_owned()
 }
 
@@ -376,69 +384,69 @@ mod tests {
     fn client(script: &str) -> Client {
         Client {
             program: "/bin/sh".to_owned(),
-            ahead: ["-c".to_owned(), script.to_owned()],
+            global_options: ["-c".to_owned(), script.to_owned()],
         }
     }
 
     #[test]
-    fn a_container_is_read_as_docker_shows_it() {
+    fn inspect_output_is_parsed() {
         let about = r#"[17,"SIGQUIT",{"bridge":{"IPAddress":"172.17.0.2","GlobalIPv6Address":""},"x":null}]"#;
-        let seen = parse(about).unwrap();
-        assert_eq!((seen.process, &*seen.signal), (Some(17), "SIGQUIT"));
+        let state = parse(about).unwrap();
+        assert_eq!((state.process, &*state.signal), (Some(17), "SIGQUIT"));
         let address: IpAddr = "172.17.0.2".parse().unwrap();
-        assert_eq!(seen.networks, [("bridge".to_owned(), vec![address])]);
-        let seen = parse(r#"[0,"",null]"#).unwrap();
-        assert_eq!((seen.process, &*seen.signal), (None, TERM));
-        assert!(seen.networks.is_empty() && parse("").is_none());
+        assert_eq!(state.networks, [("bridge".to_owned(), vec![address])]);
+        let state = parse(r#"[0,"",null]"#).unwrap();
+        assert_eq!((state.process, &*state.signal), (None, TERM));
+        assert!(state.networks.is_empty() && parse("").is_none());
     }
 
     #[test]
-    fn containers_of_agents_are_listed_with_whose_they_are() {
+    fn containers_are_listed_with_their_node() {
         let client = client("echo 'shoal-1|a|pid:[7]|Up 3 minutes'; echo 'shoal-2|b||Created'");
-        let one = |name: &str, node: &str, processes: &str, runs| Listed {
+        let one = |name: &str, node: &str, pid_namespace: &str, runs| Listed {
             name: name.to_owned(),
             node: node.to_owned(),
-            processes: processes.to_owned(),
+            pid_namespace: pid_namespace.to_owned(),
             runs,
         };
         let all = [
             one("shoal-1", "a", "pid:[7]", true),
             one("shoal-2", "b", "", false),
         ];
-        assert_eq!(client.all().unwrap(), all);
+        assert_eq!(client.list().unwrap(), all);
     }
 
     #[test]
-    fn what_the_daemon_complains_about_is_told() {
-        let told = "WARNING: no swap\nUnable to find it\n\
+    fn the_error_is_extracted_from_stderr() {
+        let reply = "WARNING: no swap\nUnable to find it\n\
                     docker: Error response from daemon: no such thing.\nSee 'docker'.";
-        assert_eq!(complaint(told), "no such thing.");
+        assert_eq!(error_message(reply), "no such thing.");
         assert_eq!(
-            complaint("\nunknown flag: --x\nSee it"),
+            error_message("\nunknown flag: --x\nSee it"),
             "unknown flag: --x"
         );
-        assert_eq!(complaint(""), "no error message");
+        assert_eq!(error_message(""), "no error message");
     }
 
     #[test]
-    fn one_that_was_made_and_never_started_is_made_anew() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = folder.path().join("log");
+    fn a_container_that_never_started_is_recreated() {
+        let directory = tempfile::tempdir().unwrap();
+        let log = directory.path().join("log");
         let client = client(&format!(
             "echo $0 >> {0}; case $0 in \
              create) cat > /dev/null; test $(grep -c create {0}) = 2;; \
              inspect) echo '[0,\"\",null]';; esac",
             log.display()
         ));
-        let words = ["create".to_owned()];
-        let made = client.create("a", &words, "A=1\n", &Cancel::default());
+        let args = ["create".to_owned()];
+        let made = client.create("a", &args, "A=1\n", &Cancel::default());
         assert_eq!(made, Ok(()));
-        let told = fs::read_to_string(log).unwrap();
-        assert_eq!(told, "create\ninspect\nrm\ncreate\n");
+        let reply = fs::read_to_string(log).unwrap();
+        assert_eq!(reply, "create\ninspect\nrm\ncreate\n");
     }
 
     #[test]
-    fn a_signal_says_whether_anybody_is_there() {
+    fn a_signal_reports_whether_the_container_runs() {
         let lines = "inspect) echo '[7,\"SIGINT\",null]';; kill) echo $1 >&2; exit 1;;";
         let gone = client(&format!("case $0 in {lines} esac"));
         assert_eq!(gone.signal("a", Signal::Kill), Ok(false));

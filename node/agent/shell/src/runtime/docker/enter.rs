@@ -11,7 +11,7 @@ use shoal_keeper::protocol::{Identity, Seclusion};
 
 use crate::exec::enter::Entry;
 use crate::runtime::nested::variables;
-use crate::runtime::prepare::Surroundings;
+use crate::runtime::prepare::AgentContext;
 use crate::runtime::sandboxing;
 
 /// The exec request for the container whose first process is `pid`.
@@ -21,7 +21,7 @@ use crate::runtime::sandboxing;
 pub fn entry(
     task: &Assignment,
     pid: u32,
-    around: &Surroundings,
+    context: &AgentContext,
     wanted: Wanted,
 ) -> Result<Entry, String> {
     let process = Path::new("/proc").join(pid.to_string());
@@ -30,11 +30,11 @@ pub fn entry(
     let folder = folder.map(|folder| folder.display().to_string());
     let mut environment = variables(pid);
     crate::runtime::entry::set_terminal(&mut environment, &wanted);
-    let run_as = &around.isolation.run_as;
+    let run_as = &context.isolation.run_as;
     let identity = match run_as.identity(task)? {
-        None if run_as.own_user(task).is_none() => who(&status),
+        None if run_as.own_user(task).is_none() => ids_of(&status),
         // The image may have replaced the default user.
-        own @ Some(_) if run_as.default_for(task).is_some() => who(&status).or(own),
+        own @ Some(_) if run_as.default_for(task).is_some() => ids_of(&status).or(own),
         own => own,
     };
     Ok(Entry {
@@ -45,8 +45,8 @@ pub fn entry(
         groups: cgroups::groups_of_container(pid),
         identity,
         no_new_privileges: status.lines().any(|line| line == "NoNewPrivs:\t1"),
-        limits: around.isolation.process_limits(&task.spec)?,
-        seclusion: sandboxing::as_held(Seclusion::default(), &status),
+        limits: context.isolation.process_limits(&task.spec)?,
+        seclusion: sandboxing::as_running(Seclusion::default(), &status),
         has_terminal: wanted.terminal.is_some(),
         is_confined: false,
         keeps_children: false,
@@ -58,7 +58,7 @@ pub fn entry(
 }
 
 /// The ids in a `/proc/PID/status` file. `None` for root.
-fn who(status: &str) -> Option<Identity> {
+fn ids_of(status: &str) -> Option<Identity> {
     let numbers = |name: &str| -> Vec<u32> {
         let mut lines = status.lines();
         let line = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
@@ -79,14 +79,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_is_who_the_container_is() {
+    fn exec_uses_the_effective_ids_of_the_container() {
         let status = "Name:\tsh\nUid:\t5\t6\t5\t5\nGid:\t7\t8\t7\t7\nGroups:\t8 9 \n";
-        let found = who(status).unwrap();
+        let found = ids_of(status).unwrap();
         assert_eq!((found.uid, found.gid, found.groups), (6, 8, vec![8, 9]));
         assert_eq!(
-            who("Uid:\t0\t0\t0\t0\nGid:\t0\t0\t0\t0\nGroups:\t \n"),
+            ids_of("Uid:\t0\t0\t0\t0\nGid:\t0\t0\t0\t0\nGroups:\t \n"),
             None
         );
-        assert_eq!(who(""), None);
+        assert_eq!(ids_of(""), None);
     }
 }

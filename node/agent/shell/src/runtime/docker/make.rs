@@ -11,14 +11,14 @@ use shoal_api::{HostPort, Image, TaskSpec};
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Fixture, Identity, Request};
 
-use super::client::{LABEL, PROCESSES};
-use super::words::{self, BY_AGENT, Options};
+use super::client::{LABEL, PID_NS_LABEL};
+use super::words::{self, Options, USE_MESOS};
 use super::{Docker, name_of};
 use crate::runtime::file_access::FileAccess;
 use crate::runtime::image::{self, SANDBOX};
 use crate::runtime::isolation::Isolation;
-use crate::runtime::isolators::Means;
-use crate::runtime::prepare::Workshop;
+use crate::runtime::isolators::IsolatorSet;
+use crate::runtime::prepare::Launcher;
 use crate::runtime::private::View;
 use crate::runtime::{command, host_access, init, ipc, keeper};
 use crate::settings::isolation::Isolator;
@@ -31,25 +31,25 @@ pub fn provide(
     docker: &Docker,
     isolation: &Isolation,
     image: &Image,
-    means: &Means,
+    isolators: &IsolatorSet,
     cancel: &Cancel,
 ) -> Result<(), String> {
-    let is_kept = isolation.grants.bounding.is_some() || means.has(Isolator::Landlock);
+    let is_restricted = isolation.grants.bounding.is_some() || isolators.has(Isolator::Landlock);
     let has_options = image
         .daemon
         .parameters
         .iter()
         .any(|it| &*it.0 != "platform");
-    if is_kept && (image.daemon.is_privileged || has_options) {
+    if is_restricted && (image.daemon.is_privileged || has_options) {
         return Err(
             "privileged containers and Docker parameters are not allowed, because they could \
              bypass this agent's restrictions (bounding_capabilities, linux/landlock)"
                 .to_owned(),
         );
     }
-    if means.users().is_some() {
+    if isolators.users().is_some() {
         return Err(format!(
-            "the task needs a user namespace ({}), which the Docker daemon does not provide: {BY_AGENT}",
+            "the task needs a user namespace ({}), which the Docker daemon does not provide: {USE_MESOS}",
             Isolator::Users(0).as_str()
         ));
     }
@@ -109,14 +109,14 @@ fn image_of(spec: &TaskSpec) -> &Image {
 /// The task requests something unsupported, or the daemon fails.
 pub fn request(
     docker: &Docker,
-    workshop: &Workshop,
+    launcher: &Launcher,
     spawn: &Spawn,
     identity: Option<&Identity>,
     view: &View<'_>,
-    means: &Means,
+    isolators: &IsolatorSet,
     cancel: &Cancel,
 ) -> Result<Request, String> {
-    let (assignment, around) = (&spawn.assignment, &workshop.around);
+    let (assignment, context) = (&spawn.assignment, &launcher.context);
     let (spec, image) = (&assignment.spec, image_of(&assignment.spec));
     if identity.is_some() && !spec.settings().non_root && image.daemon != DaemonOptions::default() {
         return Err(
@@ -128,41 +128,41 @@ pub fn request(
     let mut options = Options::default();
     options.add("name", &name);
     options.add("label", format!("{LABEL}={}", docker.node));
-    options.add("label", format!("{PROCESSES}={}", docker.processes));
+    options.add("label", format!("{PID_NS_LABEL}={}", docker.pid_namespace));
     options.add("rm", true);
     // The keeper writes the output to files, and nothing would limit a second copy.
     options.add("log-driver", "none");
     options.add("env-file", "/dev/stdin");
-    hold(&mut options, workshop, spawn, means)?;
-    options.network(spec, means.has(Isolator::NoNetwork))?;
+    add_limits(&mut options, launcher, spawn, isolators)?;
+    options.network(spec, isolators.has(Isolator::NoNetwork))?;
     options.settings(spec);
     let changed = |it| {
-        around
+        context
             .isolation
             .changed_capabilities(it, identity.is_none())
     };
     let rights = match spec.settings().capabilities.map(changed) {
         Some(sets) => Some(CapabilitySet(sets.bounding)),
-        None => around.isolation.rights(spec)?,
+        None => context.isolation.docker_capabilities(spec)?,
     };
-    options.rights(spec, identity, rights, means.has(Isolator::Privileges));
-    ipc::check(spec.ipc(), means)?;
+    options.privileges(spec, identity, rights, isolators.has(Isolator::Privileges));
+    ipc::check(spec.ipc(), isolators)?;
     options.terminal_and_ipc(spec);
     if let Some(name) = spec.seccomp_profile() {
-        let directory = around.isolation.seccomp_profiles.as_deref();
+        let directory = context.isolation.seccomp_profiles.as_deref();
         if let Some(path) = shoal_seccomp::locate(directory, name)? {
             options.add("security-opt", format!("seccomp={}", path.display()));
         }
     }
-    let (task, secrets) = around.reveal(assignment, view.sandbox, identity, cancel)?;
-    mount(&mut options, workshop, spawn, &task, identity, view)?;
-    let variables = variables(assignment, &name, view.sandbox, &around.http);
+    let (task, secrets) = context.resolve_secrets(assignment, view.sandbox, identity, cancel)?;
+    mount(&mut options, launcher, spawn, &task, identity, view)?;
+    let variables = variables(assignment, &name, view.sandbox, &context.http);
     let variables = words::variables(&mut options, &variables, &secrets)?;
     options.parameters(&image.daemon)?;
     let command = spec.command.as_ref().expect("it has a command");
     let words = options.finish(image, &init::wrap_command(spec, command)?);
-    let noted = docker.note(spawn.container, &spawn.task);
-    noted.map_err(|error| format!("cannot record the container: {error}"))?;
+    let recorded = docker.record(spawn.container, &spawn.task);
+    recorded.map_err(|error| format!("cannot record the container: {error}"))?;
     let made = docker.client.create(&name, &words, &variables, cancel);
     made.map_err(|why| format!("cannot create the container: {why}"))?;
     Ok(Request::Spawn {
@@ -179,15 +179,15 @@ fn granted(spawn: &Spawn) -> &shoal_api::Resources {
 }
 
 /// Adds the resource limits of the agent's isolators.
-fn hold(
+fn add_limits(
     options: &mut Options,
-    workshop: &Workshop,
+    launcher: &Launcher,
     spawn: &Spawn,
-    means: &Means,
+    isolators: &IsolatorSet,
 ) -> Result<(), String> {
-    let (spec, around) = (&spawn.assignment.spec, &workshop.around);
-    let isolation = &around.isolation;
-    let (resources, has_quota) = (granted(spawn), means.has(Isolator::Quota));
+    let (spec, context) = (&spawn.assignment.spec, &launcher.context);
+    let isolation = &context.isolation;
+    let (resources, has_quota) = (granted(spawn), isolators.has(Isolator::Quota));
     options.resources(resources, spawn.limits, has_quota);
     let mut pids = spec.settings().pids_limit;
     for isolator in isolation.isolators() {
@@ -199,7 +199,7 @@ fn hold(
         options.add("pids-limit", most);
     }
     if let Some(pins) = &isolation.pins {
-        let group = pins.group(around.node, spawn.task.launch, resources, spawn.limits);
+        let group = pins.group(context.node, spawn.task.launch, resources, spawn.limits);
         let mut values = group.values.iter();
         if let Some((_, list)) = values.find(|(file, _)| file == "cpuset.cpus") {
             options.add("cpuset-cpus", list);
@@ -211,38 +211,38 @@ fn hold(
 /// Adds the sandbox, the volumes and the devices.
 fn mount(
     options: &mut Options,
-    workshop: &Workshop,
+    launcher: &Launcher,
     spawn: &Spawn,
     spec: &TaskSpec,
     identity: Option<&Identity>,
     view: &View<'_>,
 ) -> Result<(), String> {
-    let around = &workshop.around;
+    let context = &launcher.context;
     let sandbox = view.sandbox.display().to_string();
     let mut all = vec![Fixture::Bind {
         source: sandbox.clone(),
         target: sandbox,
         read_only: false,
     }];
-    let access = FileAccess::of(&spawn.assignment, around)?;
+    let access = FileAccess::of(&spawn.assignment, context)?;
     all.extend(
-        around
+        context
             .isolation
             .mounts(spec, view, identity, &access)?
             .fixtures,
     );
     all.extend(host_access::sysctls(spec));
-    image::volumes(workshop, spawn, view, identity, |volume| all.push(volume))?;
+    image::volumes(launcher, spawn, view, identity, |volume| all.push(volume))?;
     for fixture in &all {
         options.mount(fixture, view.sandbox)?;
     }
-    for node in around.isolation.devices(spec)? {
+    for node in context.isolation.devices(spec)? {
         let (host, path) = (node.host.display(), node.path.display());
         let access = if node.read_only { "r" } else { "rwm" };
         options.add("device", format!("{host}:{path}:{access}"));
     }
-    around.gpus.give(&spawn.task, granted(spawn), true)?;
-    let devices = around.gpus.devices(&spawn.task).into_iter();
+    context.gpus.assign(&spawn.task, granted(spawn), true)?;
+    let devices = context.gpus.devices(&spawn.task).into_iter();
     devices.for_each(|device| options.add("device", device));
     Ok(())
 }
@@ -286,7 +286,7 @@ mod tests {
             let get = |wanted: &str| {
                 let mut all = all.iter().filter(|(name, _)| name == wanted);
                 let value = all.next().map(|(_, value)| value.clone());
-                assert!(all.next().is_none(), "{wanted} stands twice");
+                assert!(all.next().is_none(), "{wanted} is set twice");
                 value
             };
             ["PATH", "MESOS_SANDBOX", "MESOS_CONTAINER_NAME"].map(get)
@@ -294,7 +294,7 @@ mod tests {
         let text = |text: &str| Some(text.to_owned());
         assert_eq!(found(&[]), [None, text(SANDBOX), text("shoal-1")]);
         let own = [("PATH", "/mine"), ("MESOS_SANDBOX", "/elsewhere")];
-        let told = [text("/mine"), text("/elsewhere"), text("shoal-1")];
-        assert_eq!(found(&own), told);
+        let expected = [text("/mine"), text("/elsewhere"), text("shoal-1")];
+        assert_eq!(found(&own), expected);
     }
 }

@@ -28,17 +28,17 @@ use shoal_api::{ContainerId, NodeId, TaskKey, Timestamp};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 
-use super::prepare::Surroundings;
+use super::prepare::AgentContext;
 use super::private;
 use crate::limits;
 use crate::settings::docker::Daemon;
-use client::{Client, Listed, Seen};
+use client::{Client, Inspected, Listed};
 
 pub use enter::entry;
 pub use make::{copy_directory, numeric_user, provide, request};
 
 /// Limits concurrent inspections. After a restart, the agent inspects every container.
-static LOOKS: Semaphore = Semaphore::const_new(limits::CONTAINER_LOOKS);
+static INSPECTIONS: Semaphore = Semaphore::const_new(limits::DOCKER_INSPECTIONS);
 
 /// The agent's Docker daemon, and the containers that it runs for the agent.
 #[derive(Debug)]
@@ -46,17 +46,17 @@ pub struct Docker {
     client: Client,
     node: NodeId,
     /// The agent's PID namespace.
-    processes: String,
-    notes: PathBuf,
+    pid_namespace: String,
+    records: PathBuf,
     /// By container name.
-    containers: Mutex<BTreeMap<String, Known>>,
+    containers: Mutex<BTreeMap<String, Tracked>>,
     /// Held during a sweep.
     sweep: Mutex<()>,
 }
 
 /// The state of a recorded container.
 #[derive(Debug)]
-struct Known {
+struct Tracked {
     /// The key of its task.
     task: String,
     /// Its first process, once it runs.
@@ -69,10 +69,10 @@ struct Known {
 
 /// The daemon that runs a task's container, or `None` if the agent does. The agent always runs executors and their
 /// tasks.
-pub fn of<'a>(around: &'a Surroundings, task: &Assignment) -> Option<&'a Arc<Docker>> {
+pub fn of<'a>(context: &'a AgentContext, task: &Assignment) -> Option<&'a Arc<Docker>> {
     let image = task.spec.image()?;
     let is_alone = task.spec.host().is_none() && !task.key.task.is_executor();
-    let docker = around.docker.as_ref();
+    let docker = context.docker.as_ref();
     // The keeper could not stop a container of the daemon at the end of a lease.
     let docker = docker.filter(|_| !task.spec.supervision().is_exclusive);
     // The agent mounts NFS volumes only into its own containers.
@@ -121,7 +121,7 @@ fn name_of(container: ContainerId) -> String {
     format!("shoal-{container}")
 }
 
-impl Surroundings {
+impl AgentContext {
     /// The `HEALTHCHECK` of a running task's image, whichever runtime started it. It blocks.
     pub(super) fn image_health(
         &self,
@@ -136,7 +136,7 @@ impl Surroundings {
 
     /// The first process of a running task. After a restart of the agent, this waits until a Docker container's pid
     /// is known again: without it, a check would run against the host.
-    pub async fn first(&self, task: &Assignment, known: Option<u32>) -> Option<u32> {
+    pub async fn pid_of(&self, task: &Assignment, known: Option<u32>) -> Option<u32> {
         let container = task.container();
         let docker = self.docker.as_ref().filter(|_| known.is_none());
         let Some(docker) = docker.filter(|docker| docker.has(container)) else {
@@ -147,7 +147,7 @@ impl Surroundings {
             if first.is_some() {
                 return first;
             }
-            tokio::time::sleep(limits::CONTAINER_LOOK_MIN).await;
+            tokio::time::sleep(limits::DOCKER_POLL_MIN).await;
         }
     }
 }
@@ -165,33 +165,33 @@ impl Docker {
     ///
     /// # Errors
     /// An I/O error.
-    pub fn of(data: &Path, node: NodeId, told: Option<&Daemon>) -> io::Result<Option<Docker>> {
-        let Some(told) = told else {
+    pub fn of(data: &Path, node: NodeId, daemon: Option<&Daemon>) -> io::Result<Option<Docker>> {
+        let Some(daemon) = daemon else {
             return Ok(None);
         };
-        let folder = data.join("docker");
-        let notes = folder.join("containers");
-        private::folder(&folder, 0o700)?;
-        private::folder(&notes, 0o700)?;
+        let directory = data.join("docker");
+        let records = directory.join("containers");
+        private::create_dir(&directory, 0o700)?;
+        private::create_dir(&records, 0o700)?;
         let mut containers = BTreeMap::new();
-        for note in fs::read_dir(&notes)? {
-            let note = note?;
-            let task = fs::read_to_string(note.path())?;
-            let name = note.file_name().to_string_lossy().into_owned();
-            containers.insert(name, Known::of(task));
+        for record in fs::read_dir(&records)? {
+            let record = record?;
+            let task = fs::read_to_string(record.path())?;
+            let name = record.file_name().to_string_lossy().into_owned();
+            containers.insert(name, Tracked::of(task));
         }
-        let processes = fs::read_link("/proc/self/ns/pid")?;
+        let pid_namespace = fs::read_link("/proc/self/ns/pid")?;
         Ok(Some(Docker {
-            client: Client::of(&folder, told)?,
+            client: Client::of(&directory, daemon)?,
             node,
-            processes: processes.display().to_string(),
-            notes,
+            pid_namespace: pid_namespace.display().to_string(),
+            records,
             containers: Mutex::new(containers),
             sweep: Mutex::default(),
         }))
     }
 
-    fn containers(&self) -> MutexGuard<'_, BTreeMap<String, Known>> {
+    fn containers(&self) -> MutexGuard<'_, BTreeMap<String, Tracked>> {
         self.containers
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -223,29 +223,29 @@ impl Docker {
     }
 
     /// Records a container before it is created.
-    fn note(&self, container: ContainerId, task: &TaskKey) -> io::Result<()> {
+    fn record(&self, container: ContainerId, task: &TaskKey) -> io::Result<()> {
         let (name, task) = (name_of(container), task.to_string());
         let mut containers = self.containers();
         let known = containers.get(&name);
         if known.is_none_or(|known| known.task != task) {
-            fs::write(self.notes.join(&name), &task)?;
-            containers.insert(name, Known::of(task));
+            fs::write(self.records.join(&name), &task)?;
+            containers.insert(name, Tracked::of(task));
         }
         Ok(())
     }
 
     /// Forgets the container of a terminated task. If it still exists, the next sweep removes it.
-    pub fn leave(&self, task: &TaskKey) {
+    pub fn release(&self, task: &TaskKey) {
         let task = task.to_string();
         self.forget(|other| *other == task);
     }
 
     /// Forgets all tasks but `living`, and removes their containers on a blocking thread.
-    pub fn keep(self: &Arc<Docker>, living: &BTreeSet<&TaskKey>) {
+    pub fn retain(self: &Arc<Docker>, living: &BTreeSet<&TaskKey>) {
         let living: BTreeSet<String> = living.iter().map(|task| task.to_string()).collect();
         self.forget(|task| !living.contains(task));
         let docker = Arc::clone(self);
-        tokio::task::spawn_blocking(move || docker.remove_others());
+        tokio::task::spawn_blocking(move || docker.remove_orphans());
     }
 
     fn forget(&self, is_over: impl Fn(&String) -> bool) {
@@ -254,18 +254,18 @@ impl Docker {
             if is_over {
                 known.stop_waiting();
                 // A record that remains is removed after the next restart.
-                let _stays = fs::remove_file(self.notes.join(name));
+                let _stays = fs::remove_file(self.records.join(name));
             }
             !is_over
         });
     }
 
     /// Removes this agent's unrecorded containers, and those that other agents have abandoned.
-    fn remove_others(&self) {
+    fn remove_orphans(&self) {
         let Ok(_turn) = self.sweep.try_lock() else {
             return;
         };
-        let all = match self.client.all() {
+        let all = match self.client.list() {
             Ok(all) => all,
             Err(why) => {
                 return tracing::warn!(why, "cannot list the containers of the Docker daemon");
@@ -275,14 +275,14 @@ impl Docker {
         let (own, others): (Vec<Listed>, Vec<Listed>) =
             all.into_iter().partition(|one| one.node == node);
         // Read the records after the listing: every listed container was recorded before its creation.
-        let noted = self.containers();
+        let recorded = self.containers();
         let own = own.into_iter().map(|one| one.name);
-        let own: Vec<String> = own.filter(|name| !noted.contains_key(name)).collect();
-        drop(noted);
+        let own: Vec<String> = own.filter(|name| !recorded.contains_key(name)).collect();
+        drop(recorded);
         own.iter().for_each(|name| self.remove(name));
         // The attach process of a newly created container may be about to start.
         let others = others.into_iter();
-        let others = others.filter(|one| one.runs && one.processes == self.processes);
+        let others = others.filter(|one| one.runs && one.pid_namespace == self.pid_namespace);
         let left = match abandoned(others.map(|one| one.name).collect()) {
             Ok(left) => left,
             Err(error) => {
@@ -319,14 +319,14 @@ impl Docker {
     fn ended(self: &Arc<Docker>, container: ContainerId, process: &Process) {
         let name = name_of(container);
         self.lose_process(&name);
-        let went_well = matches!(
+        let succeeded = matches!(
             process,
             Process::Ended {
                 end: End::Exit(Exit::Code(0)),
                 ..
             }
         );
-        if !went_well {
+        if !succeeded {
             let docker = Arc::clone(self);
             tokio::task::spawn_blocking(move || docker.remove(&name));
         }
@@ -356,17 +356,17 @@ impl Docker {
         since: Timestamp,
         events: mpsc::Sender<Input>,
     ) {
-        let mut pause = limits::CONTAINER_LOOK_MIN;
+        let mut pause = limits::DOCKER_POLL_MIN;
         let networks = loop {
-            let (docker, whose) = (Arc::clone(&self), Arc::clone(&task));
-            let turn = LOOKS.acquire().await;
-            let look = tokio::task::spawn_blocking(move || docker.find(&whose));
-            if let Ok(Some(networks)) = look.await {
+            let (docker, assignment) = (Arc::clone(&self), Arc::clone(&task));
+            let permit = INSPECTIONS.acquire().await;
+            let found = tokio::task::spawn_blocking(move || docker.find(&assignment));
+            if let Ok(Some(networks)) = found.await {
                 break networks;
             }
-            drop(turn);
+            drop(permit);
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(limits::CONTAINER_LOOK_MAX);
+            pause = (pause * 2).min(limits::DOCKER_POLL_MAX);
         };
         let task = task.key.clone();
         // Errors mean that the agent has stopped.
@@ -382,16 +382,16 @@ impl Docker {
     /// If the task's container runs, records its pid and returns its networks.
     fn find(&self, task: &Assignment) -> Option<Vec<Joined>> {
         let name = name_of(task.container());
-        let seen = self.client.look(&name)?;
-        let process = seen.process?;
+        let state = self.client.inspect(&name)?;
+        let process = state.process?;
         let networks = task.spec.networks().first();
-        let networks = networks.map(|network| self.joined(network, seen));
+        let networks = networks.map(|network| self.joined(network, state));
         self.containers().get_mut(&name)?.process = Some(process);
         Some(networks.unwrap_or_default())
     }
 
-    fn joined(&self, network: &Network, seen: Seen) -> Vec<Joined> {
-        let joined = seen.networks.into_iter().map(|(name, addresses)| Joined {
+    fn joined(&self, network: &Network, state: Inspected) -> Vec<Joined> {
+        let joined = state.networks.into_iter().map(|(name, addresses)| Joined {
             is_local: self.client.is_local(&name),
             name: Arc::from(name),
             addresses,
@@ -401,9 +401,9 @@ impl Docker {
     }
 }
 
-impl Known {
-    fn of(task: String) -> Known {
-        Known {
+impl Tracked {
+    fn of(task: String) -> Tracked {
+        Tracked {
             task,
             process: None,
             watch: None,
@@ -425,12 +425,12 @@ mod tests {
     use crate::settings::docker::{DockerClient, DockerSocket};
 
     fn docker(data: &Path) -> Arc<Docker> {
-        let told = Daemon {
+        let daemon = Daemon {
             client: DockerClient("/none/docker".to_owned()),
             socket: DockerSocket("/none/socket".to_owned()),
             logins: Some(PathBuf::from("/none/logins")),
         };
-        let docker = Docker::of(data, NodeId(1), Some(&told)).unwrap();
+        let docker = Docker::of(data, NodeId(1), Some(&daemon)).unwrap();
         Arc::new(docker.unwrap())
     }
 
@@ -438,13 +438,13 @@ mod tests {
     fn a_container_is_left_behind_once_no_process_names_it() {
         let own = std::env::args().next().unwrap();
         let left = abandoned(BTreeSet::from([own, "shoal-left".to_owned()])).unwrap();
-        let seen = rustix::process::getuid().is_root();
-        assert_eq!(left.len(), usize::from(seen), "{left:?}");
+        let state = rustix::process::getuid().is_root();
+        assert_eq!(left.len(), usize::from(state), "{left:?}");
         assert!(left.iter().all(|name| name == "shoal-left"));
     }
 
     #[test]
-    fn the_next_life_knows_whose_containers_there_are() {
+    fn container_records_survive_a_restart() {
         let data = tempfile::tempdir().unwrap();
         let (first, second) = (ContainerId(1), ContainerId(2));
         let key = |launch| {
@@ -452,16 +452,16 @@ mod tests {
             key.launch = shoal_api::LaunchIndex(launch);
             key
         };
-        let life = docker(data.path());
-        life.note(first, &key(1)).unwrap();
-        life.note(second, &key(2)).unwrap();
-        assert!(life.has(first) && life.process(first).is_none());
-        let kill = |now| life.set_killed(&name_of(first), now);
+        let agent = docker(data.path());
+        agent.record(first, &key(1)).unwrap();
+        agent.record(second, &key(2)).unwrap();
+        assert!(agent.has(first) && agent.process(first).is_none());
+        let kill = |now| agent.set_killed(&name_of(first), now);
         let before = [true, true, false, true].map(kill);
         assert_eq!(before, [false, true, true, false]);
-        life.leave(&key(1));
-        let life = docker(data.path());
-        assert!(!life.has(first) && life.has(second));
+        agent.release(&key(1));
+        let agent = docker(data.path());
+        assert!(!agent.has(first) && agent.has(second));
         let none = Docker::of(data.path(), NodeId(1), None).unwrap();
         assert!(none.is_none());
     }

@@ -9,10 +9,10 @@ use shoal_api::task::{Assignment, Exit};
 use shoal_api::{ContainerId, TaskKey};
 use shoal_keeper::protocol::Request;
 
-use super::client::OOM_PATIENCE;
-use super::{Docker, LOOKS, name_of, words};
+use super::client::OOM_QUERY_TIMEOUT;
+use super::{Docker, INSPECTIONS, name_of, words};
 use crate::runtime::drive::Driver;
-use crate::runtime::keeper::{KeeperNews, Order, key_text};
+use crate::runtime::keeper::{KeeperUpdate, Order, key_text};
 use crate::runtime::oversubscription;
 
 /// The exit status of `docker start --attach` for a container that got KILL.
@@ -24,73 +24,75 @@ impl Driver {
         &self,
         task: &TaskKey,
     ) -> Option<(&Arc<Docker>, &Arc<Assignment>, ContainerId)> {
-        let docker = self.preparer.workshop.around.docker.as_ref()?;
+        let docker = self.launches.launcher.context.docker.as_ref()?;
         let (task, container) = self.agent.find_task(task)?;
         docker.has(container).then_some((docker, task, container))
     }
 
     /// Holds back the exit of a killed container until the daemon has answered whether it ran out of memory. Returns
     /// any other update unchanged.
-    pub(in crate::runtime) fn inquire(&mut self, mut news: KeeperNews) -> Option<KeeperNews> {
-        let KeeperEvent::Task(KeeperTask { task, process }) = &news.event else {
-            return Some(news);
+    pub(in crate::runtime) fn inquire(&mut self, mut update: KeeperUpdate) -> Option<KeeperUpdate> {
+        let KeeperEvent::Task(KeeperTask { task, process }) = &update.event else {
+            return Some(update);
         };
         let (Process::Ended { end: KILLED, at }, Some((docker, assignment, container))) =
             (process, self.container_of(task))
         else {
-            return Some(news);
+            return Some(update);
         };
         let (docker, task, at) = (Arc::clone(docker), task.clone(), *at);
         let spec = &assignment.spec;
         let Some(limit) = words::memory(&spec.resources, spec.resource_limits()) else {
-            return Some(news);
+            return Some(update);
         };
         // The pid can be reused from here on.
         docker.lose_process(&name_of(container));
         self.pids.remove(&task);
         self.inquests.spawn(async move {
             // A hung daemon may leave all permits taken.
-            let turn = tokio::time::timeout(OOM_PATIENCE, LOOKS.acquire()).await;
+            let permit = tokio::time::timeout(OOM_QUERY_TIMEOUT, INSPECTIONS.acquire()).await;
             let ask = move || docker.client.ran_out_of_memory(&name_of(container), at);
-            if turn.is_ok() && tokio::task::spawn_blocking(ask).await.unwrap_or(false) {
+            if permit.is_ok() && tokio::task::spawn_blocking(ask).await.unwrap_or(false) {
                 let end = End::OutOfMemory { limit, used: limit };
                 let process = Process::Ended { end, at };
-                news.event = KeeperEvent::Task(KeeperTask { task, process });
+                update.event = KeeperEvent::Task(KeeperTask { task, process });
             }
-            news
+            update
         });
         None
     }
 
     /// Replaces the pids of attach processes with those of their containers. Drops an update about a single
     /// container that is not running yet: the poll reports that one later.
-    pub(in crate::runtime) fn dock(&self, mut news: KeeperNews) -> Option<KeeperNews> {
-        (news.running).retain(|(task, _)| self.container_of(task).is_none());
-        let told = match &news.event {
+    pub(in crate::runtime) fn dock(&self, mut update: KeeperUpdate) -> Option<KeeperUpdate> {
+        (update.running).retain(|(task, _)| self.container_of(task).is_none());
+        let tasks = match &update.event {
             KeeperEvent::Listed(all) => &all[..],
             KeeperEvent::Task(one) => slice::from_ref(one),
             KeeperEvent::Lost => &[],
         };
         let mut waits = false;
-        for KeeperTask { task, process } in told {
+        for KeeperTask { task, process } in tasks {
             let Some((docker, assignment, container)) = self.container_of(task) else {
                 continue;
             };
             match (process, docker.process(container)) {
-                (Process::Running { .. }, Some(first)) => news.running.push((task.clone(), first)),
+                (Process::Running { .. }, Some(first)) => {
+                    update.running.push((task.clone(), first))
+                }
                 (Process::Running { since }, None) => {
                     waits = true;
-                    docker.watch(assignment, *since, &self.preparer.workshop.events);
+                    docker.watch(assignment, *since, &self.launches.launcher.events);
                 }
                 (Process::Ended { .. } | Process::NotStarted { .. }, _) => {
-                    news.used = None;
+                    update.used = None;
                     docker.ended(container, process);
                 }
             }
         }
         // A listing is never dropped, because it also shows which tasks are absent.
-        let is_one = matches!(news.event, KeeperEvent::Task(_));
-        (!waits || !is_one).then_some(news)
+        let is_one = matches!(update.event, KeeperEvent::Task(_));
+        (!waits || !is_one).then_some(update)
     }
 
     /// Takes note of the process of a container that is said to run; false if it has ended meanwhile.
@@ -106,7 +108,7 @@ impl Driver {
             return false;
         };
         if self.agent.borrows_cpus(task) {
-            oversubscription::stand_back(first);
+            oversubscription::deprioritize(first);
         }
         self.pids.insert(task.clone(), first);
         self.executor_pids.insert(&self.agent, task.clone(), first);
@@ -124,10 +126,10 @@ impl Driver {
             // The agent repeats KILL every few seconds, so requests would pile up at a hung daemon.
             return true;
         }
-        let orders = self.preparer.workshop.orders.clone();
+        let orders = self.launches.launcher.orders.clone();
         let key = key_text(task);
-        let end = self.life.map(|life| Order {
-            life,
+        let end = self.epoch.map(|epoch| Order {
+            epoch,
             task: task.clone(),
             request: Request::Signal { key, signal: 9 },
         });

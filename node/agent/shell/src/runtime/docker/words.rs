@@ -18,9 +18,9 @@ use crate::runtime::controllers::{MEBIBYTE, PERIOD, thousandths};
 use crate::runtime::image::SANDBOX;
 
 /// The hint for features that only containers of type MESOS support.
-pub const BY_AGENT: &str = "use the container type MESOS, which the agent runs itself";
+pub const USE_MESOS: &str = "use the container type MESOS, which the agent runs itself";
 /// Parameters that would take a container out of the agent's control.
-const FOR_AGENTS: [&str; 4] = ["cidfile", "name", "restart", "rm"];
+const RESERVED: [&str; 4] = ["cidfile", "name", "restart", "rm"];
 /// Docker's names for rlimits.
 const LIMITS: [(Resource, &str); 15] = [
     (Resource::Core, "core"),
@@ -82,7 +82,7 @@ impl Options {
             let mut known = known.filter(|(resource, _)| *resource as u32 == limit.resource);
             let (_, name) = known
                 .next()
-                .ok_or_else(|| format!("Docker cannot limit the address space: {BY_AGENT}"))?;
+                .ok_or_else(|| format!("Docker cannot limit the address space: {USE_MESOS}"))?;
             let (soft, hard) = (number(limit.soft), number(limit.hard));
             self.add("ulimit", format!("{name}={soft}:{hard}"));
         }
@@ -95,7 +95,7 @@ impl Options {
     /// The task has several networks, a private one or an invalid name.
     pub fn network(&mut self, spec: &TaskSpec, has_none: bool) -> Result<(), String> {
         if spec.private_networks().is_some() {
-            return Err(format!("the task requests a private network: {BY_AGENT}"));
+            return Err(format!("the task requests a private network: {USE_MESOS}"));
         }
         let network = match spec.networks() {
             _ if has_none => {
@@ -108,7 +108,7 @@ impl Options {
             }
             [one] => one,
             [_, _, ..] => {
-                return Err(format!("the task requests several networks: {BY_AGENT}"));
+                return Err(format!("the task requests several networks: {USE_MESOS}"));
             }
         };
         let name = network.name.as_deref().unwrap_or("bridge");
@@ -132,12 +132,12 @@ impl Options {
     }
 
     /// Sets the user and the capabilities. The defaults are those of the image and of Docker.
-    pub fn rights(
+    pub fn privileges(
         &mut self,
         spec: &TaskSpec,
         identity: Option<&Identity>,
         capabilities: Option<CapabilitySet>,
-        keeps_rights: bool,
+        no_new_privileges: bool,
     ) {
         if let Some(Identity { uid, gid, groups }) = identity {
             self.add("user", format!("{uid}:{gid}"));
@@ -147,7 +147,7 @@ impl Options {
             self.add("user", name);
         }
         // An image may have setuid programs that the host's operator has not chosen.
-        if identity.is_some() || keeps_rights || spec.settings().no_new_privileges {
+        if identity.is_some() || no_new_privileges || spec.settings().no_new_privileges {
             self.add("security-opt", "no-new-privileges");
         }
         if let Some(set) = capabilities {
@@ -241,7 +241,7 @@ impl Options {
                 let target = seen(target);
                 if target.contains(':') {
                     return Err(format!(
-                        "Docker cannot mount an in-memory volume at '{target}': {BY_AGENT}"
+                        "Docker cannot mount an in-memory volume at '{target}': {USE_MESOS}"
                     ));
                 }
                 let options = options
@@ -256,7 +256,7 @@ impl Options {
                 Ok(())
             }
             Fixture::File { .. } | Fixture::FileWithMode { .. } => {
-                Err(format!("the task requests a secret as a file: {BY_AGENT}"))
+                Err(format!("the task requests a secret as a file: {USE_MESOS}"))
             }
         }
     }
@@ -277,7 +277,7 @@ impl Options {
                     "parameter '{name}' is not an option of `docker run`"
                 ));
             }
-            if FOR_AGENTS.contains(&&**name) {
+            if RESERVED.contains(&&**name) {
                 return Err(format!("parameter '{name}' is reserved for the agent"));
             }
             self.add(name, value);
@@ -330,7 +330,7 @@ pub fn variables(
             file.push_str(&format!("{name}={value}\n"));
         } else if is_secret(name) {
             return Err(format!(
-                "secret variable {name} has several lines or is too long for Docker: {BY_AGENT}"
+                "secret variable {name} has several lines or is too long for Docker: {USE_MESOS}"
             ));
         } else {
             options.add("env", format!("{name}={value}"));
@@ -373,9 +373,9 @@ mod tests {
     use super::*;
     use crate::runtime::sample;
 
-    fn said(say: impl FnOnce(&mut Options) -> Result<(), String>) -> Result<String, String> {
+    fn render(build: impl FnOnce(&mut Options) -> Result<(), String>) -> Result<String, String> {
         let mut options = Options::default();
-        say(&mut options).map(|()| options.0.join(" "))
+        build(&mut options).map(|()| options.0.join(" "))
     }
 
     fn spec(demands: Vec<Demand>) -> TaskSpec {
@@ -407,10 +407,10 @@ mod tests {
     }
 
     #[test]
-    fn resources_come_to_what_mesos_tells_docker() {
-        let told = |resources: &str, limits, has_quota| {
+    fn resource_options_match_mesos() {
+        let args = |resources: &str, limits, has_quota| {
             let resources = Resources::parse(resources).unwrap();
-            said(|options| {
+            render(|options| {
                 options.resources(&resources, limits, has_quota);
                 Ok(())
             })
@@ -418,11 +418,11 @@ mod tests {
         };
         let none = ResourceLimits::default();
         assert_eq!(
-            told("cpus:0.5;mem:64", none, false),
+            args("cpus:0.5;mem:64", none, false),
             "--cpu-shares=512 --memory=67108864"
         );
         assert_eq!(
-            told("cpus:0.5;mem:1", none, true),
+            args("cpus:0.5;mem:1", none, true),
             "--cpu-shares=512 --cpu-period=100000 --cpu-quota=50000 --memory=33554432"
         );
         let limits = ResourceLimits {
@@ -430,7 +430,7 @@ mod tests {
             mem: Some(Ceiling::Infinite),
         };
         assert_eq!(
-            told("cpus:1;mem:64", limits, true),
+            args("cpus:1;mem:64", limits, true),
             "--cpu-shares=1024 --cpu-period=100000 --cpu-quota=200000 --memory-reservation=67108864"
         );
     }
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn networks_are_docker_s() {
+    fn networks_become_options() {
         let port = PortMapping {
             host: 31000,
             container: 80,
@@ -456,44 +456,44 @@ mod tests {
             ports: vec![port],
             labels: Vec::new(),
         };
-        let told = |networks: Vec<Network>, has_none| {
+        let args = |networks: Vec<Network>, has_none| {
             let hostname = Demand::Hostname(Arc::from("h"));
             let spec = spec(vec![Demand::Networks(networks), hostname]);
-            said(|options| options.network(&spec, has_none))
+            render(|options| options.network(&spec, has_none))
         };
-        assert_eq!(told(Vec::new(), false).unwrap(), "--network=host");
-        assert_eq!(told(Vec::new(), true).unwrap(), "--network=none");
+        assert_eq!(args(Vec::new(), false).unwrap(), "--network=host");
+        assert_eq!(args(Vec::new(), true).unwrap(), "--network=none");
         assert_eq!(
-            told(vec![network(None)], false).unwrap(),
+            args(vec![network(None)], false).unwrap(),
             "--network=bridge --publish=31000:80/tcp --hostname=h"
         );
-        let named = told(vec![network(Some("web"))], false).unwrap();
+        let named = args(vec![network(Some("web"))], false).unwrap();
         assert!(named.starts_with("--network=web "), "{named}");
         let two = vec![network(Some("a")), network(Some("b"))];
-        assert!(told(two, false).unwrap_err().contains("several"));
+        assert!(args(two, false).unwrap_err().contains("several"));
         for bad in ["container:x", "name=x,ip=1", ""] {
-            assert!(told(vec![network(Some(bad))], false).is_err(), "{bad}");
+            assert!(args(vec![network(Some(bad))], false).is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn who_is_not_root_becomes_nobody_else() {
+    fn a_non_root_user_gets_no_new_privileges() {
         let user = Identity {
             uid: 5,
             gid: 6,
             groups: vec![6, 7],
         };
-        let told = |demands, identity, capabilities, keeps_rights| {
+        let args = |demands, identity, capabilities, no_new_privileges| {
             let spec = spec(demands);
-            let told = said(|options| {
-                options.rights(&spec, identity, capabilities, keeps_rights);
+            let args = render(|options| {
+                options.privileges(&spec, identity, capabilities, no_new_privileges);
                 Ok(())
             });
-            told.unwrap()
+            args.unwrap()
         };
-        assert_eq!(told(Vec::new(), None, None, false), "");
+        assert_eq!(args(Vec::new(), None, None, false), "");
         assert_eq!(
-            told(Vec::new(), Some(&user), None, false),
+            args(Vec::new(), Some(&user), None, false),
             "--user=5:6 --group-add=7 --security-opt=no-new-privileges"
         );
         let (all, some) = (
@@ -501,7 +501,7 @@ mod tests {
             CapabilitySet::named("NET_RAW"),
         );
         assert_eq!(
-            told(all, None, some, true),
+            args(all, None, some, true),
             "--security-opt=no-new-privileges --cap-drop=ALL --cap-add=NET_RAW \
              --security-opt=seccomp=unconfined"
         );
@@ -514,17 +514,17 @@ mod tests {
             soft: 7,
             hard: u64::MAX,
         };
-        let told = |resource| said(|options| options.limits(&[limit(resource)]));
-        let files = told(Resource::Nofile);
+        let args = |resource| render(|options| options.limits(&[limit(resource)]));
+        let files = args(Resource::Nofile);
         assert_eq!(files.unwrap(), "--ulimit=nofile=7:-1");
-        assert!(told(Resource::As).is_err());
+        assert!(args(Resource::As).is_err());
     }
 
     #[test]
-    fn what_is_in_the_sandbox_is_in_that_of_the_container() {
-        let told = |fixture: &Fixture| said(|options| options.mount(fixture, Path::new("/s/1")));
+    fn sandbox_targets_are_translated() {
+        let args = |fixture: &Fixture| render(|options| options.mount(fixture, Path::new("/s/1")));
         let bind = |source: &str, target: &str, read_only| {
-            told(&Fixture::Bind {
+            args(&Fixture::Bind {
                 source: source.to_owned(),
                 target: target.to_owned(),
                 read_only,
@@ -539,7 +539,7 @@ mod tests {
             "--mount=type=bind,\"source=/a,readonly=false\",target=/mnt/mesos/sandbox/d,readonly"
         );
         let memory = |target: &str| {
-            told(&Fixture::Memory {
+            args(&Fixture::Memory {
                 target: target.to_owned(),
                 options: vec![("size".to_owned(), "5".to_owned())],
             })
@@ -549,23 +549,23 @@ mod tests {
     }
 
     #[test]
-    fn parameters_are_options_and_no_way_out() {
-        let told = |name: &str, value: &str| {
+    fn reserved_and_malformed_parameters_are_rejected() {
+        let args = |name: &str, value: &str| {
             let asked = DaemonOptions {
                 is_privileged: true,
                 parameters: vec![(Arc::from(name), Arc::from(value))],
             };
-            said(|options| options.parameters(&asked))
+            render(|options| options.parameters(&asked))
         };
-        let good = told("shm-size", "1g --rm=false").unwrap();
+        let good = args("shm-size", "1g --rm=false").unwrap();
         assert_eq!(good, "--privileged=true --shm-size=1g --rm=false");
         for bad in ["name", "rm", "", "-", "--privileged", "a=b", "a b"] {
-            assert!(told(bad, "x").is_err(), "{bad}");
+            assert!(args(bad, "x").is_err(), "{bad}");
         }
     }
 
     #[test]
-    fn an_image_runs_what_it_says_unless_the_task_does() {
+    fn a_command_overrides_the_entrypoint() {
         let words = |command: &Command| {
             let mut options = Options::default();
             options.add("rm", true);
@@ -590,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_are_never_among_the_words() {
+    fn secrets_are_never_on_the_command_line() {
         let owned = |all: &[(&str, &str)]| -> Vec<(String, String)> {
             let all = all.iter();
             all.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))

@@ -13,15 +13,15 @@ use rustix::io::Errno;
 use shoal_keeper::protocol::Identity;
 
 /// The parent directory of nested sandboxes.
-const AROUND: &str = "containers";
-const FOLDER: OFlags = OFlags::RDONLY
+const CONTAINERS: &str = "containers";
+const OPEN_DIRECTORY: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
 
 /// The path of a nested sandbox, given the sandbox path that the task sees.
-pub fn seen(sandbox: &str, names: &[Arc<str>]) -> String {
-    let inner = |at: String, name: &Arc<str>| format!("{at}/{AROUND}/{name}");
+pub fn path_in(sandbox: &str, names: &[Arc<str>]) -> String {
+    let inner = |at: String, name: &Arc<str>| format!("{at}/{CONTAINERS}/{name}");
     names.iter().fold(sandbox.to_owned(), inner)
 }
 
@@ -30,22 +30,22 @@ pub fn seen(sandbox: &str, names: &[Arc<str>]) -> String {
 /// # Errors
 /// An I/O error, or the path exists.
 pub fn make(sandbox: &Path, names: &[Arc<str>], owner: Option<&Identity>) -> io::Result<[File; 2]> {
-    let Some((name, around)) = around(sandbox, names, true)? else {
+    let Some((name, parent)) = open_parent(sandbox, names, true)? else {
         return Err(io::ErrorKind::NotFound.into());
     };
     // The directory stays private until its files exist.
-    rustix::fs::mkdirat(&around, name, Mode::from_raw_mode(0o700))?;
-    let folder = rustix::fs::openat(&around, name, FOLDER, Mode::empty())?;
+    rustix::fs::mkdirat(&parent, name, Mode::from_raw_mode(0o700))?;
+    let directory = rustix::fs::openat(&parent, name, OPEN_DIRECTORY, Mode::empty())?;
     let file = |name: &str| {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::APPEND;
         let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let file = rustix::fs::openat(&folder, name, flags, Mode::from_raw_mode(0o644))?;
+        let file = rustix::fs::openat(&directory, name, flags, Mode::from_raw_mode(0o644))?;
         give(&file, owner)?;
         Ok::<_, Errno>(File::from(file))
     };
     let files = [file("stdout")?, file("stderr")?];
-    rustix::fs::fchmod(&folder, Mode::from_raw_mode(0o755))?;
-    give(&folder, owner)?;
+    rustix::fs::fchmod(&directory, Mode::from_raw_mode(0o755))?;
+    give(&directory, owner)?;
     Ok(files)
 }
 
@@ -62,10 +62,10 @@ fn give(what: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
 /// # Errors
 /// An I/O error.
 pub fn remove(sandbox: &Path, names: &[Arc<str>]) -> io::Result<()> {
-    let Some((name, around)) = around(sandbox, names, false)? else {
+    let Some((name, parent)) = open_parent(sandbox, names, false)? else {
         return Ok(());
     };
-    let path = format!("/proc/self/fd/{}/{name}", around.as_raw_fd());
+    let path = format!("/proc/self/fd/{}/{name}", parent.as_raw_fd());
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),
@@ -73,7 +73,7 @@ pub fn remove(sandbox: &Path, names: &[Arc<str>]) -> io::Result<()> {
 }
 
 /// The name of a nested sandbox and its opened parent. `None` if the parent is missing and `make` is false.
-fn around<'a>(
+fn open_parent<'a>(
     sandbox: &Path,
     names: &'a [Arc<str>],
     make: bool,
@@ -81,17 +81,17 @@ fn around<'a>(
     let Some((own, outer)) = names.split_last() else {
         return Ok(None);
     };
-    let mut at = rustix::fs::open(sandbox, FOLDER, Mode::empty())?;
-    let outer = outer.iter().flat_map(|name| [AROUND, &**name]);
-    for name in outer.chain([AROUND]) {
+    let mut at = rustix::fs::open(sandbox, OPEN_DIRECTORY, Mode::empty())?;
+    let outer = outer.iter().flat_map(|name| [CONTAINERS, &**name]);
+    for name in outer.chain([CONTAINERS]) {
         if make {
             match rustix::fs::mkdirat(&at, name, Mode::from_raw_mode(0o755)) {
                 Ok(()) | Err(Errno::EXIST) => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        at = match rustix::fs::openat(&at, name, FOLDER, Mode::empty()) {
-            Ok(folder) => folder,
+        at = match rustix::fs::openat(&at, name, OPEN_DIRECTORY, Mode::empty()) {
+            Ok(directory) => directory,
             Err(Errno::NOENT) if !make => return Ok(None),
             Err(error) => return Err(error.into()),
         };
@@ -111,20 +111,20 @@ mod tests {
     }
 
     #[test]
-    fn a_container_has_a_folder_until_it_is_removed() {
+    fn a_nested_sandbox_exists_until_it_is_removed() {
         let sandbox = tempfile::tempdir().unwrap();
         let (outer, inner) = (names(&["a"]), names(&["a", "b"]));
         let [mut stdout, _] = make(sandbox.path(), &outer, None).unwrap();
         stdout.write_all(b"out").unwrap();
         make(sandbox.path(), &inner, None).unwrap();
         let text = sandbox.path().to_str().unwrap();
-        assert!(Path::new(&seen(text, &inner)).join("stderr").is_file());
-        let written = fs::read(Path::new(&seen(text, &outer)).join("stdout"));
+        assert!(Path::new(&path_in(text, &inner)).join("stderr").is_file());
+        let written = fs::read(Path::new(&path_in(text, &outer)).join("stdout"));
         assert_eq!(written.unwrap(), b"out");
         // An existing sandbox is not reused.
         assert!(make(sandbox.path(), &outer, None).is_err());
         remove(sandbox.path(), &outer).unwrap();
-        assert!(!Path::new(&seen(text, &outer)).exists());
+        assert!(!Path::new(&path_in(text, &outer)).exists());
         remove(sandbox.path(), &inner).unwrap();
         assert!(make(sandbox.path(), &outer, None).is_ok());
     }
@@ -133,7 +133,7 @@ mod tests {
     fn no_link_leads_out_of_a_sandbox() {
         let (sandbox, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::create_dir(outside.path().join("a")).unwrap();
-        symlink(outside.path(), sandbox.path().join(AROUND)).unwrap();
+        symlink(outside.path(), sandbox.path().join(CONTAINERS)).unwrap();
         assert!(make(sandbox.path(), &names(&["b"]), None).is_err());
         assert!(remove(sandbox.path(), &names(&["a"])).is_err());
         assert!(outside.path().join("a").is_dir() && !outside.path().join("b").exists());

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::kept::KILLED;
-use crate::exec::attend::{self, Begun, Input};
+use crate::exec::attend::{self, Input, Spawned};
 use crate::limits;
 
 /// The clients attached to the output, or `None` after it has ended. The limit on HTTP connections bounds them.
@@ -76,7 +76,7 @@ fn lock(listeners: &Listeners) -> MutexGuard<'_, Option<Vec<mpsc::Sender<Piece>>
 }
 
 /// Copies a container's output to its clients.
-pub(super) struct Broker {
+pub(super) struct Switchboard {
     child: Child,
     taken: mpsc::Receiver<()>,
     written: mpsc::Receiver<Frame>,
@@ -87,32 +87,32 @@ pub(super) struct Broker {
     /// Receives a copy of all output.
     log: Option<Arc<File>>,
     /// The first process of the parent container, whose exit stops this one.
-    beside: u32,
-    _room: OwnedSemaphorePermit,
+    parent: u32,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl Broker {
+impl Switchboard {
     /// Takes over a started command, and returns the handle for attaching to it.
     pub fn new(
-        begun: Begun,
-        beside: u32,
+        spawned: Spawned,
+        parent: u32,
         owner: Option<mpsc::Sender<Piece>>,
         log: Option<File>,
-        room: OwnedSemaphorePermit,
-    ) -> (Broker, Talk) {
-        let Begun {
+        permit: OwnedSemaphorePermit,
+    ) -> (Switchboard, Talk) {
+        let Spawned {
             child,
             input,
             taken,
             written,
             control,
-        } = begun;
+        } = spawned;
         let listeners: Listeners = Arc::new(Mutex::new(Some(Vec::new())));
         let talk = Talk {
             input: Arc::new(tokio::sync::Mutex::new(input)),
             listeners: Arc::clone(&listeners),
         };
-        let broker = Broker {
+        let switchboard = Switchboard {
             child,
             taken,
             written,
@@ -120,15 +120,15 @@ impl Broker {
             listeners,
             owner,
             log: log.map(Arc::new),
-            beside,
-            _room: room,
+            parent,
+            _permit: permit,
         };
-        (broker, talk)
+        (switchboard, talk)
     }
 
     /// Forwards output until the container exits. Stops the container if its session or its parent ends.
-    pub async fn attend(mut self) -> Outcome {
-        let over = attend::end_of(self.beside);
+    pub async fn run(mut self) -> Outcome {
+        let over = attend::exit_of(self.parent);
         tokio::pin!(over);
         let mut result: Vec<u8> = Vec::new();
         loop {
@@ -140,25 +140,29 @@ impl Broker {
                     Ok(_) | Err(_) => break,
                 },
                 () = &mut over => break,
-                () = gone(self.owner.as_ref()) => break,
+                () = disconnected(self.owner.as_ref()) => break,
                 Some(frame) = self.written.recv() => frame,
             };
-            if !self.hand_on(frame).await {
+            if !self.broadcast(frame).await {
                 break;
             }
         }
         // If the command still runs, the supervisor sends HUP and then KILL.
         let _closed = self.control.shutdown().await;
-        let told = self.control.read_to_end(&mut result);
-        let told = timeout(3 * limits::EXEC_GRACE, told).await;
-        let most = if told.is_ok() { limits::EXEC_LAST } else { 0 };
+        let drained = self.control.read_to_end(&mut result);
+        let drained = timeout(3 * limits::EXEC_GRACE, drained).await;
+        let most = if drained.is_ok() {
+            limits::EXEC_FINAL_CHUNKS
+        } else {
+            0
+        };
         // An orphan may keep the output open without writing.
         for _ in 0..most {
             let last = timeout(limits::EXEC_GRACE, self.written.recv()).await;
             let Ok(Some(frame)) = last else {
                 break;
             };
-            if !self.hand_on(frame).await {
+            if !self.broadcast(frame).await {
                 break;
             }
         }
@@ -168,7 +172,7 @@ impl Broker {
     }
 
     /// Sends output to all clients. Returns false if the session's client has disconnected.
-    async fn hand_on(&mut self, frame: Frame) -> bool {
+    async fn broadcast(&mut self, frame: Frame) -> bool {
         let (from, bytes) = match frame {
             Frame::Output(bytes) => (Output::Stdout, bytes),
             Frame::Errors(bytes) => (Output::Stderr, bytes),
@@ -207,7 +211,7 @@ impl Broker {
 }
 
 /// Waits until the session's client disconnects. Without a session, it never completes.
-async fn gone(owner: Option<&mpsc::Sender<Piece>>) {
+async fn disconnected(owner: Option<&mpsc::Sender<Piece>>) {
     match owner {
         Some(owner) => owner.closed().await,
         None => std::future::pending().await,

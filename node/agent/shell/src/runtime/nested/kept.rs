@@ -15,9 +15,9 @@ use shoal_host::entropy;
 use shoal_host::process_stat::Stat;
 
 /// The file with the [`Kept`] record.
-const SELF: &str = "container";
+const RECORD: &str = "container";
 /// The file with the outcome.
-const END: &str = "end";
+const OUTCOME: &str = "end";
 /// The outcome of a container whose supervisor recorded none.
 pub const KILLED: Outcome = Outcome::Signal(9);
 
@@ -40,7 +40,7 @@ pub struct Kept {
 
 impl Kept {
     /// Whether the supervisor is still alive.
-    pub fn is_held(&self) -> bool {
+    pub fn is_supervised(&self) -> bool {
         Stat::of(self.parent).is_some_and(|stat| stat.lives && stat.started == self.started)
     }
 
@@ -50,7 +50,7 @@ impl Kept {
     /// An I/O error.
     pub fn write(&self, place: &Path) -> io::Result<()> {
         let text = serde_json::to_vec(self).expect("it is JSON");
-        atomic_write_private(&place.join(SELF), &text)
+        atomic_write_private(&place.join(RECORD), &text)
     }
 }
 
@@ -58,7 +58,7 @@ impl Kept {
 ///
 /// # Errors
 /// An I/O error.
-pub fn place(all: &Path) -> io::Result<PathBuf> {
+pub fn create(all: &Path) -> io::Result<PathBuf> {
     let place = all.join(format!("{:032x}", entropy::bits()));
     let mut builder = DirBuilder::new();
     builder.recursive(true).mode(0o700).create(&place)?;
@@ -67,7 +67,7 @@ pub fn place(all: &Path) -> io::Result<PathBuf> {
 
 /// The file to which the supervisor writes the outcome.
 pub fn end_file(place: &Path) -> PathBuf {
-    place.join(END)
+    place.join(OUTCOME)
 }
 
 /// The recorded outcome, or else [`KILLED`].
@@ -81,7 +81,7 @@ pub fn all(folder: &Path) -> Vec<(PathBuf, Kept)> {
     let places = fs::read_dir(folder).into_iter().flatten().flatten();
     let known = places.filter_map(|entry| {
         let place = entry.path();
-        let text = fs::read(place.join(SELF)).unwrap_or_default();
+        let text = fs::read(place.join(RECORD)).unwrap_or_default();
         match serde_json::from_slice::<Kept>(&text) {
             Ok(kept) => Some((place, kept)),
             Err(_) => {
@@ -105,9 +105,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_it_is_and_how_it_ended_is_found_again() {
+    fn the_record_and_the_outcome_are_recovered() {
         let folder = tempfile::tempdir().unwrap();
-        let place = place(folder.path()).unwrap();
+        let place = create(folder.path()).unwrap();
         let own = std::process::id();
         let kept = Kept {
             names: vec!["task".to_owned(), "inner".to_owned()],
@@ -120,9 +120,9 @@ mod tests {
         kept.write(&place).unwrap();
         fs::create_dir(folder.path().join("begun")).unwrap();
         assert_eq!(all(folder.path()), [(place.clone(), kept.clone())]);
-        assert!(kept.is_held());
+        assert!(kept.is_supervised());
         // Simulates a reused pid.
-        assert!(!Kept { started: 1, ..kept }.is_held());
+        assert!(!Kept { started: 1, ..kept }.is_supervised());
         assert_eq!(end(&place), KILLED);
         let text = serde_json::to_vec(&Outcome::Code(3)).unwrap();
         fs::write(end_file(&place), text).unwrap();

@@ -42,16 +42,16 @@ struct Shared {
     program: Arc<Path>,
     /// The parent of the state directories.
     folder: PathBuf,
-    all: Mutex<BTreeMap<ContainerPath, Place>>,
+    all: Mutex<BTreeMap<ContainerPath, Slot>>,
     /// Limits the interactive containers.
-    heard: Arc<Semaphore>,
+    interactive: Arc<Semaphore>,
 }
 
 /// The state of a container path.
 #[derive(Debug)]
-enum Place {
+enum Slot {
     /// A launch is in progress.
-    Taken,
+    Reserved,
     Known(Arc<Container>),
 }
 
@@ -152,9 +152,9 @@ impl Container {
     /// Waits for the container's outcome.
     pub async fn ended(&self) -> Outcome {
         let mut end = self.end.clone();
-        let told = end.wait_for(Option::is_some).await;
-        let told = told.ok().and_then(|told| Option::clone(&told));
-        told.unwrap_or(KILLED)
+        let outcome = end.wait_for(Option::is_some).await;
+        let outcome = outcome.ok().and_then(|outcome| Option::clone(&outcome));
+        outcome.unwrap_or(KILLED)
     }
 
     pub fn has_ended(&self) -> bool {
@@ -175,17 +175,17 @@ impl Container {
     }
 
     /// Recovers a detached container, which may have exited meanwhile.
-    fn found(place: PathBuf, kept: Kept) -> Container {
-        let (tell, end) = watch::channel(None);
-        let (parent, is_held) = (kept.parent, kept.is_held());
-        let at = place.clone();
-        if is_held {
+    fn recover(slot: PathBuf, kept: Kept) -> Container {
+        let (sender, end) = watch::channel(None);
+        let (parent, is_supervised) = (kept.parent, kept.is_supervised());
+        let at = slot.clone();
+        if is_supervised {
             tokio::spawn(async move {
-                attend::end_of(parent).await;
-                tell.send_replace(Some(kept::end(&at)));
+                attend::exit_of(parent).await;
+                sender.send_replace(Some(kept::end(&at)));
             });
         } else {
-            tell.send_replace(Some(kept::end(&at)));
+            sender.send_replace(Some(kept::end(&at)));
         }
         Container {
             user: kept.user.map(Arc::from),
@@ -194,7 +194,7 @@ impl Container {
             process: kept.process,
             parent,
             end,
-            kept: Some(place),
+            kept: Some(slot),
             known_since: Instant::now(),
         }
     }
@@ -204,41 +204,41 @@ impl Containers {
     /// Recovers the detached containers from `data`. `program` is the `shoal` binary.
     pub fn find(data: &Path, program: Arc<Path>) -> Containers {
         let folder = data.join("nested");
-        let known = kept::all(&folder).into_iter().filter_map(|(place, kept)| {
+        let known = kept::all(&folder).into_iter().filter_map(|(slot, kept)| {
             let names = kept.names.iter().map(|name| Arc::from(name.as_str()));
             let path = ContainerPath::new(names.collect())?;
-            let found = Container::found(place, kept);
-            Some((path, Place::Known(Arc::new(found))))
+            let found = Container::recover(slot, kept);
+            Some((path, Slot::Known(Arc::new(found))))
         });
         Containers(Arc::new(Shared {
             program,
             all: Mutex::new(known.collect()),
             folder,
-            heard: Arc::new(Semaphore::new(limits::EXEC_COMMANDS)),
+            interactive: Arc::new(Semaphore::new(limits::EXEC_COMMANDS)),
         }))
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ContainerPath, Place>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<ContainerPath, Slot>> {
         self.0.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// `path` starts with the task's own container.
     pub fn get(&self, path: &ContainerPath) -> Option<Arc<Container>> {
         match self.all().get(path)? {
-            Place::Known(container) => Some(Arc::clone(container)),
-            Place::Taken => None,
+            Slot::Known(container) => Some(Arc::clone(container)),
+            Slot::Reserved => None,
         }
     }
 
     /// The containers that have started and not exited.
     pub fn running(&self) -> Vec<Inner> {
         let all = self.all();
-        let running = all.iter().filter_map(|(path, place)| match place {
-            Place::Known(container) if !container.has_ended() => Some(Inner {
+        let running = all.iter().filter_map(|(path, slot)| match slot {
+            Slot::Known(container) if !container.has_ended() => Some(Inner {
                 path: path.clone(),
                 pid: container.process,
             }),
-            Place::Known(_) | Place::Taken => None,
+            Slot::Known(_) | Slot::Reserved => None,
         });
         running.collect()
     }
@@ -249,12 +249,12 @@ impl Containers {
         let live = tasks.filter(|task| !task.state.is_terminal());
         let live: BTreeSet<String> = live.map(|task| task.container.to_string()).collect();
         let mut gone = Vec::new();
-        self.all().retain(|path, place| match place {
-            Place::Known(container) if !live.contains(&*path.names()[0]) => {
+        self.all().retain(|path, slot| match slot {
+            Slot::Known(container) if !live.contains(&*path.names()[0]) => {
                 gone.extend(container.kept.clone());
                 false
             }
-            Place::Known(_) | Place::Taken => true,
+            Slot::Known(_) | Slot::Reserved => true,
         });
         forget(gone);
     }
@@ -265,12 +265,12 @@ impl Containers {
     /// An I/O error.
     pub async fn remove(&self, sandbox: PathBuf, path: &ContainerPath) -> io::Result<()> {
         let mut gone = Vec::new();
-        self.all().retain(|other, place| match place {
-            Place::Known(container) if other.names().starts_with(path.names()) => {
+        self.all().retain(|other, slot| match slot {
+            Slot::Known(container) if other.names().starts_with(path.names()) => {
                 gone.extend(container.kept.clone());
                 false
             }
-            Place::Known(_) | Place::Taken => true,
+            Slot::Known(_) | Slot::Reserved => true,
         });
         forget(gone);
         let names = path.names()[1..].to_vec();
@@ -279,24 +279,24 @@ impl Containers {
     }
 
     /// Reserves a path for a launch. At the limit, it evicts the oldest exited container.
-    fn take(&self, path: &ContainerPath) -> Result<(), LaunchFault> {
+    fn reserve(&self, path: &ContainerPath) -> Result<(), LaunchFault> {
         let mut all = self.all();
         match all.get(path) {
-            Some(Place::Known(known)) if known.has_ended() => return Err(LaunchFault::Ended),
-            Some(Place::Known(_) | Place::Taken) => return Err(LaunchFault::Runs),
+            Some(Slot::Known(known)) if known.has_ended() => return Err(LaunchFault::Ended),
+            Some(Slot::Known(_) | Slot::Reserved) => return Err(LaunchFault::Runs),
             None => {}
         }
         if all.len() >= limits::CONTAINERS {
-            let ended = all.iter().filter_map(|(path, place)| match place {
-                Place::Known(known) if known.has_ended() => Some((known.known_since, path.clone())),
-                Place::Known(_) | Place::Taken => None,
+            let ended = all.iter().filter_map(|(path, slot)| match slot {
+                Slot::Known(known) if known.has_ended() => Some((known.known_since, path.clone())),
+                Slot::Known(_) | Slot::Reserved => None,
             });
             let (_, oldest) = ended.min().ok_or(LaunchFault::Full)?;
-            if let Some(Place::Known(known)) = all.remove(&oldest) {
+            if let Some(Slot::Known(known)) = all.remove(&oldest) {
                 forget(known.kept.clone().into_iter().collect());
             }
         }
-        all.insert(path.clone(), Place::Taken);
+        all.insert(path.clone(), Slot::Reserved);
         Ok(())
     }
 }
@@ -304,7 +304,7 @@ impl Containers {
 /// Removes state directories on a blocking thread.
 fn forget(kept: Vec<PathBuf>) {
     if !kept.is_empty() {
-        tokio::task::spawn_blocking(move || kept.iter().for_each(|place| kept::forget(place)));
+        tokio::task::spawn_blocking(move || kept.iter().for_each(|slot| kept::forget(slot)));
     }
 }
 

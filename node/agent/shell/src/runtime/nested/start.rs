@@ -15,11 +15,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 
-use super::heard::Broker;
+use super::heard::Switchboard;
 use super::kept::{self, Kept};
-use super::{Container, Containers, LaunchFault, Meant, Place, folder};
+use super::{Container, Containers, LaunchFault, Meant, Slot, folder};
 use crate::exec::attend;
-use crate::exec::enter::{Entry, LET_GO};
+use crate::exec::enter::{DETACH, Entry};
 use crate::limits;
 use crate::runtime::{Window, command, image, privacy};
 
@@ -35,7 +35,7 @@ pub struct Started {
 }
 
 /// A container that is about to be started.
-struct Ready {
+struct Prepared {
     wanted: Launch,
     entry: Entry,
     /// The sandbox of its task.
@@ -62,38 +62,39 @@ impl Containers {
             }
         };
         let (window, meant) = (window.clone(), within.clone());
-        let ready =
-            tokio::task::spawn_blocking(move || ready(&window, &meant, parent.as_deref(), wanted));
+        let ready = tokio::task::spawn_blocking(move || {
+            prepare(&window, &meant, parent.as_deref(), wanted)
+        });
         let ready = ready.await.unwrap_or_else(|error| Err(error.to_string()));
         let ready = ready.map_err(LaunchFault::Failed)?;
-        self.take(&within.path)?;
+        self.reserve(&within.path)?;
         let all = self.clone();
         // The launch must complete or roll back even if the caller is cancelled.
-        let begun = tokio::spawn(async move {
-            let begun = all.begin(&within, ready).await;
-            let mut places = all.all();
-            match &begun {
+        let launched = tokio::spawn(async move {
+            let launched = all.start(&within, ready).await;
+            let mut slots = all.all();
+            match &launched {
                 Ok(started) => {
                     let container = Arc::clone(&started.container);
-                    places.insert(within.path, Place::Known(container));
+                    slots.insert(within.path, Slot::Known(container));
                 }
                 Err(_) => {
-                    places.remove(&within.path);
+                    slots.remove(&within.path);
                 }
             }
-            begun
+            launched
         });
         let broken = |_| LaunchFault::Failed("the agent is stopping".to_owned());
-        begun.await.map_err(broken)?
+        launched.await.map_err(broken)?
     }
 
-    async fn begin(&self, within: &Meant, ready: Ready) -> Result<Started, LaunchFault> {
+    async fn start(&self, within: &Meant, ready: Prepared) -> Result<Started, LaunchFault> {
         let (sandbox, names) = (ready.sandbox.clone(), within.path.names()[1..].to_vec());
         // A session uses its parent's sandbox.
-        let has_folder = !ready.wanted.session;
-        let is_heard = ready.wanted.session || ready.wanted.terminal.is_some();
+        let has_sandbox = !ready.wanted.session;
+        let is_interactive = ready.wanted.session || ready.wanted.terminal.is_some();
         let mut files = None;
-        if has_folder {
+        if has_sandbox {
             let owner = ready.entry.identity.clone();
             let (sandbox, names) = (sandbox.clone(), names.clone());
             let made = move || folder::make(&sandbox, &names, owner.as_ref());
@@ -103,83 +104,83 @@ impl Containers {
                 LaunchFault::Failed(format!("Failed to create nested sandbox: {error}"))
             })?);
         }
-        let begun = match (is_heard, files) {
-            (false, Some(files)) => self.begin_alone(within, ready, files).await,
+        let launched = match (is_interactive, files) {
+            (false, Some(files)) => self.start_detached(within, ready, files).await,
             (_, files) => {
                 let log = files.map(|[stdout, _]| stdout);
-                self.begin_heard(ready, log).await
+                self.start_attached(ready, log).await
             }
         };
-        if begun.is_err() && has_folder {
+        if launched.is_err() && has_sandbox {
             let removed = move || folder::remove(&sandbox, &names);
             // Whatever remains is collected with the task's sandbox.
             let _removed = tokio::task::spawn_blocking(removed).await;
         }
-        begun
+        launched
     }
 
     /// Launches a detached container, whose output goes to files.
-    async fn begin_alone(
+    async fn start_detached(
         &self,
         within: &Meant,
-        ready: Ready,
+        ready: Prepared,
         files: [File; 2],
     ) -> Result<Started, LaunchFault> {
-        let place = kept::place(&self.0.folder)?;
-        let begun = self.let_go(within, ready, files, place.clone()).await;
-        if begun.is_err() {
-            kept::forget(&place);
+        let state = kept::create(&self.0.folder)?;
+        let launched = self.detach(within, ready, files, state.clone()).await;
+        if launched.is_err() {
+            kept::forget(&state);
         }
-        begun
+        launched
     }
 
     /// Starts the command, saves its record, and then detaches its supervisor from the agent.
-    async fn let_go(
+    async fn detach(
         &self,
         within: &Meant,
-        ready: Ready,
+        ready: Prepared,
         [stdout, stderr]: [File; 2],
-        place: PathBuf,
+        state: PathBuf,
     ) -> Result<Started, LaunchFault> {
-        let Ready { wanted, entry, .. } = ready;
+        let Prepared { wanted, entry, .. } = ready;
         let entry = Entry {
-            leaves: Some(kept::end_file(&place)),
+            leaves: Some(kept::end_file(&state)),
             ..entry
         };
-        let seen = entry.folder.clone();
+        let workdir = entry.folder.clone();
         let given = [File::open("/dev/null")?, stdout, stderr].map(Into::into);
         let (mut child, mut control) = attend::send(&self.0.program, entry, given).await?;
-        let process = announced(&mut control).await?;
+        let process = read_pid(&mut control).await?;
         let parent = child.id().unwrap_or_default();
         let names = within.path.names().iter();
         let kept = Kept {
             names: names.map(|name| name.to_string()).collect(),
             user: wanted.user.as_deref().map(str::to_owned),
-            folder: seen.clone(),
+            folder: workdir.clone(),
             process,
             parent,
             started: Stat::of(parent).unwrap_or_default().started,
         };
-        let at = place.clone();
+        let at = state.clone();
         let written = tokio::task::spawn_blocking(move || kept.write(&at)).await;
         // An error closes the control socket, which stops the command.
         written.map_err(io::Error::other)??;
         // The supervisor may have exited.
-        let _ended = control.write_all(&[LET_GO]).await;
-        let (tell, end) = watch::channel(None);
-        let at = place.clone();
+        let _ended = control.write_all(&[DETACH]).await;
+        let (sender, end) = watch::channel(None);
+        let at = state.clone();
         tokio::spawn(async move {
             let _reaped = child.wait().await;
-            tell.send_replace(Some(kept::end(&at)));
+            sender.send_replace(Some(kept::end(&at)));
         });
         let container = Container {
             user: wanted.user,
             talk: None,
-            folder: seen,
+            folder: workdir,
             process,
             parent,
             end,
-            kept: Some(place),
+            kept: Some(state),
             known_since: Instant::now(),
         };
         Ok(Started {
@@ -189,18 +190,22 @@ impl Containers {
     }
 
     /// Launches a container to which clients can attach.
-    async fn begin_heard(&self, ready: Ready, log: Option<File>) -> Result<Started, LaunchFault> {
-        let Ready { wanted, entry, .. } = ready;
-        let room = Arc::clone(&self.0.heard).try_acquire_owned();
-        let room = room.map_err(|_| LaunchFault::Full)?;
+    async fn start_attached(
+        &self,
+        ready: Prepared,
+        log: Option<File>,
+    ) -> Result<Started, LaunchFault> {
+        let Prepared { wanted, entry, .. } = ready;
+        let permit = Arc::clone(&self.0.interactive).try_acquire_owned();
+        let permit = permit.map_err(|_| LaunchFault::Full)?;
         let size = wanted.terminal.map(|window| Size {
             columns: window.columns,
             rows: window.rows,
         });
-        let (beside, folder) = (entry.ends_with.unwrap_or(entry.task), entry.folder.clone());
-        let mut begun = attend::begin(&self.0.program, entry, size).await?;
-        let process = announced(&mut begun.control).await?;
-        let parent = begun.child.id().unwrap_or_default();
+        let (enclosing, folder) = (entry.ends_with.unwrap_or(entry.task), entry.folder.clone());
+        let mut launched = attend::spawn(&self.0.program, entry, size).await?;
+        let process = read_pid(&mut launched.control).await?;
+        let parent = launched.child.id().unwrap_or_default();
         let (owner, output) = match wanted.session {
             true => {
                 let (owner, output) = mpsc::channel(limits::EXEC_PIECES);
@@ -208,11 +213,11 @@ impl Containers {
             }
             false => (None, None),
         };
-        let (broker, talk) = Broker::new(begun, beside, owner, log, room);
-        let (tell, end) = watch::channel(None);
+        let (switchboard, talk) = Switchboard::new(launched, enclosing, owner, log, permit);
+        let (sender, end) = watch::channel(None);
         let input = talk.input();
         tokio::spawn(async move {
-            tell.send_replace(Some(broker.attend().await));
+            sender.send_replace(Some(switchboard.run().await));
             // A client that is attached to the input sees the outcome, and releases the lock.
             input.lock().await.close();
         });
@@ -234,7 +239,7 @@ impl Containers {
 }
 
 /// Reads the command's pid from its supervisor.
-async fn announced(control: &mut UnixStream) -> Result<u32, LaunchFault> {
+async fn read_pid(control: &mut UnixStream) -> Result<u32, LaunchFault> {
     let gone = || LaunchFault::Failed("the task has ended".to_owned());
     match control.read_u8().await {
         Ok(0) => control.read_u32().await.map_err(|_| gone()),
@@ -252,12 +257,12 @@ async fn announced(control: &mut UnixStream) -> Result<u32, LaunchFault> {
 }
 
 /// Builds the exec request for a container, within its task or its parent container.
-fn ready(
+fn prepare(
     window: &Window,
     within: &Meant,
     parent: Option<&Container>,
     mut wanted: Launch,
-) -> Result<Ready, String> {
+) -> Result<Prepared, String> {
     let mut task = within.task.clone();
     let mut assignment = Assignment::clone(&task.assignment);
     let spec = Arc::make_mut(&mut assignment.spec);
@@ -292,11 +297,11 @@ fn ready(
         }
     } else {
         // With an image, the task's working directory need not be its sandbox.
-        let seen = match task.assignment.spec.image() {
+        let workdir = match task.assignment.spec.image() {
             Some(_) => image::SANDBOX,
             None => sandbox.as_str(),
         };
-        entry.folder = folder::seen(seen, &within.path.names()[1..]);
+        entry.folder = folder::path_in(workdir, &within.path.names()[1..]);
         let kept = ["PATH", "TERM"];
         (entry.environment).retain(|(name, _)| kept.contains(&name.as_str()));
         let own = ("MESOS_SANDBOX".to_owned(), entry.folder.clone());
@@ -307,7 +312,7 @@ fn ready(
         put(&mut entry.environment, variable);
     }
     entry.ends_with = parent.map(|parent| parent.process);
-    Ok(Ready {
+    Ok(Prepared {
         wanted,
         entry,
         sandbox: PathBuf::from(sandbox),
@@ -316,7 +321,7 @@ fn ready(
 
 /// The command and the terminal of a launch.
 fn command_of(launch: &Launch) -> Wanted {
-    let (program, arguments) = command::words(&launch.command);
+    let (program, arguments) = command::argv(&launch.command);
     let words = [program].into_iter().chain(arguments.into_iter().skip(1));
     Wanted {
         command: words.collect(),
