@@ -4,10 +4,9 @@
 //! the authoritative copy; otherwise the writable layer is. The link changes only after the other copy is synced, so the
 //! next launch repeats an interrupted copy.
 
-use std::fs;
-use std::io;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 use shoal_agent::Spawn;
 use shoal_api::layer::CarryOver;
@@ -19,17 +18,14 @@ use shoal_host::reserve::Reserve;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_images::{Images, KeptRoot, Label, Role, remove_tree};
 
-use super::prepare::{AgentContext, Launcher};
+use super::context::AgentContext;
+use super::prepare::Launcher;
+use super::volumes::carry_marker;
 use super::{layer, named};
 
-/// Precedes the claim in a [`marker`] if the container had not written to the directory.
+/// Precedes the claim in a [`carry_marker`] if the container had not written to the directory.
 const UNCHANGED: &str = "unchanged";
 const DISCARD: &str = "to discard the data, run `shoal stop` for the service and apply again";
-
-/// The link that marks a volume as filled.
-pub(super) fn marker(volume: &Path) -> PathBuf {
-    volume.with_extension("carried")
-}
 
 /// Keeps the source of a carry-over beyond the end of its task, and checks that the disk of `volumes` has room for a copy.
 ///
@@ -212,10 +208,10 @@ impl Launcher {
             .named_volumes()
             .iter()
             .any(|it| it.at == mount.at && it.no_copy);
-        match fs::read_link(marker(&volume)) {
+        match fs::read_link(carry_marker(&volume)) {
             // The image's own files give way to the data of another container.
             Ok(other) if other.starts_with(UNCHANGED) && directory.is_changed() => {
-                fs::remove_file(marker(&volume))?;
+                fs::remove_file(carry_marker(&volume))?;
             }
             Ok(other) if other != claim && directory.is_changed() => {
                 return Err(io::Error::other(
@@ -252,7 +248,7 @@ impl Launcher {
         } else {
             UNCHANGED
         };
-        symlink(Path::new(prefix).join(claim), marker(&volume))?;
+        symlink(Path::new(prefix).join(claim), carry_marker(&volume))?;
         tracing::info!(
             volume = &*mount.name,
             path = &*mount.at,
@@ -268,7 +264,7 @@ impl Launcher {
             return self.sandboxes.known().check(&volume);
         }
         let lock = named::create(&self.sandboxes, &volume, None)?;
-        let found = match fs::read_link(marker(&volume)) {
+        let found = match fs::read_link(carry_marker(&volume)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             found => found?,
         };
@@ -279,7 +275,7 @@ impl Launcher {
             .images
             .replace_directory(target, &mount.at, &volume, cancel)?;
         target.set_role(Role::Source)?;
-        fs::remove_file(marker(&volume))?;
+        fs::remove_file(carry_marker(&volume))?;
         tracing::info!(
             volume = &*mount.name,
             path = &*mount.at,
@@ -290,7 +286,7 @@ impl Launcher {
     }
 }
 
-/// The content of a [`marker`]: one directory of one container.
+/// The content of a [`carry_marker`]: one directory of one container.
 fn claim(root: &KeptRoot, mount: &NamedMount) -> PathBuf {
     format!("from {} {}", root.label.owner, mount.at).into()
 }

@@ -18,9 +18,9 @@ use shoal_keeper::protocol::{
     Capabilities, Confinement, DeviceRule, Group, Identity, Part, Seclusion, Spec,
 };
 
+use super::context::AgentContext;
 use super::controllers;
 use super::isolators::{IsolatorSet, possible};
-use super::prepare::AgentContext;
 use crate::settings::isolation::Isolator;
 
 /// What Docker masks besides the paths that every container has masked.

@@ -10,8 +10,8 @@ use shoal_client::exec::Wanted;
 use shoal_keeper::protocol::Place;
 
 use super::beside::TaskCgroups;
-use super::file_access::FileAccess;
-use super::prepare::AgentContext;
+use super::context::AgentContext;
+use super::mounts::FileAccess;
 use super::private::View;
 use super::sandbox::Sandboxes;
 use super::{command, confine, docker, image, sandboxing};
@@ -141,4 +141,14 @@ pub fn has_namespaces(pid: u32) -> bool {
         let theirs = space(&theirs, kind);
         theirs.is_some() && theirs != space("self", kind)
     })
+}
+
+/// The initial environment of a process.
+pub fn variables(process: u32) -> Vec<(String, String)> {
+    let path = Path::new("/proc").join(process.to_string()).join("environ");
+    let bytes = fs::read(path).unwrap_or_default();
+    let all = bytes.split(|byte| *byte == 0);
+    let texts = all.filter_map(|one| str::from_utf8(one).ok()?.split_once('='));
+    let owned = texts.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    owned.collect()
 }

@@ -1,17 +1,13 @@
 //! Resolves the `mode` and `owner` of a task's secret files, templates and tmpfs mounts.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
 use shoal_keeper::protocol::Identity;
 
-use super::prepare::AgentContext;
+use super::context::AgentContext;
+use super::mounts::FileAccess;
 use super::{docker, image_user, user};
-
-/// The mode and the owner that replace the defaults, by the path at which the task sees the file.
-#[derive(Debug, Default)]
-pub struct FileAccess(BTreeMap<Arc<str>, (Option<u32>, Option<Identity>)>);
 
 impl FileAccess {
     /// Looks up the owners. It may block.
@@ -27,14 +23,6 @@ impl FileAccess {
             Ok((Arc::clone(&access.path), (access.mode, owner)))
         });
         all.collect::<Result<_, String>>().map(FileAccess)
-    }
-
-    pub(super) fn mode(&self, path: &str) -> Option<u32> {
-        self.0.get(path)?.0
-    }
-
-    pub(super) fn owner(&self, path: &str) -> Option<&Identity> {
-        self.0.get(path)?.1.as_ref()
     }
 }
 

@@ -6,7 +6,8 @@
 use shoal_api::isolation::CapabilitySet;
 use shoal_keeper::protocol::{Capabilities, Confinement, Seclusion};
 
-use super::isolators::{IsolatorSet, has_capability};
+use super::capabilities::has_capability;
+use super::isolators::IsolatorSet;
 use crate::settings::isolation::Isolator;
 
 /// A task with an image.

@@ -13,9 +13,10 @@ use std::time::Instant;
 
 use shoal_api::ContainerId;
 
+use super::files::first_data;
 use super::logs;
+use super::running::Running;
 use super::sandbox::Sandboxes;
-use super::storage::Running;
 use crate::limits;
 use crate::settings::storage::{LogKind, MachineLog};
 
@@ -243,7 +244,7 @@ impl Output {
         // A file that has shrunk is read from the start.
         let from = Some(self.sent[stream]).filter(|sent| *sent <= size);
         let from = from.unwrap_or(0);
-        let begin = logs::first_data(file, from).min(size);
+        let begin = first_data(file, from).min(size);
         if begin > from {
             let cut = format!(
                 "({} bytes of this log were truncated before they were forwarded)",

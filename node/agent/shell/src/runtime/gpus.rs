@@ -11,8 +11,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use shoal_api::{Resources, TaskKey};
 use shoal_keeper::protocol::{Fixture, Place};
 
+use super::capabilities::has_capability;
 use super::isolation::Isolation;
-use super::isolators::has_capability;
 use super::mounts::Mounts;
 use crate::settings::gpus::Gpu;
 

@@ -8,7 +8,7 @@ use shoal_agent::Input;
 use shoal_api::check::Probe;
 use shoal_api::container::{Hook, Setting};
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{ContainerId, TaskKey, TaskSpec, Timestamp};
+use shoal_api::{ContainerId, TaskKey, Timestamp};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use super::checks;
@@ -67,21 +67,6 @@ impl Driver {
             let _stopped = launcher.events.send(Input::PreStopped { task }).await;
         });
         self.checks.hooks.insert(task, hook.abort_handle());
-    }
-}
-
-/// A command enters a container of the Docker daemon with the user and the directory of its first process.
-pub fn check_for_daemon(task: &TaskSpec) -> Result<(), String> {
-    let hooks = task.settings().post_start;
-    match hooks
-        .iter()
-        .any(|it| it.user.is_some() || it.working_dir.is_some())
-    {
-        true => Err(
-            "under the Docker daemon, `post_start` cannot set `user` or `working_dir`; remove them"
-                .to_owned(),
-        ),
-        false => Ok(()),
     }
 }
 

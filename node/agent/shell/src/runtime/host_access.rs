@@ -8,8 +8,9 @@ use shoal_api::isolation::CapabilitySet;
 use shoal_api::linux::Ipc;
 use shoal_keeper::protocol::{Capabilities, Fixture, Identity, Seclusion};
 
+use super::capabilities::has_capability;
 use super::isolation::Isolation;
-use super::isolators::{IsolatorSet, has_capability};
+use super::isolators::IsolatorSet;
 use crate::settings::isolation::{HostAccess, Isolator};
 
 /// Whether `text` equals `pattern`, in which a final `*` matches any suffix.

@@ -15,11 +15,12 @@ use shoal_api::{Image, TaskSpec};
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
+use super::context::AgentContext;
 use super::isolators::IsolatorSet;
-use super::prepare::{AgentContext, Launcher};
-use super::private::View;
+use super::prepare::Launcher;
+use super::private::{View, mount_point};
 use super::volumes::inside;
-use super::{docker, image_files, image_user, mounts};
+use super::{docker, image_files, image_user};
 use crate::exec::enter::Entry;
 use crate::settings::isolation::Isolator;
 
@@ -94,7 +95,7 @@ pub fn provide(
         ..image.for_platform(spec.settings().platform)
     };
     if let Some(daemon) = docker::of(context, &spawn.assignment) {
-        super::hooks::check_for_daemon(spec)?;
+        docker::check_hooks(spec)?;
         docker::provide(daemon, &context.isolation, wanted, isolators, cancel)?;
         return Ok(None);
     }
@@ -544,7 +545,7 @@ pub(super) fn volumes(
             true => at,
             false => {
                 let inside = inside(&at).map_err(failed)?;
-                mounts::make(view.sandbox, &inside, true, owner)?;
+                mount_point(view.sandbox, &inside, true, owner)?;
                 text(&view.sandbox.join(inside))?
             }
         };

@@ -6,7 +6,8 @@ use shoal_api::task::Assignment;
 use shoal_images::Root;
 use shoal_keeper::protocol::Identity;
 
-use super::prepare::{AgentContext, Launcher};
+use super::context::AgentContext;
+use super::prepare::Launcher;
 
 pub(super) fn ids(Owner { uid, gid, groups }: Owner) -> Identity {
     Identity { uid, gid, groups }

@@ -17,7 +17,8 @@ use shoal_api::task::Assignment;
 use shoal_api::{LaunchIndex, NodeId};
 use shoal_keeper::protocol::{Fixture, IpcNamespace};
 
-use super::isolators::{IsolatorSet, has_capability};
+use super::capabilities::has_capability;
+use super::isolators::IsolatorSet;
 use crate::settings::isolation::Isolator;
 
 const NAMESPACE: &str = "namespace";

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use rustix::process::{Resource, getrlimit};
 use shoal_agent::Spawn;
 use shoal_api::isolation::{Capabilities, Ceiling, ResourceLimits};
-use shoal_api::size;
 use shoal_api::task::{Limited, ProcessLimit};
-use shoal_api::{LaunchIndex, NodeId, Resources, TaskSpec};
+use shoal_api::{LaunchIndex, NodeId, Resources, TaskSpec, size};
 use shoal_host::cgroups::{self, Hierarchy, Sharing};
 use shoal_images::Sources;
 use shoal_keeper::protocol::{Confinement, Group, Limit};
 
+use super::capabilities::has_capability;
 use super::controllers::{Control, Controller, QuotaScope, find, group_name, omit_no_quota};
-use super::isolators::{IsolatorSet, has_capability, possible};
+use super::isolators::{IsolatorSet, possible};
 use super::pins::Cpusets;
 use super::private::View;
 use super::run_as::RunAs;

@@ -5,10 +5,10 @@ use std::fs;
 use std::path::Path;
 
 use shoal_api::TaskSpec;
-use shoal_api::isolation::CapabilitySet;
 use shoal_keeper::limits::USERS;
 use shoal_keeper::protocol::Identity;
 
+use super::capabilities::has_capability;
 use super::isolation::Isolation;
 use super::ports;
 use crate::settings::isolation::Isolator;
@@ -182,21 +182,6 @@ fn has_namespaces(kinds: &[&str]) -> Result<(), String> {
         Some(kind) => Err(format!("the kernel does not support '{kind}' namespaces")),
         None => Ok(()),
     }
-}
-
-/// Whether a capability is in the effective set of this process.
-pub fn has_capability(name: &str) -> bool {
-    let capability = CapabilitySet::named(name).expect("the capability exists");
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    parse_capabilities(&status, "CapEff").is_some_and(|own| capability.is_within(own))
-}
-
-/// Parses a capability set from `/proc/PID/status`.
-pub fn parse_capabilities(status: &str, name: &str) -> Option<CapabilitySet> {
-    let mut lines = status.lines();
-    let set = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
-    let bits = u64::from_str_radix(set.trim(), 16).ok()?;
-    Some(CapabilitySet(bits))
 }
 
 fn has_filters() -> Result<(), String> {

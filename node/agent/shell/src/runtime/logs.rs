@@ -13,15 +13,14 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{FallocateFlags, OFlags, SeekFrom};
+use rustix::fs::{FallocateFlags, OFlags};
 use rustix::io::Errno;
-use shoal_api::size;
 use shoal_api::task::Assignment;
-use shoal_api::{ContainerId, Timestamp};
+use shoal_api::{ContainerId, Timestamp, size};
 
 use super::log_handles::{Handles, LogHandles};
+use super::running::Running;
 use super::sandbox::Sandboxes;
-use super::storage::Running;
 use crate::limits;
 
 /// Each log file, with the variable in which a task sets its size limit. Source: Mesos' container logger.
@@ -244,19 +243,11 @@ fn truncate(file: &File, begin: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// The first offset, from `offset` on, that is not in a hole.
-pub fn first_data(file: &File, offset: u64) -> u64 {
-    match rustix::fs::seek(file, SeekFrom::Data(offset)) {
-        Ok(begins) => begins,
-        // At the end of the file, or without support for `SEEK_DATA`.
-        Err(_) => offset,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io::Write as _;
 
+    use super::super::files::first_data;
     use super::*;
 
     fn log(directory: &Path) -> (std::path::PathBuf, File) {

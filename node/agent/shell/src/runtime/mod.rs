@@ -8,12 +8,14 @@ pub mod access;
 mod apart;
 mod beside;
 pub mod callers;
+mod capabilities;
 mod carry;
 mod cgroup_mounts;
 mod check_output;
 mod checks;
 mod command;
 pub mod confine;
+mod context;
 mod controllers;
 mod devices;
 mod docker;
@@ -64,10 +66,12 @@ mod private;
 mod probe;
 mod processes;
 mod pull;
+mod queue;
 mod reach;
 mod reserve;
 mod resolv_conf;
 mod run_as;
+mod running;
 #[doc(hidden)]
 pub mod sample;
 mod sandbox;
@@ -250,7 +254,7 @@ impl Executor {
         let (store_events, store_reports) = mpsc::channel(limits::EVENTS);
         let (checkpoint, io) = (data.join("checkpoint"), Arc::new(shoal_disk::System));
         let (store, records) = store::Store::start(&checkpoint, io, store_events)?;
-        let mut context = prepare::AgentContext::of(&config, &data)?;
+        let mut context = context::AgentContext::of(&config, &data)?;
         context.secrets = TaskSecrets::open(&data, &config.identity, masters.clone()).map(Arc::new);
         let networks = Arc::clone(&context.networks);
         durability::recall_addresses(&records, |task, address| networks.recall(task, address));
@@ -260,7 +264,12 @@ impl Executor {
         let (events, inputs) = mpsc::channel(limits::EVENTS);
         let (orders, order_queue) = mpsc::channel(limits::ORDERS);
         let (update, updates) = mpsc::channel(limits::EVENTS);
-        let launches = prepare::LaunchQueue::new(&data, orders, events.clone(), context);
+        let launches = queue::LaunchQueue::new(prepare::Launcher::new(
+            &data,
+            orders,
+            events.clone(),
+            context,
+        ));
         let (keeper, ends) = (config.keeper, config.ends);
         tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_queue, update));
         let housekeeper =

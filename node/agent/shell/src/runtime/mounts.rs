@@ -3,20 +3,18 @@
 //! The agent validates them and creates the mount points. The keeper mounts them in the task's namespace, so they
 //! disappear with the task.
 
-use std::os::fd::OwnedFd;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fs, io};
 
-use rustix::fs::{CWD, FileType, Gid, Mode, OFlags, Uid};
-use rustix::io::Errno;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::{Resources, TaskSpec};
 use shoal_keeper::protocol::{Fixture, Identity, Place};
 
-use super::file_access::FileAccess;
+use super::capabilities::has_capability;
 use super::isolation::Isolation;
-use super::isolators::has_capability;
-use super::private::{self, View};
+use super::private::{self, View, mount_point};
 use super::sandbox::Sandboxes;
 use super::volumes::inside;
 use super::weigh::bytes_of;
@@ -73,7 +71,7 @@ impl Isolation {
         let mut mounts = Mounts::default();
         let named = spec.named_volumes().iter();
         let named: Vec<_> = named
-            .filter(|it| !super::named::is_linked(spec, it))
+            .filter(|it| !super::volumes::is_linked(spec, it))
             .collect();
         if spec.mounts().is_empty() && named.is_empty() {
             return Ok(mounts);
@@ -222,11 +220,11 @@ fn sandbox_source(
         }
         None => (view.sandbox.to_owned(), relative.as_path()),
     };
-    make(&base, rest.parent().unwrap_or(rest), true, owner)?;
+    mount_point(&base, rest.parent().unwrap_or(rest), true, owner)?;
     let path: PathBuf = base.iter().chain(rest).collect();
     let is_folder = !fs::symlink_metadata(&path).is_ok_and(|found| found.is_file());
     if is_folder {
-        make(&base, rest, true, owner)?;
+        mount_point(&base, rest, true, owner)?;
     }
     Ok(Found { path, is_folder })
 }
@@ -258,7 +256,7 @@ fn place(
 ) -> Result<Found, String> {
     if !at.starts_with('/') {
         let inside = inside(at).map_err(|error| error.to_string())?;
-        make(sandbox, &inside, is_folder, owner)?;
+        mount_point(sandbox, &inside, is_folder, owner)?;
         let path = sandbox.join(inside);
         return Ok(Found { path, is_folder });
     }
@@ -271,55 +269,6 @@ fn place(
         true => Ok(found),
         false => Err("cannot mount a directory on a file, or a file on a directory".to_owned()),
     }
-}
-
-/// Creates a directory or an empty file in a sandbox, with its parents, unless it exists. It follows no link,
-/// because the task's user may own the sandbox.
-pub(super) fn make(
-    sandbox: &Path,
-    inside: &Path,
-    is_folder: bool,
-    owner: Option<&Identity>,
-) -> Result<(), String> {
-    let made = || -> Result<(), Errno> {
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let mut folder = rustix::fs::openat(CWD, sandbox, flags, Mode::empty())?;
-        let parts: Vec<_> = inside.iter().collect();
-        for (at, part) in parts.iter().enumerate() {
-            if at + 1 == parts.len() && !is_folder {
-                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                let flags = flags | OFlags::NONBLOCK;
-                let file = rustix::fs::openat(&folder, *part, flags, Mode::from_raw_mode(0o600))?;
-                let found = rustix::fs::fstat(&file)?;
-                return match FileType::from_raw_mode(found.st_mode) {
-                    // A hard link may lead to any user's file, so keep its owner. The mount covers it anyway.
-                    FileType::RegularFile if found.st_nlink > 1 => Ok(()),
-                    FileType::RegularFile => set_owner(&file, owner),
-                    _ => Err(Errno::EXIST),
-                };
-            }
-            let new = match rustix::fs::mkdirat(&folder, *part, Mode::from_raw_mode(0o755)) {
-                Ok(()) => true,
-                Err(Errno::EXIST) => false,
-                Err(error) => return Err(error),
-            };
-            let next = rustix::fs::openat(&folder, *part, flags, Mode::empty())?;
-            if new {
-                set_owner(&next, owner)?;
-            }
-            folder = next;
-        }
-        Ok(())
-    };
-    made().map_err(|error| format!("cannot create the mount point in the sandbox: {error}"))
-}
-
-fn set_owner(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
-    let Some(owner) = owner else {
-        return Ok(());
-    };
-    let (uid, gid) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
-    rustix::fs::fchown(file, Some(uid), Some(gid))
 }
 
 fn file(path: String, bytes: Vec<u8>, mode: Option<u32>, owner: Option<&Identity>) -> Fixture {
@@ -368,6 +317,20 @@ fn secrets(sandbox: &Path, fixtures: &mut Vec<Fixture>) -> Result<PathBuf, Strin
 /// The size of that tmpfs. Ours: far above the limit of a task's definition.
 const SECRET_BYTES: u64 = 16 * 1024 * 1024;
 
+/// The mode and the owner that replace the defaults, by the path at which the task sees the file.
+#[derive(Debug, Default)]
+pub struct FileAccess(pub BTreeMap<Arc<str>, (Option<u32>, Option<Identity>)>);
+
+impl FileAccess {
+    pub(super) fn mode(&self, path: &str) -> Option<u32> {
+        self.0.get(path)?.0
+    }
+
+    pub(super) fn owner(&self, path: &str) -> Option<&Identity> {
+        self.0.get(path)?.1.as_ref()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -377,12 +340,12 @@ mod tests {
         let (sandbox, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         std::os::unix::fs::symlink(outside.path(), sandbox.path().join("link")).unwrap();
         for (path, is_folder) in [("link", false), ("link/a", true), ("link/a", false)] {
-            let made = make(sandbox.path(), Path::new(path), is_folder, None);
+            let made = mount_point(sandbox.path(), Path::new(path), is_folder, None);
             assert!(made.is_err(), "{path}");
         }
         assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
-        make(sandbox.path(), Path::new("a/b"), false, None).unwrap();
-        make(sandbox.path(), Path::new("a/c"), true, None).unwrap();
+        mount_point(sandbox.path(), Path::new("a/b"), false, None).unwrap();
+        mount_point(sandbox.path(), Path::new("a/c"), true, None).unwrap();
         assert!(sandbox.path().join("a/b").is_file() && sandbox.path().join("a/c").is_dir());
     }
 

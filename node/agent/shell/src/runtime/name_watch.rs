@@ -20,9 +20,10 @@ use shoal_api::ContainerId;
 use shoal_api::task::Assignment;
 use shoal_network::{Place, RESOLV_CONF, UPSTREAM_FILE, with_dns_settings};
 
-use super::prepare::{AgentContext, Launcher};
+use super::context::AgentContext;
+use super::prepare::Launcher;
+use super::running::Running;
 use super::sandbox::Sandboxes;
-use super::storage::Running;
 use super::{docker, private, resolv_conf};
 
 /// Follows the host's files for all tasks of an agent.

@@ -6,54 +6,18 @@
 use std::fs::{self, File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
-use shoal_api::TaskSpec;
-use shoal_api::named::NamedMount;
 use shoal_host::cancel::Cancel;
 use shoal_images::{Root, remove_tree};
 use shoal_keeper::protocol::Identity;
 
 use super::docker;
-use super::isolators::has_capability;
 use super::prepare::Launcher;
 use super::sandbox::Sandboxes;
-use super::volumes::Shared;
-
-/// Where named volumes are, below the agent's data.
-pub(super) const DIRECTORY: &str = "volumes/named";
-
-/// Whether a task gets a symbolic link to a volume instead of a mount.
-pub(super) fn is_linked(spec: &TaskSpec, mount: &NamedMount) -> bool {
-    spec.image().is_none()
-        && !mount.read_only
-        && !mount.at.starts_with('/')
-        && !has_capability("SYS_ADMIN")
-}
-
-/// Whether a directory is a named volume that tasks may reach only through their mounts, which can be read-only.
-pub(super) fn is_mounted(data: &Path, directory: &Path) -> bool {
-    directory.starts_with(data.join(DIRECTORY)) && has_capability("SYS_ADMIN")
-}
-
-impl Sandboxes {
-    /// The directory of a named volume.
-    pub(super) fn named(&self, mount: &NamedMount) -> PathBuf {
-        self.volume(&mount.terms())
-            .expect("these are the terms of a volume")
-    }
-
-    /// The named volumes that are linked into the sandbox of a task.
-    pub(super) fn linked(&self, spec: &TaskSpec) -> impl Iterator<Item = Shared> {
-        let linked = spec.named_volumes().iter().filter(|it| is_linked(spec, it));
-        linked.map(|it| Shared {
-            folder: self.named(it),
-            at: it.at.clone(),
-        })
-    }
-}
+use super::volumes::is_mounted;
 
 impl Launcher {
     /// Creates and fills the named volumes of a task.

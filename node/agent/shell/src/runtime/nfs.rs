@@ -248,7 +248,7 @@ impl Mount {
 
 /// Mounts an export with mount(2), so the agent needs no `mount.nfs`.
 fn attach(wanted: &NfsMount, path: &Path) -> io::Result<()> {
-    if !super::isolators::has_capability("SYS_ADMIN") {
+    if !super::capabilities::has_capability("SYS_ADMIN") {
         return Err(io::Error::other("the agent must run as root"));
     }
     let addresses = (nfs::server(&wanted.export), 0_u16).to_socket_addrs()?;

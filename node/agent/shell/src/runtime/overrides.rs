@@ -1,67 +1,26 @@
-//! The shell's part in local overrides: passes commands to the agent, and keeps the previous release of tasks ready.
+//! Keeps the previous release of a task ready for a local rollback.
 //!
 //! A previous release with other fetched files has a sandbox of its own. The one that is not in use lies beside the
 //! task's sandbox, as `CONTAINER.previous` or `CONTAINER.current`.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{fs, io};
 
 use shoal_agent::{Input, OverrideInput, OverrideOutput, Spawn};
 use shoal_api::TaskKey;
-use shoal_api::overrides::{Command, Refusal};
 use shoal_api::secret::Secret;
 use shoal_host::cancel::Cancel;
-use tokio::sync::broadcast;
 
 use super::drive::Driver;
 use super::prepare::Launcher;
-use super::window::Window;
 use super::{pull, sandbox};
-use crate::limits;
 
 const PREVIOUS: &str = "previous";
 const CURRENT: &str = "current";
 
-/// Carries the answer to each command, with its number.
-pub type Answers = broadcast::Sender<(u64, Result<(), Refusal>)>;
 /// Cancels the prefetches of each task. Ended tasks are removed at the next prefetch.
 pub type Prefetches = BTreeMap<TaskKey, Cancel>;
-
-impl Window {
-    /// Carries out a local command. It returns once the decision is on this agent's disk.
-    ///
-    /// # Errors
-    /// [`Refusal`].
-    pub async fn control(&self, command: Command) -> Result<(), Refusal> {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let (number, mut answers) = (
-            NEXT.fetch_add(1, Ordering::Relaxed),
-            self.notes.answers.subscribe(),
-        );
-        let answer = async {
-            self.notes
-                .events
-                .send(Input::Override(OverrideInput::Command(number, command)))
-                .await
-                .ok()?;
-            loop {
-                let (answered, result) = answers.recv().await.ok()?;
-                if answered == number {
-                    return Some(result);
-                }
-            }
-        };
-        let answer = tokio::time::timeout(limits::OVERRIDE_ANSWER, answer).await;
-        let unknown = "the agent did not confirm the command; `shoal site status` shows whether it took effect";
-        answer
-            .ok()
-            .flatten()
-            .unwrap_or_else(|| Err(Refusal::Unavailable(unknown.to_owned())))
-    }
-}
 
 impl Driver {
     pub(super) fn override_output(&mut self, output: OverrideOutput) {

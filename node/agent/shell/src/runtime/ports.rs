@@ -8,7 +8,7 @@ use std::path::Path;
 
 use shoal_api::{AgentInfo, NodeId, Range, Resources, TaskKey, Value};
 
-use super::storage::Running;
+use super::running::Running;
 use super::usage;
 
 /// The kernel's tables of TCP sockets; the second is missing where there is no IPv6.

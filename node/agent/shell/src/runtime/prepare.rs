@@ -1,6 +1,6 @@
 //! Turns a launch into a keeper request: provisions the image, the sandbox, fetched files, volumes and networks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -8,50 +8,31 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use shoal_agent::{Input, Spawn, Start};
 use shoal_api::isolation::ResourceLimits;
 use shoal_api::task::Assignment;
-use shoal_api::{ContainerId, HostPort, LaunchIndex, NodeId, Resources, TaskKey};
+use shoal_api::{ContainerId, LaunchIndex, Resources, TaskKey};
 use shoal_client::exec::Wanted;
 use shoal_failpoint::{Point, pass};
 use shoal_host::cancel::Cancel;
-use shoal_images::fetch::{self as fetch, Cache};
-use shoal_images::{Images, Root};
+use shoal_images::{Root, fetch};
 use shoal_keeper::protocol::{
     Confinement, Group, Identity, Output, Request, Runtime, Seclusion, Spec,
 };
-use shoal_secrets::agent::TaskSecrets;
-use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::spawn_blocking;
 
 use super::confine::Container;
-use super::docker::{self, Docker};
-use super::file_access::FileAccess;
-use super::gpus::Gpus;
-use super::ipc::IpcSpaces;
-use super::isolation::Isolation;
+use super::context::AgentContext;
 use super::isolators::IsolatorSet;
 use super::keeper::{self, KeeperEpoch, Order};
-use super::log_handles::LogHandles;
-use super::network::{Networks, Place};
+use super::mounts::FileAccess;
+use super::network::Place;
 use super::private::View;
 use super::sandbox::{self, Sandboxes};
-use super::tokens::Tokens;
 use super::turns::FetchSlots;
 use super::{
-    ExecutorConfig, ExecutorError, command, controllers, directory_error, durability, entry,
-    host_access, image, image_user, init, name_files, weigh,
+    command, controllers, docker, durability, entry, host_access, image, image_user, init,
+    name_files, weigh,
 };
 use crate::exec::enter::Entry;
-use crate::exec::fork_server::ForkServer;
-use crate::limits;
-
-/// Runs the preparation of tasks outside the event loop, at most one at a time for each task.
-#[derive(Debug)]
-pub struct LaunchQueue {
-    pub launcher: Launcher,
-    /// Preparations in progress. Finished ones are removed at the next start.
-    fetches: BTreeMap<TaskKey, Preparation>,
-    slots: Arc<FetchSlots>,
-}
 
 /// Prepares tasks. Cheap to clone, for use on blocking threads.
 #[derive(Clone, Debug)]
@@ -91,243 +72,26 @@ impl CgroupUpdates {
     }
 }
 
-/// The configuration and the host resources that all tasks of an agent share. Cheap to clone.
-#[derive(Clone, Debug)]
-pub struct AgentContext {
-    /// The agent's HTTP address, as its tasks see it.
-    pub http: HostPort,
-    pub node: NodeId,
-    pub isolation: Arc<Isolation>,
-    /// Authenticates executors.
-    pub tokens: Arc<Tokens>,
-    /// The `shoal` binary, for `shoal enter`.
-    pub(super) program: Arc<Path>,
-    /// Starts command checks and hooks.
-    pub fork_server: Arc<ForkServer>,
-    /// Whether a task fails when it exceeds its `disk` resource.
-    enforces_quota: bool,
-    /// The fetcher cache.
-    pub(super) cache: Arc<Cache>,
-    pub images: Arc<Images>,
-    pub networks: Arc<Networks>,
-    pub gpus: Arc<Gpus>,
-    /// Runs containers of type DOCKER. With `None`, the agent does.
-    pub(super) docker: Option<Arc<Docker>>,
-    ipc: Arc<IpcSpaces>,
-    pub(super) nfs: Arc<super::nfs::NfsMounts>,
-    pub(super) log_handles: Arc<LogHandles>,
-    pub(super) output_observer: Option<Arc<dyn super::OutputObserver>>,
-    /// The cluster's secrets, if the agent uses TLS.
-    pub(super) secrets: Option<Arc<TaskSecrets>>,
-    /// The node's identity, whose trust store has the cluster's security settings.
-    pub(super) identity: Option<shoal_peer::Identity>,
-    pub(super) launch_secrets: Arc<super::launch_secrets::LaunchSecrets>,
-}
-
-impl AgentContext {
-    /// Recovers the state that is stored in `data`.
-    ///
-    /// # Errors
-    /// The directory cannot be used.
-    pub fn of(config: &ExecutorConfig, data: &Path) -> Result<AgentContext, ExecutorError> {
-        let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
-        let tokens = Tokens::of(data, config.asks_executors);
-        let images = Images::new(data, config.isolation.images.clone().unwrap_or_default());
-        let settings = config.isolation.networks.clone();
-        let networks = Networks::of(data, config.info.node, settings);
-        let docker = Docker::of(data, config.info.node, config.isolation.daemon.as_ref());
-        Ok(AgentContext {
-            http: config.info.http.clone(),
-            node: config.info.node,
-            isolation: Arc::clone(&config.isolation),
-            tokens: Arc::new(tokens.map_err(|error| directory_error(data, error))?),
-            program: Arc::from(config.keeper.program.as_path()),
-            fork_server: Arc::new(ForkServer::new(config.keeper.program.clone())),
-            enforces_quota: config.storage.enforces_quota,
-            cache: Arc::new(kept.with_downloads(images.downloads())),
-            images: Arc::new(images),
-            networks: Arc::new(networks.map_err(|error| directory_error(data, error))?),
-            gpus: Arc::new(Gpus::of(data, config.isolation.gpus.clone())),
-            docker: docker
-                .map_err(|error| directory_error(data, error))?
-                .map(Arc::new),
-            ipc: Arc::new(IpcSpaces::of(config.info.node)),
-            nfs: super::nfs::NfsMounts::of(config.info.node),
-            output_observer: config.output_observer.clone(),
-            log_handles: Arc::new(LogHandles::new(data)),
-            secrets: None,
-            identity: Some(config.identity.clone()),
-            launch_secrets: Arc::default(),
-        })
-    }
-}
-
-impl AgentContext {
-    /// Releases the GPUs, CPUs, mounts and secrets of a terminated task.
-    pub fn free(&self, task: &TaskKey) {
-        self.gpus.release(task);
-        self.launch_secrets.lock().remove(task);
-        self.ipc.release(task.launch);
-        self.nfs.retain(|launch| launch != task.launch);
-        if let Some(pins) = &self.isolation.pins {
-            pins.release(task.launch);
-        }
-        if let Some(docker) = &self.docker {
-            docker.release(task);
-        }
-    }
-
-    /// Releases those of all tasks but `living`.
-    pub fn retain_tasks(&self, living: &BTreeSet<&TaskKey>) {
-        self.gpus.retain(living);
-        (self.launch_secrets.lock()).retain(|task, _| living.contains(task));
-        self.ipc
-            .retain(|launch| living.iter().any(|task| task.launch == launch));
-        self.nfs
-            .retain(|launch| living.iter().any(|task| task.launch == launch));
-        if let Some(pins) = &self.isolation.pins {
-            pins.retain(self.node, &living.iter().map(|task| task.launch).collect());
-        }
-        if let Some(docker) = &self.docker {
-            docker.retain(living);
-        }
-    }
-}
-
-#[derive(Debug)]
-struct Preparation {
-    cancel: Cancel,
-    work: JoinHandle<()>,
-    /// Set while the preparation waits for permission to start the process.
-    go: Option<oneshot::Sender<(Spawn, KeeperEpoch)>>,
-}
-
 /// The keeper request, or the reason why the task cannot start.
 type Prepared = Result<Request, String>;
 
-impl LaunchQueue {
+impl Launcher {
     pub fn new(
         data: &Path,
         orders: mpsc::Sender<Order>,
         events: mpsc::Sender<Input>,
         context: AgentContext,
-    ) -> LaunchQueue {
-        let launcher = Launcher {
+    ) -> Launcher {
+        Launcher {
             sandboxes: Sandboxes::new(data).with_access(context.isolation.sandbox_access),
             orders,
             events,
             context,
             limits: Arc::default(),
             trash: Arc::default(),
-        };
-        LaunchQueue {
-            launcher,
-            fetches: BTreeMap::new(),
-            slots: Arc::new(FetchSlots::new(limits::FETCHES, limits::SLOW_FETCHES)),
         }
     }
 
-    /// Prepares tasks, and orders each process as soon as its sandbox is ready. The tasks of one user share a
-    /// thread: they would only wait for each other's directories, and a slow lookup of that user delays no other
-    /// task. Tasks that fetch files have threads of their own.
-    pub fn start(&mut self, spawns: Vec<Spawn>, epoch: KeeperEpoch) {
-        let has_cluster_secrets = self.launcher.context.secrets.is_some();
-        let fetches = |spawn: &Spawn| {
-            let spec = &spawn.assignment.spec;
-            !spec.uris().is_empty()
-                || spawn.assignment.needs_network_namespace()
-                || spec.image().is_some()
-                || !spec.named_volumes().is_empty()
-                || (spawn.start == Start::First && durability::restarts_at_boot(spec))
-                || (has_cluster_secrets && spec.secrets().next().is_some())
-        };
-        let (slow, quick): (Vec<Spawn>, Vec<Spawn>) = spawns.into_iter().partition(fetches);
-        let mut by_user: BTreeMap<String, Vec<Spawn>> = BTreeMap::new();
-        for spawn in quick {
-            let user = shoal_auth::authorize::user_of(&spawn.assignment).to_owned();
-            by_user.entry(user).or_default().push(spawn);
-        }
-        for quick in by_user.into_values() {
-            let launcher = self.launcher.clone();
-            spawn_blocking(move || {
-                let (runtime, cancel) = (Handle::current(), Cancel::default());
-                for spawn in quick {
-                    let prepared = launcher.prepare(&spawn, &cancel);
-                    runtime.block_on(launcher.start(spawn.task, prepared, epoch, &cancel));
-                }
-            });
-        }
-        self.fetches.retain(|_, fetch| !fetch.work.is_finished());
-        for spawn in slow {
-            self.fetch(spawn, epoch);
-        }
-    }
-
-    /// Prepares a task while its launch is being checkpointed, unless it needs shared resources. If the launch is
-    /// lost, its files are garbage-collected like those of a terminated task.
-    pub fn expect(&mut self, spawn: Spawn) {
-        let (launcher, slots) = (self.launcher.clone(), Arc::clone(&self.slots));
-        let (task, cancel) = (spawn.task.clone(), Cancel::default());
-        let earlier = self.fetches.remove(&task);
-        let earlier = earlier.map(|earlier| (earlier.cancel, earlier.work));
-        let (go, permission) = oneshot::channel();
-        let wanted = cancel.clone();
-        let work = tokio::spawn(async move {
-            // A preparation from an earlier keeper epoch would write to the same sandbox.
-            if let Some((cancel, work)) = earlier {
-                cancel.supersede();
-                let _ended = work.await;
-            }
-            launcher
-                .await_start(spawn, permission, &slots, &wanted)
-                .await;
-        });
-        let go = Some(go);
-        self.fetches.insert(task, Preparation { cancel, work, go });
-    }
-
-    /// Prepares a standby on a thread of its own, and reports the result to the agent.
-    pub fn prepare_standby(&mut self, spawn: Spawn) {
-        let (launcher, slots) = (self.launcher.clone(), Arc::clone(&self.slots));
-        let (task, cancel) = (spawn.task.clone(), Cancel::default());
-        let (wanted, events) = (cancel.clone(), launcher.events.clone());
-        let work = tokio::spawn(async move {
-            let (task, own) = (spawn.task.clone(), wanted.clone());
-            let work =
-                async { spawn_blocking(move || launcher.prepare_standby(&spawn, &own)).await };
-            // An error means that the agent stops.
-            if let Ok(result) = slots.take(&wanted, work).await {
-                let result = result.map_err(Arc::from);
-                let _stopped = events.send(Input::Prepared { task, result }).await;
-            }
-        });
-        let go = None;
-        self.fetches.insert(task, Preparation { cancel, work, go });
-    }
-
-    fn fetch(&mut self, spawn: Spawn, epoch: KeeperEpoch) {
-        let waiting = self.fetches.get(&spawn.task);
-        let go = waiting.and_then(|fetch| fetch.go.as_ref());
-        if go.is_none_or(oneshot::Sender::is_closed) {
-            self.expect(spawn.clone());
-        }
-        let waiting = self.fetches.get_mut(&spawn.task);
-        if let Some(go) = waiting.and_then(|fetch| fetch.go.take()) {
-            // An error means that the agent stops.
-            let _stops = go.send((spawn, epoch));
-        }
-    }
-
-    /// Cancels a task's preparation, including its downloads.
-    pub fn give_up(&mut self, task: &TaskKey) {
-        if let Some(fetch) = self.fetches.get_mut(task) {
-            fetch.cancel.cancel();
-            fetch.go = None;
-        }
-    }
-}
-
-impl Launcher {
     /// Updates an executor's cgroups after a change of its resources. One that runs without cgroups stays unlimited.
     pub fn update_limits(&self, executor: &TaskKey, resources: &Resources, limits: ResourceLimits) {
         let context = &self.context;
@@ -374,7 +138,7 @@ impl Launcher {
     }
 
     /// Prepares a task in a fetch slot, and orders its process once the state machine permits it.
-    async fn await_start(
+    pub(super) async fn await_start(
         &self,
         expected: Spawn,
         permission: oneshot::Receiver<(Spawn, KeeperEpoch)>,
@@ -424,7 +188,13 @@ impl Launcher {
     }
 
     /// Sends the request to the keeper, or reports the failure to the state machine.
-    async fn start(&self, task: TaskKey, prepared: Prepared, epoch: KeeperEpoch, cancel: &Cancel) {
+    pub(super) async fn start(
+        &self,
+        task: TaskKey,
+        prepared: Prepared,
+        epoch: KeeperEpoch,
+        cancel: &Cancel,
+    ) {
         match prepared {
             Ok(request) => {
                 pass(Point::AgentOrder);
@@ -756,8 +526,19 @@ mod tests {
     use shoal_api::network::Network;
     use shoal_api::task::{Command, Demand, Uri};
 
+    use super::super::gpus::Gpus;
+    use super::super::ipc::IpcSpaces;
+    use super::super::isolation::Isolation;
+    use super::super::log_handles::LogHandles;
+    use super::super::network::Networks;
+    use super::super::tokens::Tokens;
     use super::super::{sample, volumes};
     use super::*;
+    use crate::exec::fork_server::ForkServer;
+    use shoal_api::HostPort;
+    use shoal_api::NodeId;
+    use shoal_images::Images;
+    use shoal_images::fetch::Cache;
 
     fn launcher(data: &Path) -> Launcher {
         let (isolation, node) = (Arc::<Isolation>::default(), NodeId(1));
@@ -782,7 +563,7 @@ mod tests {
             launch_secrets: Arc::default(),
             isolation,
         };
-        LaunchQueue::new(data, mpsc::channel(1).0, mpsc::channel(1).0, context).launcher
+        Launcher::new(data, mpsc::channel(1).0, mpsc::channel(1).0, context)
     }
 
     fn spawn(change: impl FnOnce(&mut TaskSpec)) -> Spawn {

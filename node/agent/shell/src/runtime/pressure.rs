@@ -14,7 +14,7 @@ use shoal_api::TaskKey;
 use shoal_host::cgroups::{self, Hierarchy};
 use shoal_host::descriptors;
 
-use super::storage::Running;
+use super::running::Running;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 

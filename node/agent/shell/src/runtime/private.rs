@@ -3,15 +3,14 @@
 
 use std::fs::{self, DirBuilder};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{Mode, OFlags};
+use rustix::fs::{CWD, FileType, Gid, Mode, OFlags, Uid};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MountPropagationFlags};
-use shoal_keeper::protocol::{Fixture, Mount};
-
-use super::mounts;
+use shoal_keeper::protocol::{Fixture, Identity, Mount};
 
 /// The sandbox directory that backs these mounts, so that they count against the task's quota and are removed with
 /// it.
@@ -56,11 +55,11 @@ impl View<'_> {
         for shown in self.shown() {
             let place = shown.strip_prefix(self.data).map_err(io::Error::other)?;
             let place = view.join(place);
-            mounts::make(&own, &place, true, None).map_err(io::Error::other)?;
+            mount_point(&own, &place, true, None).map_err(io::Error::other)?;
             let place = own.join(place);
             if let Some(parent) = place
                 .parent()
-                .filter(|_| super::named::is_mounted(self.data, shown))
+                .filter(|_| super::volumes::is_mounted(self.data, shown))
             {
                 super::privacy::close(parent)?;
             }
@@ -149,6 +148,55 @@ fn mount(source: &str, target: &str, kind: &str, flags: u32, options: &str) -> M
         flags,
         options: options.to_owned(),
     }
+}
+
+/// Creates a directory or an empty file in a sandbox, with its parents, unless it exists. It follows no link,
+/// because the task's user may own the sandbox.
+pub(super) fn mount_point(
+    sandbox: &Path,
+    inside: &Path,
+    is_folder: bool,
+    owner: Option<&Identity>,
+) -> Result<(), String> {
+    let made = || -> Result<(), Errno> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let mut folder = rustix::fs::openat(CWD, sandbox, flags, Mode::empty())?;
+        let parts: Vec<_> = inside.iter().collect();
+        for (at, part) in parts.iter().enumerate() {
+            if at + 1 == parts.len() && !is_folder {
+                let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+                let flags = flags | OFlags::NONBLOCK;
+                let file = rustix::fs::openat(&folder, *part, flags, Mode::from_raw_mode(0o600))?;
+                let found = rustix::fs::fstat(&file)?;
+                return match FileType::from_raw_mode(found.st_mode) {
+                    // A hard link may lead to any user's file, so keep its owner. The mount covers it anyway.
+                    FileType::RegularFile if found.st_nlink > 1 => Ok(()),
+                    FileType::RegularFile => set_owner(&file, owner),
+                    _ => Err(Errno::EXIST),
+                };
+            }
+            let new = match rustix::fs::mkdirat(&folder, *part, Mode::from_raw_mode(0o755)) {
+                Ok(()) => true,
+                Err(Errno::EXIST) => false,
+                Err(error) => return Err(error),
+            };
+            let next = rustix::fs::openat(&folder, *part, flags, Mode::empty())?;
+            if new {
+                set_owner(&next, owner)?;
+            }
+            folder = next;
+        }
+        Ok(())
+    };
+    made().map_err(|error| format!("cannot create the mount point in the sandbox: {error}"))
+}
+
+fn set_owner(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
+    let Some(owner) = owner else {
+        return Ok(());
+    };
+    let (uid, gid) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
+    rustix::fs::fchown(file, Some(uid), Some(gid))
 }
 
 #[cfg(test)]

@@ -3,14 +3,13 @@
 //! The state machine schedules probes and interprets their results.
 
 use std::fmt::Display;
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HOST, LOCATION, USER_AGENT};
@@ -449,7 +448,8 @@ async fn run(
     let mut child = child.map_err(|error| ProbeError::of(&error, cannot_run(&error)))?;
     let group = Group::of(&child);
     // Changing a limit of another user's process needs a capability that containers often lack.
-    let may_limit = target.identity.is_none() || super::isolators::has_capability("SYS_RESOURCE");
+    let may_limit =
+        target.identity.is_none() || super::capabilities::has_capability("SYS_RESOURCE");
     if let Some(id) = child.id().filter(|_| may_limit) {
         shoal_host::descriptors::restore(id);
     }

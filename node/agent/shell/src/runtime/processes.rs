@@ -9,8 +9,8 @@ use shoal_api::task::Assignment;
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Group, IpcNamespace, Part, Runtime, Seclusion, Spec};
 
+use super::context::AgentContext;
 use super::controllers::group_name;
-use super::prepare::AgentContext;
 use crate::limits;
 
 /// Statically linked init programs, which run in any image.

@@ -9,8 +9,8 @@ use shoal_client::limits::IMAGE_INSPECTION;
 use shoal_host::cancel::Cancel;
 use shoal_images::Description;
 
+use super::context::AgentContext;
 use super::isolators::IsolatorSet;
-use super::prepare::AgentContext;
 
 /// Pulls an image, and blocks meanwhile. `secret` names the credentials for its registry.
 ///

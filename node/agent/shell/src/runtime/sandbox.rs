@@ -22,8 +22,8 @@ use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::{AgentId, ContainerId, TaskKey};
 use shoal_images::remove_tree;
 
-use super::files::read_at;
-use super::{logs, privacy, private};
+use super::files::{first_data, read_at};
+use super::{privacy, private};
 use crate::settings::isolation::SandboxAccess;
 
 /// A pre-created executor directory, beside `slaves`.
@@ -176,7 +176,7 @@ impl Sandboxes {
             return Err(FileError::Unreadable(Arc::from("not a regular file")));
         }
         // Skip the part that the size limit has removed.
-        let offset = logs::first_data(&file, read.offset);
+        let offset = first_data(&file, read.offset);
         let left = metadata.len().saturating_sub(offset);
         let length =
             usize::try_from(left.min(u64::from(read.length))).expect("a chunk fits in memory");

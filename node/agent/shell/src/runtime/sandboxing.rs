@@ -7,8 +7,9 @@ use shoal_api::TaskSpec;
 use shoal_api::isolation::{Capabilities, CapabilitySet, SystemCalls};
 use shoal_keeper::protocol::{self, Place, Seclusion};
 
+use super::capabilities::{has_capability, parse_capabilities};
 use super::isolation::Isolation;
-use super::isolators::{IsolatorSet, has_capability, parse_capabilities, possible};
+use super::isolators::{IsolatorSet, possible};
 use super::mounts::Mounts;
 use super::private::View;
 use crate::settings::isolation::Isolator;
@@ -136,7 +137,7 @@ fn writes(view: &View<'_>) -> Vec<Place> {
     let own = view
         .volumes
         .iter()
-        .filter(|it| !super::named::is_mounted(view.data, it));
+        .filter(|it| !super::volumes::is_mounted(view.data, it));
     let own = own.map(|volume| text(volume));
     let mut folders: Vec<String> = own.chain([text(view.sandbox)]).collect();
     let there = |path: &&str| Path::new(path).exists();

@@ -22,10 +22,10 @@ use shoal_secrets::limits::TASK_BYTES as BYTES;
 use shoal_secrets::protocol::Name;
 use tokio::runtime::Handle;
 
-use super::file_access::FileAccess;
+use super::context::AgentContext;
 use super::isolation::Isolation;
 use super::launch_secrets::SecretValues;
-use super::prepare::AgentContext;
+use super::mounts::FileAccess;
 use super::volumes::inside;
 use super::{command, image, templates};
 

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use shoal_agent::Input;
 use shoal_agent::image::ImageName;
 use shoal_api::NodeId;
+use shoal_api::overrides::Refusal;
 use shoal_api::task::Assignment;
 use shoal_site::{MemberState, View};
 use tokio::sync::{broadcast, mpsc, watch};
@@ -18,7 +19,7 @@ use crate::limits;
 pub struct Notes {
     outgoing: broadcast::WeakSender<(NodeId, Bytes)>,
     pub(super) events: mpsc::Sender<Input>,
-    pub(super) answers: super::overrides::Answers,
+    pub(super) answers: Answers,
 }
 
 impl Notes {
@@ -55,7 +56,7 @@ impl Notes {
 pub struct SiteChannels {
     outgoing: broadcast::Sender<(NodeId, Bytes)>,
     view: watch::Sender<Option<Arc<View>>>,
-    pub(super) answers: super::overrides::Answers,
+    pub(super) answers: Answers,
     pub(super) prefetches: super::overrides::Prefetches,
 }
 
@@ -152,3 +153,6 @@ fn log_changes(old: &View, new: &View) {
         tracing::info!(site, task, "a standby stops serving");
     }
 }
+
+/// Carries the answer to each local command, with its number.
+pub type Answers = broadcast::Sender<(u64, Result<(), Refusal>)>;

@@ -10,9 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
-use shoal_api::size;
-use shoal_api::task::Assignment;
-use shoal_api::{AgentInfo, Amount, ContainerId, Resources};
+use shoal_api::{AgentInfo, Amount, ContainerId, size};
 use shoal_host::clock;
 use shoal_images::Images;
 use tokio::sync::{Semaphore, mpsc};
@@ -24,6 +22,7 @@ use super::name_watch::NameWatch;
 use super::ports::{self, PortWatch};
 use super::prepare::Launcher;
 use super::pressure::Pressures;
+use super::running::Running;
 use super::sandbox::Sandboxes;
 use super::trash::VolumeTrash;
 use super::{OutputObserver, durability, weigh};
@@ -70,17 +69,6 @@ impl Storage {
         let left = 1000_u32.saturating_sub(u32::from(self.headroom) + u32::from(used));
         self.kept * left / 1000
     }
-}
-
-/// A snapshot of a task, for work outside the event loop.
-#[derive(Clone, Debug)]
-pub struct Running {
-    pub task: Arc<Assignment>,
-    pub container: ContainerId,
-    /// For an executor, its resources including those of its tasks.
-    pub holds: Option<Resources>,
-    /// Its first process, if that is known.
-    pub pid: Option<u32>,
 }
 
 /// Runs each kind of periodic work on a blocking thread, at most one round at a time.

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use shoal_api::TaskKey;
 use tokio::net::TcpStream;
 
-use super::prepare::AgentContext;
+use super::context::AgentContext;
 use super::probe::{AgentFault, ProbeError};
 use super::reach::Host;
 use super::window::Seen;

@@ -19,10 +19,10 @@ use shoal_builtin::extension::template::{Piece, parse};
 use shoal_builtin::services::INDEX_VARIABLE;
 use shoal_keeper::protocol::Identity;
 
-use super::file_access::FileAccess;
 use super::isolation::Isolation;
+use super::mounts::FileAccess;
+use super::private::{self, mount_point};
 use super::volumes::inside;
-use super::{mounts, private};
 use crate::limits::RENDERED_BYTES;
 
 /// The directory, below the sandbox's private one, of the files that are mounted at an absolute path.
@@ -193,7 +193,7 @@ fn write(
 ) -> Result<(), String> {
     let describe = |error: io::Error| error.to_string();
     let path = inside(path).map_err(describe)?;
-    let made = mounts::make(sandbox, path.parent().unwrap_or(&path), true, owner);
+    let made = mount_point(sandbox, path.parent().unwrap_or(&path), true, owner);
     made.map_err(|why| format!("{why}; its path must not lead through a link or a volume"))?;
     let mut file = create(sandbox, &path).map_err(describe)?;
     file.write_all(bytes).map_err(describe)?;

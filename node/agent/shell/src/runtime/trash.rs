@@ -16,13 +16,14 @@ use shoal_api::trash::{Disposal, OwnedVolume, VolumeKey, VolumeOwner};
 use shoal_api::{TaskKey, TaskSpec};
 use shoal_client::copy::{self, Failure, Fence, Target};
 use shoal_client::trash::{Entry, Reason};
-use shoal_volumes::archive::Privileges;
+use shoal_volumes::archive::{self, Privileges};
 use shoal_volumes::copy::{Copies, Location, Origin};
-use shoal_volumes::{Claim, Trash, TrashError, archive};
+use shoal_volumes::{Claim, Trash, TrashError};
+
+use super::sandbox::Sandboxes;
 
 pub use self::inventory::{InventorySources, InventoryStamp};
 pub use self::switch::is_at_rest;
-use super::sandbox::Sandboxes;
 
 /// The trash, relative to the agent's data directory or to the root of a disk.
 const TRASH: &str = "volumes/trash";
@@ -99,7 +100,7 @@ impl VolumeTrash {
             );
             self.sandboxes.known().forget(&directory)?;
         }
-        let _absent = fs::remove_file(super::carry::marker(&directory));
+        let _absent = fs::remove_file(super::volumes::carry_marker(&directory));
         if let Some(parent) = directory.parent() {
             // It stays if it holds another volume with the same id.
             let _kept = fs::remove_dir(parent);
@@ -133,7 +134,7 @@ impl VolumeTrash {
 
     /// The directory of the named volumes. It may not exist yet.
     pub(super) fn named_directory(&self) -> PathBuf {
-        self.sandboxes.root.join(super::named::DIRECTORY)
+        self.sandboxes.root.join(super::volumes::NAMED)
     }
 
     /// Replaces the contents of a volume, and returns the entry that holds its previous contents.

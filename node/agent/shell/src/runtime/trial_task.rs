@@ -20,8 +20,9 @@ use shoal_keeper::Blocking;
 use shoal_keeper::protocol::{Body, End, Request, State};
 use tokio::sync::mpsc;
 
+use super::context::AgentContext;
 use super::log_handles::LogHandles;
-use super::prepare::{AgentContext, LaunchQueue};
+use super::prepare::Launcher;
 use super::sample;
 use crate::limits::{KEEPER_RETRY_MIN, TRIAL_TASK};
 
@@ -33,8 +34,7 @@ pub(super) fn run(directory: &Path, mut context: AgentContext) -> io::Result<()>
     DirBuilder::new().mode(0o700).create(&keeper)?;
     context.output_observer = None;
     context.log_handles = Arc::new(LogHandles::new(directory));
-    let launcher =
-        LaunchQueue::new(directory, mpsc::channel(1).0, mpsc::channel(1).0, context).launcher;
+    let launcher = Launcher::new(directory, mpsc::channel(1).0, mpsc::channel(1).0, context);
     let mut child = process::Command::new(&*launcher.context.program)
         .arg0(shoal_program::NAME)
         .args(["keeper", "--lifeline", "--dir"])

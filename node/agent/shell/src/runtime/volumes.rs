@@ -10,11 +10,13 @@ use std::os::unix::fs::{DirBuilderExt as _, chown, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
+use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
-use shoal_api::{ContainerId, Resources, Terms};
+use shoal_api::{ContainerId, Resources, TaskSpec, Terms};
 use shoal_keeper::protocol::Identity;
 use shoal_volumes::KnownVolumes;
 
+use super::capabilities::has_capability;
 use super::private;
 use super::sandbox::{Sandboxes, component};
 
@@ -39,7 +41,7 @@ impl Sandboxes {
             None => self.root.clone(),
         };
         let group = match role.as_str() {
-            "*" => base.join(super::named::DIRECTORY),
+            "*" => base.join(NAMED),
             role => base.join(ROLES).join(role.replace('/', " ")),
         };
         let id = group.join(component(&volume.id));
@@ -209,7 +211,7 @@ impl Sandboxes {
         let roles = disks
             .chain([self.root.as_path()])
             .flat_map(|it| subdirectories(it.join(ROLES)));
-        let groups = roles.chain([self.root.join(super::named::DIRECTORY)]);
+        let groups = roles.chain([self.root.join(NAMED)]);
         let all = groups.flat_map(subdirectories).flat_map(subdirectories);
         for volume in all.filter(|it| it.extension().is_none()) {
             if let Err(error) = self.known().record(&volume) {
@@ -350,6 +352,44 @@ pub(super) fn inside(path: &str) -> io::Result<PathBuf> {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, why));
     }
     Ok(inside)
+}
+
+/// Where named volumes are, below the agent's data.
+pub(super) const NAMED: &str = "volumes/named";
+
+/// Whether a task gets a symbolic link to a volume instead of a mount.
+pub(super) fn is_linked(spec: &TaskSpec, mount: &NamedMount) -> bool {
+    spec.image().is_none()
+        && !mount.read_only
+        && !mount.at.starts_with('/')
+        && !has_capability("SYS_ADMIN")
+}
+
+/// Whether a directory is a named volume that tasks may reach only through their mounts, which can be read-only.
+pub(super) fn is_mounted(data: &Path, directory: &Path) -> bool {
+    directory.starts_with(data.join(NAMED)) && has_capability("SYS_ADMIN")
+}
+
+impl Sandboxes {
+    /// The directory of a named volume.
+    pub(super) fn named(&self, mount: &NamedMount) -> PathBuf {
+        self.volume(&mount.terms())
+            .expect("these are the terms of a volume")
+    }
+
+    /// The named volumes that are linked into the sandbox of a task.
+    pub(super) fn linked(&self, spec: &TaskSpec) -> impl Iterator<Item = Shared> {
+        let linked = spec.named_volumes().iter().filter(|it| is_linked(spec, it));
+        linked.map(|it| Shared {
+            folder: self.named(it),
+            at: it.at.clone(),
+        })
+    }
+}
+
+/// The link that marks a volume as filled by a carry-over.
+pub(super) fn carry_marker(volume: &Path) -> PathBuf {
+    volume.with_extension("carried")
 }
 
 #[cfg(test)]

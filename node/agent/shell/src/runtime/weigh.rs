@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, Dir, FileType, Mode, OFlags};
 use shoal_api::{Amount, Resources, Value};
 
+use super::running::Running;
 use super::sandbox::Sandboxes;
-use super::storage::Running;
 use super::usage;
 use crate::limits;
 

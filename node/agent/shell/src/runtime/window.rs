@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use shoal_agent::image::ImageName;
-use shoal_agent::{AgentView, TaskView};
+use shoal_agent::{AgentView, Input, OverrideInput, TaskView};
+use shoal_api::overrides::{Command, Refusal};
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
 use shoal_api::{AgentId, AgentInfo, ContainerId, TaskKey, Timestamp};
@@ -16,11 +18,12 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::callers::Visit;
+use super::context::AgentContext;
 use super::files::Files;
 use super::lanes::{LaneStreams, Lanes};
 use super::logs::Logs;
 use super::nested::Containers;
-use super::prepare::{AgentContext, Launcher};
+use super::prepare::Launcher;
 use super::pressure::Pressures;
 use super::sandbox::Sandboxes;
 use super::site::{self, Notes, SiteChannels};
@@ -341,5 +344,36 @@ impl Window {
             Err(error) => tracing::warn!(error, "exec runs without the task's secret variables"),
         }
         Ok(entry)
+    }
+
+    /// Carries out a local command. It returns once the decision is on this agent's disk.
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub async fn control(&self, command: Command) -> Result<(), Refusal> {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let (number, mut answers) = (
+            NEXT.fetch_add(1, Ordering::Relaxed),
+            self.notes.answers.subscribe(),
+        );
+        let answer = async {
+            self.notes
+                .events
+                .send(Input::Override(OverrideInput::Command(number, command)))
+                .await
+                .ok()?;
+            loop {
+                let (answered, result) = answers.recv().await.ok()?;
+                if answered == number {
+                    return Some(result);
+                }
+            }
+        };
+        let answer = tokio::time::timeout(limits::OVERRIDE_ANSWER, answer).await;
+        let unknown = "the agent did not confirm the command; `shoal site status` shows whether it took effect";
+        answer
+            .ok()
+            .flatten()
+            .unwrap_or_else(|| Err(Refusal::Unavailable(unknown.to_owned())))
     }
 }

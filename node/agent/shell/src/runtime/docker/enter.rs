@@ -10,8 +10,8 @@ use shoal_host::cgroups;
 use shoal_keeper::protocol::{Identity, Seclusion};
 
 use crate::exec::enter::Entry;
-use crate::runtime::nested::variables;
-use crate::runtime::prepare::AgentContext;
+use crate::runtime::context::AgentContext;
+use crate::runtime::entry::variables;
 use crate::runtime::sandboxing;
 
 /// The exec request for the container whose first process is `pid`.

@@ -14,10 +14,10 @@ use shoal_keeper::protocol::{Fixture, Identity, Request};
 use super::client::{LABEL, PID_NS_LABEL};
 use super::words::{self, Options, USE_MESOS};
 use super::{Docker, name_of};
-use crate::runtime::file_access::FileAccess;
 use crate::runtime::image::{self, SANDBOX};
 use crate::runtime::isolation::Isolation;
 use crate::runtime::isolators::IsolatorSet;
+use crate::runtime::mounts::FileAccess;
 use crate::runtime::prepare::Launcher;
 use crate::runtime::private::View;
 use crate::runtime::{command, host_access, init, ipc, keeper};
@@ -270,6 +270,21 @@ fn variables(
     }
     command::hide_variables(&task.spec, &mut all);
     all
+}
+
+/// A command enters a container of the Docker daemon with the user and the directory of its first process.
+pub fn check_hooks(task: &TaskSpec) -> Result<(), String> {
+    let hooks = task.settings().post_start;
+    match hooks
+        .iter()
+        .any(|it| it.user.is_some() || it.working_dir.is_some())
+    {
+        true => Err(
+            "under the Docker daemon, `post_start` cannot set `user` or `working_dir`; remove them"
+                .to_owned(),
+        ),
+        false => Ok(()),
+    }
 }
 
 #[cfg(test)]

@@ -28,14 +28,14 @@ use shoal_api::{ContainerId, NodeId, TaskKey, Timestamp};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 
-use super::prepare::AgentContext;
+use super::context::AgentContext;
 use super::private;
 use crate::limits;
 use crate::settings::docker::Daemon;
 use client::{Client, Inspected, Listed};
 
 pub use enter::entry;
-pub use make::{copy_directory, numeric_user, provide, request};
+pub use make::{check_hooks, copy_directory, numeric_user, provide, request};
 
 /// Limits concurrent inspections. After a restart, the agent inspects every container.
 static INSPECTIONS: Semaphore = Semaphore::const_new(limits::DOCKER_INSPECTIONS);

@@ -30,7 +30,7 @@ use crate::limits;
 use kept::{KILLED, Kept};
 
 pub use heard::{Speaker, Talk};
-pub use start::{Started, variables};
+pub use start::Started;
 
 /// The nested containers of one agent. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Launches a nested container: its user, sandbox, environment and output.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -21,6 +21,7 @@ use super::{Container, Containers, LaunchFault, Meant, Slot, folder};
 use crate::exec::attend;
 use crate::exec::enter::{DETACH, Entry};
 use crate::limits;
+use crate::runtime::entry::variables;
 use crate::runtime::{Window, command, image, privacy};
 
 /// The default `TERM`. Ours: every terminal supports it.
@@ -339,14 +340,4 @@ fn command_of(launch: &Launch) -> Wanted {
 fn put(environment: &mut Vec<(String, String)>, variable: (String, String)) {
     environment.retain(|(name, _)| *name != variable.0);
     environment.push(variable);
-}
-
-/// The initial environment of a process.
-pub fn variables(process: u32) -> Vec<(String, String)> {
-    let path = Path::new("/proc").join(process.to_string()).join("environ");
-    let bytes = fs::read(path).unwrap_or_default();
-    let all = bytes.split(|byte| *byte == 0);
-    let texts = all.filter_map(|one| str::from_utf8(one).ok()?.split_once('='));
-    let owned = texts.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    owned.collect()
 }
