@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use shoal_agent::{
-    ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Input, RequestNumber,
+    Agent, ExecutorAnswer, ExecutorCall, ExecutorEvent, ExecutorRequest, Input, RequestNumber,
 };
 use shoal_api::{ExecutorId, FrameworkId};
 use shoal_host::backlog::Backlog;
 use tokio::sync::{mpsc, oneshot};
 
-use super::tokens::Token;
+use super::tokens::{Token, Tokens};
 use crate::limits;
 
 /// An event on an executor's connection.
@@ -34,6 +34,13 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// Whether the caller is the executor that it names.
+    pub(super) fn is_authentic(&self, agent: &Agent, tokens: &Tokens) -> bool {
+        let (framework, executor) = (&self.framework, &self.executor);
+        let container = agent.find_executor(framework, executor).map(|it| it.1);
+        tokens.verify(framework, executor, container, self.token.as_ref())
+    }
+
     /// Rejects the call as unauthenticated.
     pub fn refuse(self) {
         // The caller may have disconnected.
@@ -117,7 +124,7 @@ impl Callers {
 
     /// Sends an event. If the executor is not reading, closes its stream and returns the input that reports this.
     #[must_use]
-    pub fn send_event(&mut self, stream: RequestNumber, event: ExecutorEvent) -> Option<Input> {
+    pub fn send(&mut self, stream: RequestNumber, event: ExecutorEvent) -> Option<Input> {
         let sent = self.streams.get(&stream).is_none_or(|to| to.send(event));
         (!sent).then(|| {
             self.streams.remove(&stream);

@@ -8,17 +8,18 @@ use std::time::Duration;
 
 use rustix::process::{Resource, getrlimit};
 use shoal_agent::image::ImageHealth;
-use shoal_agent::{Input, explains_checks};
+use shoal_agent::{Agent, Input, explains_checks};
 use shoal_api::check::{CheckKind, Found, Probe};
 use shoal_api::secret::SecretPlace;
 use shoal_api::task::Assignment;
-use shoal_api::{Command, ContainerId, TaskKey, TaskSpec};
+use shoal_api::{Command, ContainerId, TaskKey, TaskSpec, Timestamp};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::task::{AbortHandle, spawn_blocking};
 
 use super::check_output::CheckOutput;
-use super::drive::Driver;
+use super::executor_pids::Pids;
+use super::hooks;
 use super::launch_secrets::SecretValues;
 use super::prepare::Launcher;
 use super::probe::{self, AgentFault, Report, Target};
@@ -29,10 +30,11 @@ use crate::limits;
 /// The checks of all running tasks.
 #[derive(Debug)]
 pub struct Checks {
+    launcher: Launcher,
     /// The latest run of each check.
     runs: BTreeMap<(TaskKey, CheckKind), (AbortHandle, Arc<CheckState>)>,
     /// The post-start and pre-stop hooks, which are cancelled like checks.
-    pub(super) hooks: BTreeMap<TaskKey, AbortHandle>,
+    hooks: BTreeMap<TaskKey, AbortHandle>,
     slots: Arc<Semaphore>,
     /// The address that the agent advertises.
     host: Option<Arc<Host>>,
@@ -48,16 +50,36 @@ struct CheckState {
 }
 
 impl Checks {
-    pub fn new() -> Checks {
+    pub fn new(launcher: Launcher) -> Checks {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let slots = usize::try_from(descriptors / limits::DESCRIPTORS_PER_PROBE);
         let slots = slots.unwrap_or(usize::MAX).clamp(1, limits::PROBES);
         Checks {
+            launcher,
             runs: BTreeMap::new(),
             hooks: BTreeMap::new(),
             slots: Arc::new(Semaphore::new(slots)),
             host: None,
         }
+    }
+
+    /// Starts the post-start hooks of a process that started at `since`.
+    pub fn post_start(&mut self, pids: &Pids, of: Arc<Assignment>, since: Timestamp) {
+        let task = of.key.clone();
+        let run = hooks::post_start(self.launcher.clone(), of, since, pids.get(&task));
+        self.hooks.insert(task, tokio::spawn(run).abort_handle());
+    }
+
+    pub fn pre_stop(
+        &mut self,
+        pids: &Pids,
+        task: TaskKey,
+        container: ContainerId,
+        of: Arc<Assignment>,
+    ) {
+        let sandbox = self.launcher.sandboxes.path(of.agent, &task, container);
+        let run = hooks::pre_stop(self.launcher.clone(), of, sandbox, pids.get(&task));
+        self.hooks.insert(task, tokio::spawn(run).abort_handle());
     }
 
     /// Aborts and forgets the checks and the hook of a task.
@@ -71,42 +93,39 @@ impl Checks {
             hook.abort();
         }
     }
-}
 
-impl Driver {
     /// Runs one check of a task outside the agent's loop.
     pub(super) fn probe(
         &mut self,
-        task: TaskKey,
+        agent: &Agent,
+        pids: &Pids,
+        (task, kind): (TaskKey, CheckKind),
         container: ContainerId,
         assignment: Arc<Assignment>,
-        kind: CheckKind,
     ) {
-        let launcher = self.launches.launcher.clone();
+        let (launcher, pid) = (self.launcher.clone(), pids.get(&task));
         let host = match assignment.spec.networks() {
             [] if assignment.needs_network_namespace() => {
                 Arc::new(Host::at(vec![[127, 0, 0, 1].into()]))
             }
             [] => {
                 let advertised = || Arc::new(Host::named(&launcher.context.http.host));
-                Arc::clone(self.checks.host.get_or_insert_with(advertised))
+                Arc::clone(self.host.get_or_insert_with(advertised))
             }
             _ => {
-                let networks = self.agent.networks_of(&task).iter();
+                let networks = agent.networks_of(&task).iter();
                 let addresses = networks.flat_map(|network| &network.addresses);
                 Arc::new(Host::at(addresses.copied().collect()))
             }
         };
-        let pid = self.pids.get(&task).copied();
         let sandbox = (launcher.sandboxes).path(assignment.agent, &task, container);
         let key = (task.clone(), kind);
         let state = self
-            .checks
             .runs
             .remove(&key)
             .map(|(_, state)| state)
             .unwrap_or_default();
-        let (slots, own) = (Arc::clone(&self.checks.slots), Arc::clone(&state));
+        let (slots, own) = (Arc::clone(&self.slots), Arc::clone(&state));
         let run = tokio::spawn(async move {
             let pid = launcher.context.pid_of(&assignment, pid).await;
             let _slot = slots.acquire().await;
@@ -131,7 +150,7 @@ impl Driver {
             // An error means that the agent has stopped.
             let _stopped = (launcher.events.send(own.report(task, kind, result))).await;
         });
-        self.checks.runs.insert(key, (run.abort_handle(), state));
+        self.runs.insert(key, (run.abort_handle(), state));
     }
 }
 

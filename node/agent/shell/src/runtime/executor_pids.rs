@@ -1,74 +1,58 @@
-//! The process ids that status updates report as Mesos' `executor_pid`.
+//! The first process of each task.
 //!
-//! They are added when an update is sent or shown, and never written to the checkpoint log, which release 0.1.0
-//! must still be able to open.
+//! Status updates report it as Mesos' `executor_pid`. It is added when an update is sent or shown, and never written
+//! to the checkpoint log, which release 0.1.0 must still be able to open.
 
 use std::collections::BTreeMap;
 
-use shoal_agent::{Agent, AgentView, ConnectionId};
-use shoal_api::session::AgentMessage;
-use shoal_api::{Protocol, StatusUpdate, TaskKey};
+use shoal_agent::{Agent, KeeperEvent};
+use shoal_api::{StatusUpdate, TaskKey};
 
-use super::drive::Driver;
-
-/// The first process of each task and executor. An entry outlives its process, for the terminal update.
+/// The pids of tasks and executors.
 #[derive(Debug, Default)]
-pub struct ExecutorPids {
-    pids: BTreeMap<TaskKey, u32>,
+pub struct Pids {
+    /// Live processes only. The keeper's tasks bound it.
+    running: BTreeMap<TaskKey, u32>,
+    /// An entry outlives its process, for the terminal update.
+    reported: BTreeMap<TaskKey, u32>,
     /// Entries of tasks that the agent has forgotten are removed at this size: twice what the last removal left.
     prune_at: usize,
 }
 
-impl ExecutorPids {
+impl Pids {
+    pub fn running(&self) -> &BTreeMap<TaskKey, u32> {
+        &self.running
+    }
+
+    pub fn get(&self, task: &TaskKey) -> Option<u32> {
+        self.running.get(task).copied()
+    }
+
+    /// Forgets the running processes that an event supersedes, because their pids can be reused.
+    pub fn invalidate(&mut self, event: &KeeperEvent) {
+        match event {
+            KeeperEvent::Lost => {}
+            KeeperEvent::Listed(_) => self.running.clear(),
+            KeeperEvent::Task(one) => drop(self.running.remove(&one.task)),
+        }
+    }
+
     /// Records a process that has started.
     pub fn insert(&mut self, agent: &Agent, task: TaskKey, pid: u32) {
-        if self.pids.len() >= self.prune_at {
-            self.pids.retain(|task, _| agent.process_of(task).is_some());
-            self.prune_at = 2 * self.pids.len();
+        if self.reported.len() >= self.prune_at {
+            self.reported
+                .retain(|task, _| agent.process_of(task).is_some());
+            self.prune_at = 2 * self.reported.len();
         }
-        self.pids.insert(task, pid);
+        self.reported.insert(task.clone(), pid);
+        self.running.insert(task, pid);
     }
 
     /// Adds the pid to an update, if the process of its task has started.
-    fn add_to(&self, agent: &Agent, update: &mut StatusUpdate) {
+    pub fn add_to(&self, agent: &Agent, update: &mut StatusUpdate) {
         let process = agent.process_of(&update.task);
-        if let Some(pid) = process.and_then(|process| self.pids.get(&process)) {
+        if let Some(pid) = process.and_then(|process| self.reported.get(&process)) {
             update.source = update.source.with_pid(*pid);
         }
-    }
-}
-
-impl Driver {
-    /// Sends a message, in a form that the master can decode. An update gains its pid.
-    pub(super) fn send(&mut self, connection: ConnectionId, mut message: AgentMessage) {
-        let protocol = self.masters.protocol(connection);
-        let is_too_new = protocol < Some(message.protocol());
-        if let AgentMessage::Updates(updates) = &mut message {
-            if is_too_new {
-                for update in std::mem::take(updates) {
-                    self.send(connection, AgentMessage::Update(update));
-                }
-                return;
-            }
-            for update in updates {
-                self.executor_pids.add_to(&self.agent, update);
-            }
-        } else if let AgentMessage::Update(update) = &mut message
-            && protocol > Some(Protocol::FIRST)
-        {
-            self.executor_pids.add_to(&self.agent, update);
-        }
-        if let Some(broken) = self.masters.send(connection, &message) {
-            self.take(broken);
-        }
-    }
-
-    /// What the agent's API shows, with pids in the updates.
-    pub(super) fn view(&self) -> AgentView {
-        let mut view = self.agent.view();
-        for update in view.tasks.iter_mut().flat_map(|task| &mut task.updates) {
-            self.executor_pids.add_to(&self.agent, update);
-        }
-        view
     }
 }

@@ -5,69 +5,58 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
+use shoal_api::Timestamp;
 use shoal_api::check::Probe;
 use shoal_api::container::{Hook, Setting};
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{ContainerId, TaskKey, Timestamp};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 
 use super::checks;
-use super::drive::Driver;
 use super::prepare::Launcher;
 use super::probe::AgentFault;
 use super::reach::Host;
 use crate::limits;
 
-impl Driver {
-    /// Runs the hooks in order outside the agent's loop, until one fails.
-    pub(super) fn post_start(&mut self, of: Arc<Assignment>, since: Timestamp) {
-        let (launcher, task) = (self.launches.launcher.clone(), of.key.clone());
-        let pid = self.pids.get(&task).copied();
-        let hooks = tokio::spawn(async move {
-            let result = run_post_start(&launcher, &of, pid).await;
-            let label = result.as_ref().map_or_else(|(label, _)| *label, |()| "ok");
-            counter(&catalogue::POST_START_HOOKS, &[label]).increment(1);
-            let input =
-                Input::PostStarted(of.key.clone(), since, result.map_err(|(_, why)| why.into()));
-            // An error means that the agent has stopped.
-            let _stopped = launcher.events.send(input).await;
-        });
-        self.checks.hooks.insert(task, hooks.abort_handle());
-    }
+/// Runs the hooks in order until one fails, and reports the result.
+pub(super) async fn post_start(
+    launcher: Launcher,
+    of: Arc<Assignment>,
+    since: Timestamp,
+    pid: Option<u32>,
+) {
+    let result = run_post_start(&launcher, &of, pid).await;
+    let label = result.as_ref().map_or_else(|(label, _)| *label, |()| "ok");
+    counter(&catalogue::POST_START_HOOKS, &[label]).increment(1);
+    let input = Input::PostStarted(of.key.clone(), since, result.map_err(|(_, why)| why.into()));
+    // An error means that the agent has stopped.
+    let _stopped = launcher.events.send(input).await;
+}
 
-    /// Runs the hook outside the agent's loop, and reports its end whatever its result.
-    pub(super) fn pre_stop(&mut self, task: TaskKey, container: ContainerId, of: Arc<Assignment>) {
-        let launcher = self.launches.launcher.clone();
-        let pid = self.pids.get(&task).copied();
-        let sandbox = launcher.sandboxes.path(of.agent, &task, container);
-        let hook = tokio::spawn(async move {
-            let pid = launcher.context.pid_of(&of, pid).await;
-            let task = of.key.clone();
-            let lifecycle = of.spec.lifecycle().expect("the task has a hook");
-            let probe = Probe::Command {
-                command: lifecycle.pre_stop.clone().expect("the task has a hook"),
-                environment: Vec::new(),
-            };
-            let result = match run(
-                &launcher,
-                (&of, &probe, lifecycle.pre_stop_timeout),
-                sandbox,
-                pid,
-            )
-            .await
-            {
-                Ok(()) => "ok",
-                Err((result, error)) => {
-                    tracing::warn!(%task, error, "the pre-stop hook failed; stopping the task");
-                    result
-                }
-            };
-            counter(&catalogue::TASK_HOOKS, &[result]).increment(1);
-            // An error means that the agent has stopped.
-            let _stopped = launcher.events.send(Input::PreStopped { task }).await;
-        });
-        self.checks.hooks.insert(task, hook.abort_handle());
-    }
+/// Runs the hook, and reports its end whatever its result.
+pub(super) async fn pre_stop(
+    launcher: Launcher,
+    of: Arc<Assignment>,
+    sandbox: PathBuf,
+    pid: Option<u32>,
+) {
+    let pid = launcher.context.pid_of(&of, pid).await;
+    let task = of.key.clone();
+    let lifecycle = of.spec.lifecycle().expect("the task has a hook");
+    let probe = Probe::Command {
+        command: lifecycle.pre_stop.clone().expect("the task has a hook"),
+        environment: Vec::new(),
+    };
+    let hook = (&of, &probe, lifecycle.pre_stop_timeout);
+    let result = match run(&launcher, hook, sandbox, pid).await {
+        Ok(()) => "ok",
+        Err((result, error)) => {
+            tracing::warn!(%task, error, "the pre-stop hook failed; stopping the task");
+            result
+        }
+    };
+    counter(&catalogue::TASK_HOOKS, &[result]).increment(1);
+    // An error means that the agent has stopped.
+    let _stopped = launcher.events.send(Input::PreStopped { task }).await;
 }
 
 async fn run_post_start(

@@ -61,7 +61,7 @@ pub enum Ends {
 pub struct KeeperEpoch(u64);
 
 /// A keeper event, with the details that only the shell needs.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct KeeperUpdate {
     /// Orders that result from the event carry this epoch.
     pub epoch: KeeperEpoch,

@@ -6,6 +6,7 @@
 
 pub mod access;
 mod apart;
+mod batch;
 mod beside;
 pub mod callers;
 mod capabilities;
@@ -18,6 +19,7 @@ pub mod confine;
 mod context;
 mod controllers;
 mod devices;
+mod disk;
 mod docker;
 mod docker_mounts;
 mod drive;
@@ -54,6 +56,7 @@ mod name_watch;
 mod named;
 pub mod nested;
 mod nfs;
+mod orders;
 mod output_observer;
 mod overrides;
 mod oversubscription;
@@ -98,7 +101,6 @@ mod weigh;
 mod window;
 mod wire;
 
-use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -264,36 +266,28 @@ impl Executor {
         let (events, inputs) = mpsc::channel(limits::EVENTS);
         let (orders, order_queue) = mpsc::channel(limits::ORDERS);
         let (update, updates) = mpsc::channel(limits::EVENTS);
-        let launches = queue::LaunchQueue::new(prepare::Launcher::new(
-            &data,
-            orders,
-            events.clone(),
-            context,
-        ));
+        let launcher = prepare::Launcher::new(&data, orders.clone(), events.clone(), context);
         let (keeper, ends) = (config.keeper, config.ends);
         tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_queue, update));
-        let housekeeper =
-            storage::Housekeeper::new(config.storage, &config.info, &launches.launcher);
-        let (site, launcher) = (site::SiteChannels::new(), &launches.launcher);
+        let housekeeper = storage::Housekeeper::new(config.storage, &config.info, &launcher);
+        let site = site::SiteChannels::new();
         let (window, snapshots, executors, lanes) =
-            Window::new(config.info, launcher, status.clone(), &housekeeper, &site);
+            Window::new(config.info, &launcher, status.clone(), &housekeeper, &site);
         let (tunnels, opened) = mpsc::channel(limits::TUNNELS);
         let driver = drive::Driver {
             agent,
             housekeeper,
             lanes,
             site,
-            tunnels,
-            masters: wire::Connections::new(config.identity, events.clone()),
-            store,
-            launches,
+            masters: wire::Connections::new(config.identity, events.clone(), tunnels),
+            checkpoints: batch::Checkpointer::new(store),
+            keeper: orders::KeeperOrders::new(orders),
+            docker: docker::DockerEvents::new(launcher.clone()),
+            pids: executor_pids::Pids::default(),
+            launches: queue::LaunchQueue::new(launcher.clone()),
+            checks: checks::Checks::new(launcher.clone()),
+            launcher,
             status: publisher,
-            epoch: None,
-            unwritten: drive::Unwritten::default(),
-            checks: checks::Checks::new(),
-            pids: BTreeMap::new(),
-            executor_pids: executor_pids::ExecutorPids::default(),
-            inquests: tokio::task::JoinSet::new(),
             callers: callers::Callers::default(),
             measures: config.lends.is_some(),
         };

@@ -3,73 +3,22 @@
 //! A previous release with other fetched files has a sandbox of its own. The one that is not in use lies beside the
 //! task's sandbox, as `CONTAINER.previous` or `CONTAINER.current`.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::{fs, io};
 
-use shoal_agent::{Input, OverrideInput, OverrideOutput, Spawn};
-use shoal_api::TaskKey;
+use shoal_agent::Spawn;
 use shoal_api::secret::Secret;
 use shoal_host::cancel::Cancel;
 
-use super::drive::Driver;
 use super::prepare::Launcher;
 use super::{pull, sandbox};
 
 const PREVIOUS: &str = "previous";
 const CURRENT: &str = "current";
 
-/// Cancels the prefetches of each task. Ended tasks are removed at the next prefetch.
-pub type Prefetches = BTreeMap<TaskKey, Cancel>;
-
-impl Driver {
-    pub(super) fn override_output(&mut self, output: OverrideOutput) {
-        match output {
-            OverrideOutput::Answer(number, result) => {
-                self.site.publish(self.agent.site());
-                drop(self.site.answers.send((number, result)));
-            }
-            OverrideOutput::Prefetch(spawn) => self.prefetch_release(spawn),
-        }
-    }
-
-    fn prefetch_release(&mut self, spawn: Spawn) {
-        self.site.prefetches.retain(|task, cancel| {
-            let is_live = self.agent.find_task(task).is_some();
-            if !is_live {
-                cancel.cancel();
-            }
-            is_live
-        });
-        let cancel = self
-            .site
-            .prefetches
-            .entry(spawn.task.clone())
-            .or_default()
-            .clone();
-        let launcher = self.launches.launcher.clone();
-        tokio::task::spawn_blocking(move || {
-            let result = launcher.prefetch_release(&spawn, &cancel);
-            if spawn
-                .assignment
-                .spec
-                .fallback()
-                .is_some_and(|it| it.is_active)
-            {
-                let _stopped =
-                    launcher
-                        .events
-                        .blocking_send(Input::Override(OverrideInput::Prefetched(
-                            spawn.task, result,
-                        )));
-            }
-        });
-    }
-}
-
 impl Launcher {
     /// Downloads what the agent lacks of a task's image, secrets and files. It blocks.
-    fn prefetch_release(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
+    pub(super) fn prefetch_release(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
         let (task, context) = (&*spawn.assignment, &self.context);
         let isolators = context.isolation.for_task(&task.spec)?;
         context.isolation.run_as.check(task)?;

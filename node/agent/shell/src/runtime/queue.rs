@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shoal_agent::{Input, Spawn, Start};
+use shoal_agent::{Agent, Input, OverrideInput, Spawn, Start};
 use shoal_api::TaskKey;
 use shoal_host::cancel::Cancel;
 use tokio::runtime::Handle;
@@ -19,9 +19,11 @@ use crate::limits;
 /// Runs the preparation of tasks outside the event loop, at most one at a time for each task.
 #[derive(Debug)]
 pub struct LaunchQueue {
-    pub launcher: Launcher,
+    launcher: Launcher,
     /// Preparations in progress. Finished ones are removed at the next start.
     fetches: BTreeMap<TaskKey, Preparation>,
+    /// Cancels the prefetches of each task. Ended tasks are removed at the next prefetch.
+    prefetches: BTreeMap<TaskKey, Cancel>,
     slots: Arc<FetchSlots>,
 }
 
@@ -38,6 +40,7 @@ impl LaunchQueue {
         LaunchQueue {
             launcher,
             fetches: BTreeMap::new(),
+            prefetches: BTreeMap::new(),
             slots: Arc::new(FetchSlots::new(limits::FETCHES, limits::SLOW_FETCHES)),
         }
     }
@@ -133,8 +136,26 @@ impl LaunchQueue {
         }
     }
 
+    /// Downloads a release for a local override, and reports the result if the task waits for it.
+    pub fn prefetch(&mut self, agent: &Agent, spawn: Spawn) {
+        let has_ended = |task: &TaskKey, _: &mut Cancel| agent.find_task(task).is_none();
+        for (_, cancel) in self.prefetches.extract_if(.., has_ended) {
+            cancel.cancel();
+        }
+        let cancel = self.prefetches.entry(spawn.task.clone()).or_default();
+        let (launcher, cancel) = (self.launcher.clone(), cancel.clone());
+        spawn_blocking(move || {
+            let result = launcher.prefetch_release(&spawn, &cancel);
+            let fallback = spawn.assignment.spec.fallback();
+            if fallback.is_some_and(|it| it.is_active) {
+                let input = OverrideInput::Prefetched(spawn.task, result);
+                let _stopped = launcher.events.blocking_send(Input::Override(input));
+            }
+        });
+    }
+
     /// Cancels a task's preparation, including its downloads.
-    pub fn give_up(&mut self, task: &TaskKey) {
+    pub fn cancel(&mut self, task: &TaskKey) {
         if let Some(fetch) = self.fetches.get_mut(task) {
             fetch.cancel.cancel();
             fetch.go = None;

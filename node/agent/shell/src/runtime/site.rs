@@ -56,8 +56,7 @@ impl Notes {
 pub struct SiteChannels {
     outgoing: broadcast::Sender<(NodeId, Bytes)>,
     view: watch::Sender<Option<Arc<View>>>,
-    pub(super) answers: Answers,
-    pub(super) prefetches: super::overrides::Prefetches,
+    answers: Answers,
 }
 
 impl SiteChannels {
@@ -66,7 +65,6 @@ impl SiteChannels {
             outgoing: broadcast::Sender::new(limits::NOTES),
             view: watch::Sender::new(None),
             answers: broadcast::Sender::new(shoal_agent::limits::OVERRIDE_COMMANDS),
-            prefetches: Default::default(),
         }
     }
 
@@ -81,6 +79,11 @@ impl SiteChannels {
                 events,
             },
         )
+    }
+
+    /// Answers a local command. Its caller may have timed out.
+    pub fn answer(&self, number: u64, result: Result<(), Refusal>) {
+        drop(self.answers.send((number, result)));
     }
 
     /// Sends a datagram. It is lost if no transport has subscribed.

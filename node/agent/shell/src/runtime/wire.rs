@@ -5,8 +5,9 @@ use std::sync::{Arc, Mutex, OnceLock};
 
 use bytes::Bytes;
 use shoal_agent::{ConnectionId, Input};
+use shoal_api::limits::SESSION_MESSAGE_BYTES;
 use shoal_api::session::{AgentMessage, MasterMessage, Tunnel};
-use shoal_api::{ClusterId, HostPort, Protocol, limits as words};
+use shoal_api::{ClusterId, HostPort, Protocol};
 use shoal_auth::purpose::Purpose;
 use shoal_failpoint::{Point, pass};
 use shoal_host::backlog::Backlog;
@@ -23,6 +24,8 @@ pub struct Connections {
     events: mpsc::Sender<Input>,
     writers: BTreeMap<ConnectionId, Writer>,
     tasks: JoinSet<()>,
+    /// Passes opened tunnels to the API server.
+    tunnels: mpsc::Sender<Stream>,
     refusals: Refusals,
 }
 
@@ -31,7 +34,7 @@ struct Writer {
     queue: mpsc::Sender<(Protocol, Bytes)>,
     /// Set by the handshake.
     protocol: Arc<OnceLock<Protocol>>,
-    words: Backlog,
+    backlog: Backlog,
 }
 
 /// The last refusal of each master, so that it is logged once. A successful connection clears all.
@@ -39,12 +42,17 @@ type Refusals = Arc<Mutex<BTreeMap<HostPort, String>>>;
 
 impl Connections {
     /// Connection events and received messages go to `events`.
-    pub fn new(identity: Identity, events: mpsc::Sender<Input>) -> Connections {
+    pub fn new(
+        identity: Identity,
+        events: mpsc::Sender<Input>,
+        tunnels: mpsc::Sender<Stream>,
+    ) -> Connections {
         Connections {
             identity,
             events,
             writers: BTreeMap::new(),
             tasks: JoinSet::new(),
+            tunnels,
             refusals: Refusals::default(),
         }
     }
@@ -62,7 +70,7 @@ impl Connections {
         let writer = Writer {
             queue,
             protocol: Arc::clone(&protocol),
-            words: Backlog::default(),
+            backlog: Backlog::default(),
         };
         self.writers.insert(connection, writer);
         let (identity, events) = (self.identity.clone(), self.events.clone());
@@ -79,8 +87,8 @@ impl Connections {
     }
 
     /// Opens a connection for a master's request, and passes it to the API server.
-    pub fn open_tunnel(&mut self, tunnel: Tunnel, answers: &mpsc::Sender<Stream>) {
-        let Ok(permit) = answers.clone().try_reserve_owned() else {
+    pub fn open_tunnel(&mut self, tunnel: Tunnel) {
+        let Ok(permit) = self.tunnels.clone().try_reserve_owned() else {
             tracing::warn!("refused a request from a master: too many requests are in progress");
             return;
         };
@@ -102,13 +110,12 @@ impl Connections {
         let mut bytes = Bytes::from(bytes);
         if matches!(message, AgentMessage::Words(_)) {
             // Framework messages are best effort, and are dropped if the backlog is full.
-            bytes = writer.words.hold(bytes)?;
+            bytes = writer.backlog.hold(bytes)?;
         }
-        let why = if bytes.len() > words::SESSION_MESSAGE_BYTES {
+        let why = if bytes.len() > SESSION_MESSAGE_BYTES {
             format!(
-                "a message of {} bytes is longer than the {} allowed",
-                bytes.len(),
-                words::SESSION_MESSAGE_BYTES
+                "a message of {} bytes is longer than the {SESSION_MESSAGE_BYTES} allowed",
+                bytes.len()
             )
         } else {
             match writer.queue.try_send((message.protocol(), bytes)) {
@@ -131,10 +138,6 @@ impl Connections {
 
     /// Closes a connection after its queued messages, or forgets a broken one.
     pub fn close(&mut self, connection: ConnectionId) {
-        self.writers.remove(&connection);
-    }
-
-    pub fn broken(&mut self, connection: ConnectionId) {
         self.writers.remove(&connection);
     }
 

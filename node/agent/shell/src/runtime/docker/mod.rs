@@ -36,6 +36,7 @@ use client::{Client, Inspected, Listed};
 
 pub use enter::entry;
 pub use make::{check_hooks, copy_directory, numeric_user, provide, request};
+pub use news::DockerEvents;
 
 /// Limits concurrent inspections. After a restart, the agent inspects every container.
 static INSPECTIONS: Semaphore = Semaphore::const_new(limits::DOCKER_INSPECTIONS);

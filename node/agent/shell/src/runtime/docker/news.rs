@@ -4,51 +4,76 @@
 use std::slice;
 use std::sync::Arc;
 
-use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process, Signal};
+use shoal_agent::{Agent, End, KeeperEvent, KeeperTask, Process, Signal};
 use shoal_api::task::{Assignment, Exit};
 use shoal_api::{ContainerId, TaskKey};
 use shoal_keeper::protocol::Request;
+use tokio::task::JoinSet;
 
 use super::client::OOM_QUERY_TIMEOUT;
 use super::{Docker, INSPECTIONS, name_of, words};
-use crate::runtime::drive::Driver;
-use crate::runtime::keeper::{KeeperUpdate, Order, key_text};
-use crate::runtime::oversubscription;
+use crate::runtime::keeper::{KeeperEpoch, KeeperUpdate, Order, key_text};
+use crate::runtime::prepare::Launcher;
 
 /// The exit status of `docker start --attach` for a container that got KILL.
 const KILLED: End = End::Exit(Exit::Code(128 + 9));
 
-impl Driver {
-    /// The container of a task, if the daemon runs it.
-    fn container_of(
-        &self,
+/// Filters the keeper's updates. Without a Docker daemon, it passes all of them unchanged.
+#[derive(Debug)]
+pub struct DockerEvents {
+    launcher: Launcher,
+    /// Exits that wait for the daemon's OOM events. At most one for each task.
+    delayed: JoinSet<KeeperUpdate>,
+}
+
+impl DockerEvents {
+    pub fn new(launcher: Launcher) -> DockerEvents {
+        let delayed = JoinSet::new();
+        DockerEvents { launcher, delayed }
+    }
+
+    /// The daemon, the assignment and the container of a task that the daemon runs.
+    fn find<'a>(
+        &'a self,
+        agent: &'a Agent,
         task: &TaskKey,
-    ) -> Option<(&Arc<Docker>, &Arc<Assignment>, ContainerId)> {
-        let docker = self.launches.launcher.context.docker.as_ref()?;
-        let (task, container) = self.agent.find_task(task)?;
+    ) -> Option<(&'a Arc<Docker>, &'a Arc<Assignment>, ContainerId)> {
+        let docker = self.launcher.context.docker.as_ref()?;
+        let (task, container) = agent.find_task(task)?;
         docker.has(container).then_some((docker, task, container))
     }
 
+    /// The first process of a task's container, while that runs.
+    pub fn pid(&self, agent: &Agent, task: &TaskKey) -> Option<u32> {
+        let (docker, _, container) = self.find(agent, task)?;
+        docker.process(container)
+    }
+
+    /// The next exit that [`Self::delay_kill`] has held back. It is cancel safe.
+    pub async fn next_delayed(&mut self) -> Option<KeeperUpdate> {
+        self.delayed.join_next().await?.ok()
+    }
+
     /// Holds back the exit of a killed container until the daemon has answered whether it ran out of memory. Returns
-    /// any other update unchanged.
-    pub(in crate::runtime) fn inquire(&mut self, mut update: KeeperUpdate) -> Option<KeeperUpdate> {
+    /// false for any other update.
+    pub fn delay_kill(&mut self, agent: &Agent, update: &KeeperUpdate) -> bool {
         let KeeperEvent::Task(KeeperTask { task, process }) = &update.event else {
-            return Some(update);
+            return false;
         };
         let (Process::Ended { end: KILLED, at }, Some((docker, assignment, container))) =
-            (process, self.container_of(task))
+            (process, self.find(agent, task))
         else {
-            return Some(update);
+            return false;
         };
         let (docker, task, at) = (Arc::clone(docker), task.clone(), *at);
         let spec = &assignment.spec;
         let Some(limit) = words::memory(&spec.resources, spec.resource_limits()) else {
-            return Some(update);
+            return false;
         };
         // The pid can be reused from here on.
         docker.lose_process(&name_of(container));
-        self.pids.remove(&task);
-        self.inquests.spawn(async move {
+        let mut update = update.clone();
+        self.delayed.spawn(async move {
             // A hung daemon may leave all permits taken.
             let permit = tokio::time::timeout(OOM_QUERY_TIMEOUT, INSPECTIONS.acquire()).await;
             let ask = move || docker.client.ran_out_of_memory(&name_of(container), at);
@@ -59,13 +84,13 @@ impl Driver {
             }
             update
         });
-        None
+        true
     }
 
     /// Replaces the pids of attach processes with those of their containers. Drops an update about a single
     /// container that is not running yet: the poll reports that one later.
-    pub(in crate::runtime) fn dock(&self, mut update: KeeperUpdate) -> Option<KeeperUpdate> {
-        (update.running).retain(|(task, _)| self.container_of(task).is_none());
+    pub fn translate(&self, agent: &Agent, mut update: KeeperUpdate) -> Option<KeeperUpdate> {
+        (update.running).retain(|(task, _)| self.find(agent, task).is_none());
         let tasks = match &update.event {
             KeeperEvent::Listed(all) => &all[..],
             KeeperEvent::Task(one) => slice::from_ref(one),
@@ -73,7 +98,7 @@ impl Driver {
         };
         let mut waits = false;
         for KeeperTask { task, process } in tasks {
-            let Some((docker, assignment, container)) = self.container_of(task) else {
+            let Some((docker, assignment, container)) = self.find(agent, task) else {
                 continue;
             };
             match (process, docker.process(container)) {
@@ -82,7 +107,7 @@ impl Driver {
                 }
                 (Process::Running { since }, None) => {
                     waits = true;
-                    docker.watch(assignment, *since, &self.launches.launcher.events);
+                    docker.watch(assignment, *since, &self.launcher.events);
                 }
                 (Process::Ended { .. } | Process::NotStarted { .. }, _) => {
                     update.used = None;
@@ -95,29 +120,15 @@ impl Driver {
         (!waits || !is_one).then_some(update)
     }
 
-    /// Takes note of the process of a container that is said to run; false if it has ended meanwhile.
-    pub(in crate::runtime) fn begin_container(&mut self, input: &Input) -> bool {
-        let Input::Keeper(KeeperEvent::Task(KeeperTask { task, process })) = input else {
-            return true;
-        };
-        if !matches!(process, Process::Running { .. }) {
-            return true;
-        }
-        let found = self.container_of(task);
-        let Some(first) = found.and_then(|(docker, _, container)| docker.process(container)) else {
-            return false;
-        };
-        if self.agent.borrows_cpus(task) {
-            oversubscription::deprioritize(first);
-        }
-        self.pids.insert(task.clone(), first);
-        self.executor_pids.insert(&self.agent, task.clone(), first);
-        true
-    }
-
     /// Signals a container through the daemon. Returns false if the daemon does not run the task.
-    pub(in crate::runtime) fn signal_container(&self, task: &TaskKey, signal: Signal) -> bool {
-        let Some((docker, _, container)) = self.container_of(task) else {
+    pub fn signal(
+        &self,
+        agent: &Agent,
+        task: &TaskKey,
+        signal: Signal,
+        epoch: Option<KeeperEpoch>,
+    ) -> bool {
+        let Some((docker, _, container)) = self.find(agent, task) else {
             return false;
         };
         let (docker, name) = (Arc::clone(docker), name_of(container));
@@ -126,9 +137,9 @@ impl Driver {
             // The agent repeats KILL every few seconds, so requests would pile up at a hung daemon.
             return true;
         }
-        let orders = self.launches.launcher.orders.clone();
+        let orders = self.launcher.orders.clone();
         let key = key_text(task);
-        let end = self.epoch.map(|epoch| Order {
+        let end = epoch.map(|epoch| Order {
             epoch,
             task: task.clone(),
             request: Request::Signal { key, signal: 9 },
