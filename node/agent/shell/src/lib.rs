@@ -5,6 +5,7 @@
 
 pub mod exec;
 pub mod limits;
+mod lock;
 pub mod metrics;
 pub mod runtime;
 pub mod settings;

@@ -8,7 +8,7 @@ use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream as Blocking;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::Errno;
@@ -22,6 +22,7 @@ use tokio::time::timeout;
 
 use super::{attend, enter};
 use crate::limits;
+use crate::lock::lock;
 
 /// The type of socket that a fork server has as standard input. A supervisor has a stream.
 pub(super) const SOCKET: SocketType = SocketType::SEQPACKET;
@@ -62,7 +63,7 @@ impl ForkServer {
             // A burst has filled the queue. If the server hangs, the queued requests detect that.
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => {
-                let failed = self.lock().take_if(|it| Arc::ptr_eq(it, &process));
+                let failed = lock(&self.running).take_if(|it| Arc::ptr_eq(it, &process));
                 if failed.is_some() {
                     tracing::warn!(%error, "replacing the fork server of command checks");
                 }
@@ -72,12 +73,8 @@ impl ForkServer {
         attend::execute_supervisor(&self.program).map(|(_, control)| control)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Process>>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn process(&self) -> io::Result<Arc<Process>> {
-        let mut running = self.lock();
+        let mut running = lock(&self.running);
         if let Some(process) = &*running {
             return Ok(Arc::clone(process));
         }

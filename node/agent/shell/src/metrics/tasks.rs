@@ -4,7 +4,7 @@
 //! label, and the number of names is bounded.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use prometheus::{CounterVec, GaugeVec, Opts};
 use shoal_agent::TaskView;
@@ -15,6 +15,7 @@ use shoal_host::telemetry::metrics::registry;
 use shoal_mesos::agent::Usage;
 
 use crate::limits;
+use crate::lock::lock;
 
 /// The resources for which the kernel reports pressure stalls.
 const PRESSURES: [&str; 3] = ["cpu", "memory", "io"];
@@ -85,7 +86,7 @@ impl Tasks {
 
     /// Adds the usage since the previous call.
     pub fn show(&self, tasks: &[TaskView], usage: &BTreeMap<TaskKey, Usage>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = lock(&self.state);
         let measured = tasks.iter().filter_map(|task| {
             let usage = usage.get(&task.assignment.key)?;
             Some((&*task.assignment, usage))

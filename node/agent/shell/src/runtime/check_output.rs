@@ -11,6 +11,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::unix::pipe::Receiver;
 
 use crate::limits::{CHECK_OUTPUT_BYTES, REDACTED_LINE_BYTES};
+use crate::lock::lock;
 
 /// The output of one run of a check. It outlives a run that times out.
 #[derive(Debug, Default)]
@@ -19,7 +20,7 @@ pub struct CheckOutput(Mutex<Vec<u8>>);
 impl CheckOutput {
     /// Appends what fits. Returns whether there is room for more.
     pub fn push(&self, bytes: &[u8]) -> bool {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = lock(&self.0);
         let room = CHECK_OUTPUT_BYTES - kept.len();
         kept.extend(bytes.iter().take(room));
         bytes.len() < room

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use shoal_api::{Resources, TaskKey};
 use shoal_keeper::protocol::{Fixture, Place};
@@ -14,6 +14,7 @@ use shoal_keeper::protocol::{Fixture, Place};
 use super::capabilities::has_capability;
 use super::isolation::Isolation;
 use super::mounts::Mounts;
+use crate::lock::lock;
 use crate::settings::gpus::Gpu;
 
 /// The directory, below the agent's, with one file for each assigned GPU. The file holds the task's key.
@@ -108,7 +109,7 @@ impl Gpus {
 
     /// The devices of a task's GPUs.
     pub fn devices(&self, task: &TaskKey) -> BTreeSet<String> {
-        let (key, holders) = (task.to_string(), self.holders());
+        let (key, holders) = (task.to_string(), lock(&self.holders));
         let gpus = self.all.iter().zip(holders.iter());
         gpus.filter(|(_, holder)| holder.as_ref() == Some(&key))
             .flat_map(|(gpu, _)| gpu.devices.iter().cloned())
@@ -123,7 +124,7 @@ impl Gpus {
             ));
         }
         let count = usize::try_from(wanted.0 / 1000).unwrap_or(0);
-        let (key, mut holders) = (task.to_string(), self.holders());
+        let (key, mut holders) = (task.to_string(), lock(&self.holders));
         // The task already holds GPUs if the keeper disconnected before starting it.
         let own = holders
             .iter()
@@ -164,17 +165,13 @@ impl Gpus {
     }
 
     fn free(&self, has_ended: impl Fn(&String) -> bool) {
-        for (gpu, holder) in self.all.iter().zip(self.holders().iter_mut()) {
+        for (gpu, holder) in self.all.iter().zip(lock(&self.holders).iter_mut()) {
             if holder.as_ref().is_some_and(&has_ended) {
                 *holder = None;
                 // A record that remains is removed after the next restart.
                 let _stays = fs::remove_file(record(&self.records, gpu));
             }
         }
-    }
-
-    fn holders(&self) -> MutexGuard<'_, Vec<Option<String>>> {
-        self.holders.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

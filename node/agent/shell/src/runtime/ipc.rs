@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use rustix::mount::{MountFlags, UnmountFlags};
 use rustix::thread::UnshareFlags;
@@ -19,6 +19,7 @@ use shoal_keeper::protocol::{Fixture, IpcNamespace};
 
 use super::capabilities::has_capability;
 use super::isolators::IsolatorSet;
+use crate::lock::lock;
 use crate::settings::isolation::Isolator;
 
 const NAMESPACE: &str = "namespace";
@@ -105,17 +106,13 @@ impl IpcSpaces {
         Ok(Some(namespace))
     }
 
-    fn members(&self) -> MutexGuard<'_, BTreeMap<LaunchIndex, PathBuf>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Adds a task to its pod, and returns the pod's directory.
     fn join(&self, task: &Assignment, size: Option<u32>) -> io::Result<PathBuf> {
         let own = task.key.launch;
         let executor = task.spec.host().map_or(own, |host| host.launch);
         let pod = self.home.join(executor.0.to_string());
         let (shm, namespace) = (pod.join(SHM), pod.join(NAMESPACE));
-        let mut members = self.members();
+        let mut members = lock(&self.members);
         DirBuilder::new().recursive(true).mode(0o700).create(&shm)?;
         members.insert(own, pod.clone());
         fs::write(pod.join(own.0.to_string()), "")?;
@@ -142,7 +139,7 @@ impl IpcSpaces {
 
     /// Removes all but the living tasks, and the namespaces that have no task left.
     pub fn retain(&self, is_living: impl Fn(LaunchIndex) -> bool) {
-        let mut members = self.members();
+        let mut members = lock(&self.members);
         let ended: Vec<_> = members
             .extract_if(.., |task, _| !is_living(*task))
             .collect();

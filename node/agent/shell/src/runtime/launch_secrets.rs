@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use shoal_api::TaskKey;
+
+use crate::lock::lock;
 
 /// The secrets of one task.
 #[derive(Default)]
@@ -21,7 +23,7 @@ pub struct LaunchSecrets(Mutex<BTreeMap<TaskKey, Arc<SecretValues>>>);
 
 impl LaunchSecrets {
     pub fn lock(&self) -> MutexGuard<'_, BTreeMap<TaskKey, Arc<SecretValues>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0)
     }
 }
 

@@ -9,12 +9,13 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::fs::{OpenOptionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustix::fs::{AtFlags, CWD, StatxFlags, statx};
 use shoal_api::ContainerId;
 
 use super::logs;
+use crate::lock::lock;
 
 const NAMES: [&str; 2] = ["stdout", "stderr"];
 
@@ -37,13 +38,9 @@ impl LogHandles {
         }
     }
 
-    fn held(&self) -> MutexGuard<'_, BTreeMap<ContainerId, Handles>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Handles use at most a quarter of the agent's descriptors. Beyond that, logs are limited by path only.
     fn is_full(&self) -> bool {
-        self.held().len() * NAMES.len() >= shoal_host::descriptors::limit() / 4
+        lock(&self.held).len() * NAMES.len() >= shoal_host::descriptors::limit() / 4
     }
 
     /// Opens the logs of a task that is about to start.
@@ -62,7 +59,7 @@ impl LogHandles {
             let identity = file.as_ref().and_then(|file| identity(file, Path::new("")));
             identity.unwrap_or_default()
         });
-        self.held().insert(container, Arc::new(files));
+        lock(&self.held).insert(container, Arc::new(files));
         if let Err(error) = self.record(container, &identities.join(",")) {
             tracing::warn!(%container, %error, "cannot record the log files of a task");
         }
@@ -80,7 +77,7 @@ impl LogHandles {
 
     /// The handles of a task. The first call after a restart of the agent searches for them.
     pub fn get(&self, container: ContainerId, sandbox: &Path) -> Handles {
-        if let Some(known) = self.held().get(&container) {
+        if let Some(known) = lock(&self.held).get(&container) {
             return Arc::clone(known);
         }
         let record = fs::read_link(self.records.join(container.to_string()));
@@ -90,19 +87,19 @@ impl LogHandles {
         let record = record.to_string_lossy();
         let mut identities = record.split(',');
         let files = NAMES.map(|name| find(identities.next()?, sandbox, name));
-        let mut held = self.held();
+        let mut held = lock(&self.held);
         Arc::clone(held.entry(container).or_insert(Arc::new(files)))
     }
 
     /// Closes the handles of a task whose process has ended, and returns them for a last cut.
     pub fn close(&self, container: ContainerId) -> Handles {
         let _absent = fs::remove_file(self.records.join(container.to_string()));
-        self.held().remove(&container).unwrap_or_default()
+        lock(&self.held).remove(&container).unwrap_or_default()
     }
 
     /// Removes what is left of tasks that are not `known`.
     pub fn sweep(&self, known: &BTreeSet<ContainerId>) {
-        self.held().retain(|container, _| known.contains(container));
+        lock(&self.held).retain(|container, _| known.contains(container));
         let known: BTreeSet<String> = known.iter().map(ContainerId::to_string).collect();
         for record in fs::read_dir(&self.records).into_iter().flatten().flatten() {
             if !known.contains(&*record.file_name().to_string_lossy()) {

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 use std::{io, thread};
 
@@ -27,6 +27,7 @@ use shoal_keeper::protocol::Fixture;
 use tokio::sync::watch;
 
 use crate::limits::{NFS_POLL, NFS_PROBE_INTERVAL, NFS_TIMEOUT};
+use crate::lock::lock;
 
 const SILENT: &str = "the server does not answer";
 
@@ -92,20 +93,16 @@ impl NfsMounts {
 
     /// Records that the keeper has started a task.
     pub(super) fn started(&self, task: LaunchIndex) {
-        for mount in self.lock().iter().filter(|it| it.task == task) {
+        for mount in lock(&self.all).iter().filter(|it| it.task == task) {
             mount.has_started.store(true, SeqCst);
         }
     }
 
     /// Unmounts the volumes of all but the living tasks, in the background.
     pub(super) fn retain(&self, is_living: impl Fn(LaunchIndex) -> bool) {
-        for mount in self.lock().iter().filter(|it| !is_living(it.task)) {
+        for mount in lock(&self.all).iter().filter(|it| !is_living(it.task)) {
             mount.has_ended.store(true, SeqCst);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Mount>>> {
-        self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn add(
@@ -115,8 +112,7 @@ impl NfsMounts {
         cancel: &Cancel,
     ) -> io::Result<PathBuf> {
         // Otherwise each retry would leave a blocked thread behind.
-        if self
-            .lock()
+        if lock(&self.all)
             .iter()
             .any(|it| *it.export == *wanted.export && it.is_silent.load(SeqCst))
         {
@@ -151,7 +147,7 @@ impl NfsMounts {
         mount: Mount,
         prepare: impl FnOnce(&Path) -> bool + Send + 'static,
     ) -> io::Result<Arc<Mount>> {
-        let (mount, mut all) = (Arc::new(mount), self.lock());
+        let (mount, mut all) = (Arc::new(mount), lock(&self.all));
         let (mounts, own) = (Arc::clone(self), Arc::clone(&mount));
         thread::Builder::new()
             .name("nfs".to_owned())
@@ -164,7 +160,7 @@ impl NfsMounts {
                     mounts.report();
                     thread::sleep(NFS_PROBE_INTERVAL);
                 }
-                mounts.lock().retain(|it| !Arc::ptr_eq(it, &own));
+                lock(&mounts.all).retain(|it| !Arc::ptr_eq(it, &own));
                 mounts.report();
                 let _not_mounted = unmount(&own.path, UnmountFlags::DETACH);
                 // Never recursively: if the export were still mounted, that would delete its files.
@@ -205,7 +201,7 @@ impl NfsMounts {
     }
 
     fn report(&self) {
-        let all = self.lock();
+        let all = lock(&self.all);
         self.problem
             .send_replace(all.iter().find_map(|it| it.problem()));
     }

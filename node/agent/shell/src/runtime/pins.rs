@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use shoal_api::isolation::{Ceiling, ResourceLimits};
 use shoal_api::{LaunchIndex, NodeId, Resources};
@@ -14,6 +14,7 @@ use shoal_host::cgroups::Hierarchy;
 use shoal_keeper::protocol::Group;
 
 use super::controllers;
+use crate::lock::lock;
 
 const CONTROLLER: &str = "cpuset";
 /// The kernel's list of NUMA nodes.
@@ -86,7 +87,7 @@ impl Cpusets {
             let count = thousandths(cpus.0).div_ceil(ONE_CPU);
             usize::try_from(count).map_or(all.len(), |count| count.clamp(1, all.len().max(1)))
         });
-        let mut pinned = self.pinned();
+        let mut pinned = lock(&self.pinned);
         let known = pinned.get(&launch).map(|pin| pin.cpu_ids.clone());
         let cpu_ids = match known.filter(|known| known.len() == count) {
             Some(known) => known,
@@ -156,13 +157,13 @@ impl Cpusets {
     }
 
     pub fn release(&self, launch: LaunchIndex) {
-        self.pinned().remove(&launch);
+        lock(&self.pinned).remove(&launch);
     }
 
     /// Releases the CPUs of all tasks but `living`. Assignments from before a restart are recovered from the
     /// cgroups, and count as fully loaded.
     pub fn retain(&self, node: NodeId, living: &BTreeSet<LaunchIndex>) {
-        let mut pinned = self.pinned();
+        let mut pinned = lock(&self.pinned);
         pinned.retain(|launch, _| living.contains(launch));
         for launch in living {
             if pinned.contains_key(launch) {
@@ -175,10 +176,6 @@ impl Cpusets {
                 pinned.insert(*launch, Cpuset { cpu_ids, load });
             }
         }
-    }
-
-    fn pinned(&self) -> MutexGuard<'_, BTreeMap<LaunchIndex, Cpuset>> {
-        self.pinned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::chown;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use shoal_agent::{Input, Spawn, Start};
 use shoal_api::isolation::ResourceLimits;
@@ -33,6 +33,7 @@ use super::{
     name_files, weigh,
 };
 use crate::exec::enter::Entry;
+use crate::lock::lock;
 
 /// Prepares tasks. Cheap to clone, for use on blocking threads.
 #[derive(Clone, Debug)]
@@ -57,13 +58,13 @@ struct CgroupUpdates {
 
 impl CgroupUpdates {
     fn want(&self, executor: LaunchIndex, groups: Vec<Group>) {
-        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wanted = lock(&self.wanted);
         wanted.insert(executor, groups);
     }
 
     fn write(&self, executor: LaunchIndex) {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut wanted = self.wanted.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = lock(&self.writing);
+        let mut wanted = lock(&self.wanted);
         let newest = wanted.remove(&executor);
         drop(wanted);
         if let Some(groups) = newest {

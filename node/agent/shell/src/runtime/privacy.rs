@@ -7,7 +7,7 @@ use std::fs::{self, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 use rustix::io::Errno;
@@ -18,6 +18,7 @@ use shoal_keeper::protocol::Identity;
 use super::access;
 use super::sandbox::Sandboxes;
 use super::volumes::inside;
+use crate::lock::lock;
 use crate::settings::isolation::SandboxAccess;
 
 /// What a second user may do in a directory, as permission bits.
@@ -213,7 +214,7 @@ fn hand_over(path: &Path, user: &Identity) -> io::Result<()> {
 
 /// Removes the permissions of the group and of other users. Users that were admitted keep theirs.
 pub(super) fn close(directory: &Path) -> io::Result<()> {
-    let _held = EDITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _held = lock(&EDITING);
     let mode = mode(directory)?;
     if mode & 0o077 == 0 {
         return Ok(());
@@ -229,7 +230,7 @@ pub(super) fn close(directory: &Path) -> io::Result<()> {
 
 /// Lets a second user into a closed directory.
 pub(super) fn admit(directory: &Path, uid: u32, grant: Grant) -> Result<(), Error> {
-    let _held = EDITING.lock().unwrap_or_else(PoisonError::into_inner);
+    let _held = lock(&EDITING);
     let admit = || {
         let (found, bits) = (fs::metadata(directory)?, grant as u16);
         if found.uid() == uid || found.mode() & u32::from(bits) == u32::from(bits) {

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use rustix::io::Errno;
 use rustix::thread::LinkNameSpaceType;
@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 
 use super::probe::{AgentFault, ProbeError, is_shortage};
 use crate::limits;
+use crate::lock::lock;
 
 /// The address at which other machines reach a task.
 #[derive(Debug)]
@@ -98,11 +99,7 @@ impl Host {
     }
 
     async fn resolve(&self) -> Result<Vec<IpAddr>, ProbeError> {
-        let known = || {
-            self.addresses
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-        };
+        let known = || lock(&self.addresses);
         let Some(name) = &self.name else {
             return Ok(known().clone());
         };

@@ -12,7 +12,7 @@ use std::os::unix::fs::{
 };
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
@@ -24,6 +24,7 @@ use shoal_images::remove_tree;
 
 use super::files::{first_data, read_at};
 use super::{privacy, private};
+use crate::lock::lock;
 use crate::settings::isolation::SandboxAccess;
 
 /// A pre-created executor directory, beside `slaves`.
@@ -86,7 +87,7 @@ impl Sandboxes {
     ) -> io::Result<PathBuf> {
         let executor = self.executor(&agent.to_string(), task);
         let sandbox = self.path(agent, task, container);
-        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock(&self.folders);
         create_directories(&executor, &sandbox)?;
         point(&executor.join("runs/latest"), &container.to_string())?;
         Ok(sandbox)
@@ -105,7 +106,7 @@ impl Sandboxes {
     ) -> io::Result<PathBuf> {
         if self.has_spare.load(Ordering::Relaxed) {
             let executor = self.executor(&agent.to_string(), task);
-            let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+            let _held = lock(&self.folders);
             self.has_spare.store(false, Ordering::Relaxed);
             let _optional = self.take_spare(&executor, &self.path(agent, task, container));
         }
@@ -114,7 +115,7 @@ impl Sandboxes {
 
     /// Pre-creates a sandbox, which the next launch only has to rename.
     pub fn make_spare(&self) {
-        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock(&self.folders);
         if !self.has_spare.load(Ordering::Relaxed) {
             let spare = self.root.join(SPARE);
             // After a failure, the next launch creates its own sandbox and reports any error.
@@ -223,12 +224,12 @@ impl Sandboxes {
                     removed += gone;
                     remove_dangling_links(&executor);
                     // Only empty directories are removed, and the lock excludes a concurrent launch.
-                    let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+                    let _held = lock(&self.folders);
                     for empty in ["runs", ""] {
                         let _kept = fs::remove_dir(executor.join(empty));
                     }
                 }
-                let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+                let _held = lock(&self.folders);
                 let _kept = fs::remove_dir(framework.join("executors"));
                 let _kept = fs::remove_dir(&framework);
             }

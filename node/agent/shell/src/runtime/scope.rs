@@ -10,7 +10,7 @@ use std::convert::Infallible;
 use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::{LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex};
 use std::time::Instant;
 use std::{fs, io, thread};
 
@@ -18,9 +18,9 @@ use shoal_host::process_stat::Stat;
 use shoal_keeper::protocol::CGROUP_MOUNT;
 use tokio::task::spawn_blocking;
 
-use super::apart;
-use super::controllers;
+use super::{apart, controllers};
 use crate::limits;
+use crate::lock::lock;
 use crate::settings::isolation::CGROUP_PARENT;
 
 /// The keeper's cgroup in the scope. A cgroup with limits below it can have no processes.
@@ -151,11 +151,7 @@ impl Scope {
 
     /// Moves the keeper into the scope, unless it is there.
     fn admit(&self, keeper: u32) -> io::Result<()> {
-        let held = self
-            .placeholder
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let held = lock(&self.placeholder).take();
         let cgroups = fs::read_to_string(format!("/proc/{keeper}/cgroup"))?;
         let previous = cgroups.lines().find_map(|line| line.strip_prefix("0::/"));
         let previous = Path::new(CGROUP_MOUNT).join(previous.unwrap_or_default());

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use shoal_agent::Input;
@@ -27,6 +27,7 @@ use super::sandbox::Sandboxes;
 use super::trash::VolumeTrash;
 use super::{OutputObserver, durability, weigh};
 use crate::limits;
+use crate::lock::lock;
 use crate::settings::isolation::Isolator;
 use crate::settings::storage::MachineLog;
 
@@ -159,11 +160,7 @@ impl Housekeeper {
         self.forwarder.is_some()
             || self.observer.is_some()
             || self.listens.load(Ordering::Relaxed)
-            || !self.ended().is_empty()
-    }
-
-    fn ended(&self) -> MutexGuard<'_, Vec<(Running, Handles)>> {
-        self.ended.lock().unwrap_or_else(PoisonError::into_inner)
+            || !lock(&self.ended).is_empty()
     }
 
     fn adopt(&self, running: &[Running]) {
@@ -180,10 +177,7 @@ impl Housekeeper {
     }
 
     fn listen(&self, running: &[Running]) {
-        let mut pressures = self
-            .pressures
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pressures = lock(&self.pressures);
         pressures.poll(running);
         self.listens
             .store(pressures.is_listening(), Ordering::Relaxed);
@@ -192,7 +186,7 @@ impl Housekeeper {
     /// Queues an exited task, so that the next round truncates and forwards its last output.
     pub fn leave(&self, task: Running) {
         let handles = self.log_handles.close(task.container);
-        let mut ended = self.ended();
+        let mut ended = lock(&self.ended);
         if ended.len() < limits::ENDED_TASK_LOGS {
             ended.push((task, handles));
         }
@@ -207,7 +201,7 @@ impl Housekeeper {
             observer.running(&mut running.iter().map(|it| (&*it.task, sandbox(it))));
         }
         if let Some(forwarder) = &self.forwarder {
-            let mut forwarder = forwarder.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut forwarder = lock(forwarder);
             forwarder.poll(running, ended);
         }
     }
@@ -235,8 +229,8 @@ impl Housekeeper {
         tokio::task::spawn_blocking(move || {
             own.follow_names(&running, NameWatch::is_current);
             // Release the lock at once, because the event loop takes it.
-            let ended = std::mem::take(&mut *own.ended());
-            let mut logs = own.logs.lock().unwrap_or_else(PoisonError::into_inner);
+            let ended = std::mem::take(&mut *lock(&own.ended));
+            let mut logs = lock(&own.logs);
             let cut = |(one, handles): (Running, Handles)| {
                 logs.truncate_handles(&one.task, &handles);
                 one
@@ -259,16 +253,13 @@ impl Housekeeper {
 
     /// Enforces ports and disk quotas. The pause between scans is proportional to their duration.
     fn enforce(&self, running: &[Running]) {
-        let mut next = self
-            .next_scan
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut next = lock(&self.next_scan);
         let started = Instant::now();
         if started < *next {
             return;
         }
         if let Some(watch) = &self.ports {
-            let mut watch = watch.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut watch = lock(watch);
             for (task, port) in watch.scan(running) {
                 let why = Arc::from(ports::message(port));
                 self.report(Input::PortTaken { task, port, why });
@@ -316,7 +307,7 @@ impl Housekeeper {
             let age = own.policy.age(used(&own.sandboxes.root));
             own.images.sweep(&known);
             own.images.collect_kept(age, Instant::now());
-            let mut swept = own.swept.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut swept = lock(&own.swept);
             // Disks usually fill slowly, and scanning all sandboxes is expensive.
             let soon = swept.is_some_and(|(at, before)| may_wait(at.elapsed(), before, age));
             if !soon {

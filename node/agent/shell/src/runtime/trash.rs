@@ -6,7 +6,6 @@ mod switch;
 use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 use shoal_agent::AgentView;
@@ -21,6 +20,7 @@ use shoal_volumes::copy::{Copies, Location, Origin};
 use shoal_volumes::{Claim, Trash, TrashError};
 
 use super::sandbox::Sandboxes;
+use crate::lock::lock;
 
 pub use self::inventory::{InventorySources, InventoryStamp};
 pub use self::switch::is_at_rest;
@@ -79,8 +79,7 @@ impl VolumeTrash {
         if let Err(error) = self.copies.abandon(&self.locate(volume)?) {
             tracing::warn!(service, %error, "cannot delete the staging of a volume");
         }
-        let folders = self.sandboxes.folders.lock();
-        let held = folders.unwrap_or_else(PoisonError::into_inner);
+        let held = lock(&self.sandboxes.folders);
         if directory.try_exists()? {
             super::tombstones::record(&self.sandboxes.root, &directory)?;
             self.sandboxes.known().forget(&directory)?;
@@ -160,8 +159,7 @@ impl VolumeTrash {
         };
         // A task starts only after `make_volume`, which takes this lock. So a task that the view lacks
         // finds the restored data.
-        let folders = self.sandboxes.folders.lock();
-        let held = folders.unwrap_or_else(PoisonError::into_inner);
+        let held = lock(&self.sandboxes.folders);
         let is_free = view().is_some_and(|view| !is_used(&view, target));
         if !is_free || (existed && !directory.exists()) {
             return Err(TrashError::TargetInUse);
@@ -199,8 +197,7 @@ impl VolumeTrash {
         let location = self.locate(target)?;
         self.copies.install(fence, &location, |tree| {
             // As in a restore, no task can start meanwhile.
-            let folders = self.sandboxes.folders.lock();
-            let _held = folders.unwrap_or_else(PoisonError::into_inner);
+            let _held = lock(&self.sandboxes.folders);
             if view().is_none_or(|view| is_used(&view, target)) {
                 return Err(TrashError::TargetInUse.into());
             }

@@ -7,7 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 use std::{fs, io};
 
@@ -16,6 +16,7 @@ use shoal_keeper::protocol::Identity;
 
 use super::network::finish_within;
 use crate::limits;
+use crate::lock::lock;
 
 /// The group of a uid that has no entry: `nogroup`, which owns no files.
 const NO_GROUP: u32 = 65534;
@@ -50,7 +51,7 @@ type Found = Result<Identity, LookupError>;
 pub fn find(spec: &str) -> Found {
     static RECENT: Mutex<BTreeMap<String, (Instant, Found)>> = Mutex::new(BTreeMap::new());
     let recent = || {
-        let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = lock(&RECENT);
         recent.retain(|_, (at, _)| at.elapsed() < limits::USER_CACHE_TIME);
         recent
     };

@@ -8,7 +8,7 @@ use std::fs::{self, DirBuilder};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, chown, symlink};
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use shoal_api::named::NamedMount;
 use shoal_api::task::Assignment;
@@ -19,6 +19,7 @@ use shoal_volumes::KnownVolumes;
 use super::capabilities::has_capability;
 use super::private;
 use super::sandbox::{Sandboxes, component};
+use crate::lock::lock;
 
 /// Where sized volumes are, below the agent's data or the root of a disk.
 const ROLES: &str = "volumes/roles";
@@ -225,7 +226,7 @@ impl Sandboxes {
     /// # Errors
     /// The volume is missing or went to the trash, or I/O fails.
     pub(super) fn make_volume(&self, folder: &Path, owner: Option<&Identity>) -> io::Result<()> {
-        let held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let held = lock(&self.folders);
         if !folder.is_dir() {
             self.known().check(folder)?;
             super::tombstones::check(&self.root, folder)?;
@@ -252,7 +253,7 @@ impl Sandboxes {
         let Some(folder) = self.volume(terms) else {
             return Ok(());
         };
-        let _held = self.folders.lock().unwrap_or_else(PoisonError::into_inner);
+        let _held = lock(&self.folders);
         match fs::remove_dir_all(&folder) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             Ok(()) | Err(_) => {}

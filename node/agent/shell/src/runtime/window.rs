@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use shoal_agent::image::ImageName;
@@ -34,6 +34,7 @@ use super::trash::VolumeTrash;
 use super::{Status, entry, usage};
 use crate::exec::enter::Entry;
 use crate::limits;
+use crate::lock::lock;
 
 /// Queries and controls a running agent. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -140,10 +141,7 @@ impl Window {
     /// Measures the usage and the memory pressure of tasks. It scans `/proc`, and blocks.
     pub fn measure(&self, pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
         let mut measured = usage::measure(pids);
-        let mut pressures = self
-            .pressures
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pressures = lock(&self.pressures);
         for (task, usage) in &mut measured {
             if let Some(grouped) = &mut usage.grouped {
                 grouped.pressure = pressures.of(task);
@@ -184,7 +182,7 @@ impl Window {
     pub fn log_times(&self, agent: AgentId, task: &TaskKey, file: &str) -> Vec<(Timestamp, u64)> {
         let container = ContainerId::of(agent, task.launch);
         let sandbox = self.sandboxes.path(agent, task, container);
-        let logs = self.logs.lock().unwrap_or_else(PoisonError::into_inner);
+        let logs = lock(&self.logs);
         logs.times(container, &sandbox, file)
     }
 

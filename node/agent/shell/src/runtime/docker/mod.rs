@@ -17,7 +17,7 @@ mod words;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
 use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process};
@@ -31,6 +31,7 @@ use tokio::task::AbortHandle;
 use super::context::AgentContext;
 use super::private;
 use crate::limits;
+use crate::lock::lock;
 use crate::settings::docker::Daemon;
 use client::{Client, Inspected, Listed};
 
@@ -192,15 +193,9 @@ impl Docker {
         }))
     }
 
-    fn containers(&self) -> MutexGuard<'_, BTreeMap<String, Tracked>> {
-        self.containers
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether the daemon runs this container. False for a task that started before the daemon was configured.
     pub fn has(&self, container: ContainerId) -> bool {
-        self.containers().contains_key(&name_of(container))
+        lock(&self.containers).contains_key(&name_of(container))
     }
 
     /// The configuration of a container. It blocks.
@@ -213,12 +208,12 @@ impl Docker {
 
     /// The first process of a container that runs, once that is known.
     pub fn process(&self, container: ContainerId) -> Option<u32> {
-        self.containers().get(&name_of(container))?.process
+        lock(&self.containers).get(&name_of(container))?.process
     }
 
     /// Sets whether a `docker kill` is in progress, and returns the previous value.
     fn set_killed(&self, name: &str, now: bool) -> bool {
-        let mut containers = self.containers();
+        let mut containers = lock(&self.containers);
         let known = containers.get_mut(name);
         known.is_some_and(|known| std::mem::replace(&mut known.is_killed, now))
     }
@@ -226,7 +221,7 @@ impl Docker {
     /// Records a container before it is created.
     fn record(&self, container: ContainerId, task: &TaskKey) -> io::Result<()> {
         let (name, task) = (name_of(container), task.to_string());
-        let mut containers = self.containers();
+        let mut containers = lock(&self.containers);
         let known = containers.get(&name);
         if known.is_none_or(|known| known.task != task) {
             fs::write(self.records.join(&name), &task)?;
@@ -250,7 +245,7 @@ impl Docker {
     }
 
     fn forget(&self, is_over: impl Fn(&String) -> bool) {
-        self.containers().retain(|name, known| {
+        lock(&self.containers).retain(|name, known| {
             let is_over = is_over(&known.task);
             if is_over {
                 known.stop_waiting();
@@ -276,7 +271,7 @@ impl Docker {
         let (own, others): (Vec<Listed>, Vec<Listed>) =
             all.into_iter().partition(|one| one.node == node);
         // Read the records after the listing: every listed container was recorded before its creation.
-        let recorded = self.containers();
+        let recorded = lock(&self.containers);
         let own = own.into_iter().map(|one| one.name);
         let own: Vec<String> = own.filter(|name| !recorded.contains_key(name)).collect();
         drop(recorded);
@@ -309,7 +304,7 @@ impl Docker {
 
     /// Forgets the pid of a stopped container, and stops polling for it.
     fn lose_process(&self, name: &str) {
-        if let Some(known) = self.containers().get_mut(name) {
+        if let Some(known) = lock(&self.containers).get_mut(name) {
             known.stop_waiting();
             known.process = None;
         }
@@ -343,7 +338,7 @@ impl Docker {
         let (docker, events) = (Arc::clone(self), events.clone());
         let (task, name) = (Arc::clone(task), name_of(task.container()));
         // Lock first, so that the poll cannot record a pid before it is registered.
-        let mut containers = self.containers();
+        let mut containers = lock(&self.containers);
         if let Some(known) = containers.get_mut(&name) {
             known.stop_waiting();
             let watch = tokio::spawn(docker.wait(task, since, events));
@@ -387,7 +382,7 @@ impl Docker {
         let process = state.process?;
         let networks = task.spec.networks().first();
         let networks = networks.map(|network| self.joined(network, state));
-        self.containers().get_mut(&name)?.process = Some(process);
+        lock(&self.containers).get_mut(&name)?.process = Some(process);
         Some(networks.unwrap_or_default())
     }
 

@@ -3,7 +3,7 @@
 
 use std::fs::File;
 use std::io::Write as _;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use shoal_client::exec::{Frame, Outcome, Size};
@@ -17,6 +17,7 @@ use tokio::time::timeout;
 use super::kept::KILLED;
 use crate::exec::attend::{self, Input, Spawned};
 use crate::limits;
+use crate::lock::lock;
 
 /// The clients attached to the output, or `None` after it has ended. The limit on HTTP connections bounds them.
 type Listeners = Arc<Mutex<Option<Vec<mpsc::Sender<Piece>>>>>;
@@ -69,10 +70,6 @@ impl Speaker {
         self.0.resize(size);
         self.0.has_terminal()
     }
-}
-
-fn lock(listeners: &Listeners) -> MutexGuard<'_, Option<Vec<mpsc::Sender<Piece>>>> {
-    listeners.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Copies a container's output to its clients.

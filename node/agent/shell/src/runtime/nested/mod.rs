@@ -12,7 +12,7 @@ mod start;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Instant;
 
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -27,6 +27,7 @@ use tokio::sync::{Semaphore, watch};
 use super::window::Seen;
 use crate::exec::attend;
 use crate::limits;
+use crate::lock::lock;
 use kept::{KILLED, Kept};
 
 pub use heard::{Speaker, Talk};
@@ -219,7 +220,7 @@ impl Containers {
     }
 
     fn all(&self) -> MutexGuard<'_, BTreeMap<ContainerPath, Slot>> {
-        self.0.all.lock().unwrap_or_else(PoisonError::into_inner)
+        lock(&self.0.all)
     }
 
     /// `path` starts with the task's own container.

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
+
+use crate::lock::lock;
 
 /// The sources of an agent's inventory. Clones share them.
 #[derive(Clone, Debug)]
@@ -31,7 +33,7 @@ impl InventorySources {
 
     /// Sets or clears the error of the latest snapshot that the site's schedule took of a series.
     pub fn set_failure(&self, series: &str, error: Option<String>) {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failures = lock(&self.failures);
         match error {
             Some(error) => failures.insert(series.to_owned(), error),
             None => failures.remove(series),
@@ -44,11 +46,7 @@ impl InventorySources {
             .directories
             .each_ref()
             .map(|it| it.metadata().ok()?.modified().ok());
-        let failures = self
-            .failures
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let failures = lock(&self.failures).clone();
         InventoryStamp { modified, failures }
     }
 }

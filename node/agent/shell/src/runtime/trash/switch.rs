@@ -6,7 +6,6 @@
 use std::fs;
 use std::io::{self, Read};
 use std::path::PathBuf;
-use std::sync::PoisonError;
 
 use shoal_agent::AgentView;
 use shoal_api::trash::OwnedVolume;
@@ -15,6 +14,7 @@ use shoal_volumes::TrashError;
 use shoal_volumes::copy::Staged;
 
 use super::{VolumeTrash, entry, users};
+use crate::lock::lock;
 
 /// Relative to the agent's data directory.
 const JOURNAL: &str = "volumes/restore.json";
@@ -46,8 +46,7 @@ impl VolumeTrash {
         staged: &Staged,
         view: impl FnOnce() -> Option<AgentView>,
     ) -> io::Result<io::Result<Vec<String>>> {
-        let folders = self.sandboxes.folders.lock();
-        let _held = folders.unwrap_or_else(PoisonError::into_inner);
+        let _held = lock(&self.sandboxes.folders);
         // Masters may have moved or removed a volume meanwhile.
         let exist = self
             .locate_all(volumes)?
@@ -68,8 +67,7 @@ impl VolumeTrash {
     /// # Errors
     /// An I/O error. No data is lost.
     pub fn install_spares(&self, volumes: &[OwnedVolume], staged: &Staged) -> io::Result<()> {
-        let folders = self.sandboxes.folders.lock();
-        let _held = folders.unwrap_or_else(PoisonError::into_inner);
+        let _held = lock(&self.sandboxes.folders);
         for (tree, volume) in staged.trees().zip(volumes) {
             self.store_for(volume).replace(
                 &self.directory(volume)?,
