@@ -50,7 +50,7 @@ async fn relay(
     mut writer: impl AsyncWrite + Unpin,
 ) {
     let task = entry.task;
-    let spawned = match spawn(program, entry, size).await {
+    let mut spawned = match spawn(program, entry, size).await {
         Ok(spawned) => spawned,
         Err(error) => {
             let why = format!("the command cannot be started: {error}");
@@ -60,21 +60,14 @@ async fn relay(
             return;
         }
     };
-    let Spawned {
-        mut child,
-        input,
-        taken,
-        written,
-        control,
-    } = spawned;
-    let (results, signals) = control.into_split();
+    let (results, signals) = spawned.control.into_split();
     // When either branch completes, the control socket closes, which stops a command that still runs.
     let gone = tokio::select! {
-        sent = send_output(writer, task, taken, written, results) => sent.err(),
-        error = receive_input(Frames::new(reader, &[]), input, signals) => Some(error),
+        sent = send_output(writer, task, spawned.taken, spawned.written, results) => sent.err(),
+        error = receive_input(Frames::new(reader, &[]), spawned.input, signals) => Some(error),
     };
     tracing::debug!(?gone, "an exec command ended");
-    let _reaped = child.wait().await;
+    let _reaped = spawned.child.wait().await;
 }
 
 /// Sends the command's output to the client, followed by its outcome.

@@ -35,7 +35,7 @@ use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
 /// A request to run a command in a task. The agent sends it with [`Entry::encode`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Entry {
     /// The program and its arguments.
     pub command: Vec<String>,

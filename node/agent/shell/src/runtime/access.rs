@@ -87,7 +87,7 @@ pub(super) fn open_way(agent: &Path, target: &Path) -> io::Result<()> {
     way.try_for_each(|path| change(path, |mode| mode | SEARCH))
 }
 
-fn mode(path: &Path) -> io::Result<u32> {
+pub(super) fn mode(path: &Path) -> io::Result<u32> {
     Ok(fs::metadata(path)?.permissions().mode() & 0o7777)
 }
 

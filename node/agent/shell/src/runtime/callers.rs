@@ -102,21 +102,14 @@ impl Callers {
                 Input::ExecutorGone(number)
             }
             Visit::Call(caller) => {
-                let Caller {
-                    framework,
-                    executor,
-                    token: _,
-                    call,
-                    reply,
-                } = *caller;
                 self.last += 1;
                 let number = RequestNumber(self.last);
-                self.waiting.insert(number, reply);
+                self.waiting.insert(number, caller.reply);
                 Input::Executor(ExecutorRequest {
                     number,
-                    framework,
-                    executor,
-                    call,
+                    framework: caller.framework,
+                    executor: caller.executor,
+                    call: caller.call,
                 })
             }
         }

@@ -6,7 +6,6 @@ use std::fs;
 use std::path::Path;
 use std::sync::LazyLock;
 
-use rustix::mount::MountAttrFlags;
 use shoal_host::cgroups::{self, Hierarchy};
 use shoal_keeper::protocol::{CGROUP_MOUNT, Group, Part};
 
@@ -34,12 +33,11 @@ pub(super) fn parts(groups: &[Group]) -> Vec<Part> {
 /// `/proc/self/cgroup` resolves there too.
 fn per_hierarchy(top: &Path, groups: &[Group]) -> Vec<Part> {
     let text = |path: &Path| path.display().to_string();
-    let flags = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     let mut parts = vec![Part::System {
         kind: "tmpfs".to_owned(),
         target: text(top),
         options: vec![("mode".to_owned(), "755".to_owned())],
-        flags: flags.bits(),
+        flags: super::image::PLAIN.bits(),
     }];
     let mut binds = Vec::new();
     for entry in fs::read_dir(top).into_iter().flatten().flatten() {

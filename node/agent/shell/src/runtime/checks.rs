@@ -131,14 +131,8 @@ impl Checks {
             let _slot = slots.acquire().await;
             let result = match own.resolve(&launcher, &assignment, kind).await {
                 Ok(Some((probe, timeout))) => {
-                    run(
-                        &launcher,
-                        (&assignment, &probe, timeout),
-                        sandbox,
-                        pid,
-                        &host,
-                    )
-                    .await
+                    let check = (&assignment, &probe, timeout);
+                    run(&launcher, check, sandbox, pid, &host).await
                 }
                 Ok(None) => Ok(Report {
                     found: Found::Command(Some(0)),
@@ -287,15 +281,11 @@ impl CheckState {
             .send(Input::ImageHealth { task, kind, timing })
             .await;
         let environment = Vec::new();
-        Ok(health.command().map(|command| {
-            (
-                Probe::Command {
-                    command,
-                    environment,
-                },
-                timing.timeout,
-            )
-        }))
+        let probe = health.command().map(|command| Probe::Command {
+            command,
+            environment,
+        });
+        Ok(probe.zip(Some(timing.timeout)))
     }
 
     /// Logs and counts a result, and converts it into the agent's input.

@@ -124,8 +124,7 @@ pub fn environment(
             value = &agent.host;
         }
         previous = name;
-        all.retain(|(other, _)| other != name);
-        all.push((name.to_string(), value.to_string()));
+        set_variable(&mut all, (name.to_string(), value.to_string()));
     }
     all
 }
@@ -143,6 +142,19 @@ pub fn hide_variables(task: &TaskSpec, environment: &mut Vec<(String, String)>) 
     let own = Environment::from_iter(own.map(|(name, value)| (name.into(), value.into())));
     environment.retain(|(name, _)| name == "PATH" || name == "TERM" || own.get(name).is_some());
     own
+}
+
+/// The program followed by its arguments, without a separate `argv[0]`.
+pub fn command_line(command: &Command) -> Vec<String> {
+    let (program, arguments) = argv(command);
+    let rest = arguments.into_iter().skip(1);
+    [program].into_iter().chain(rest).collect()
+}
+
+/// Sets a variable, replacing any previous value.
+pub fn set_variable(environment: &mut Vec<(String, String)>, variable: (String, String)) {
+    environment.retain(|(name, _)| *name != variable.0);
+    environment.push(variable);
 }
 
 #[cfg(test)]

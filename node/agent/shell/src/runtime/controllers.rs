@@ -12,6 +12,7 @@ use shoal_keeper::protocol::Group;
 use super::scope::{self, Scope};
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
+
 /// Bytes in the unit of the resource `mem`.
 pub(super) const MEBIBYTE: u64 = 1024 * 1024;
 /// The CFS period, in microseconds. Source: Mesos.
@@ -167,18 +168,12 @@ impl Controller {
             unified,
             cpu_count,
         };
-        match control {
+        if let Control::Memory { .. } = control {
             // Not every kernel has swap accounting.
-            Control::Memory { .. } => enabled(Control::Memory { swap: true })
-                .tested()
-                .or_else(|_| enabled(Control::Memory { swap: false }).tested()),
-            Control::Shares
-            | Control::Quota(_)
-            | Control::CpuAccounting
-            | Control::Pids(_)
-            | Control::IoAccounting
-            | Control::DiskWeight(_) => enabled(control).tested(),
+            let memory = |swap| enabled(Control::Memory { swap }).tested();
+            return memory(true).or_else(|_| memory(false));
         }
+        enabled(control).tested()
     }
 
     fn tested(self) -> Result<Controller, String> {
@@ -190,13 +185,9 @@ impl Controller {
 
     pub fn group(&self, folder: String, resources: &Resources, limits: ResourceLimits) -> Group {
         let values = self.values(resources, limits);
-        let (values, later) = match self.control {
-            Control::Shares | Control::Quota(_) => (Vec::new(), values),
-            Control::CpuAccounting
-            | Control::Memory { .. }
-            | Control::Pids(_)
-            | Control::IoAccounting
-            | Control::DiskWeight(_) => (values, Vec::new()),
+        let (values, later) = match self.control.controller() {
+            "cpu" => (Vec::new(), values),
+            _ => (values, Vec::new()),
         };
         Group {
             folder,

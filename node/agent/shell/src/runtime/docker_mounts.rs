@@ -36,14 +36,13 @@ pub(super) fn adjust(task: &TaskSpec, parts: &mut Vec<Part>) {
             }
         }
     }
-    let plain = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
     let queues = Path::new("/proc/sys/fs/mqueue")
         .exists()
         .then(|| Part::System {
             kind: "mqueue".to_owned(),
             target: "dev/mqueue".to_owned(),
             options: Vec::new(),
-            flags: plain.bits() | NO_EXEC,
+            flags: super::image::PLAIN.bits() | NO_EXEC,
         });
     // The task's terminal is the first one in its own devpts.
     let console = task.terminal().map(|_| Part::Link {

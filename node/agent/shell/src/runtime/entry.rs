@@ -69,12 +69,9 @@ pub fn entry(
             sandboxing::as_running(seclusion, &status)
         },
         is_confined,
-        keeps_children: false,
         survives_oom_kill: task.spec.settings().docker_rules,
         has_terminal: wanted.terminal.is_some(),
-        is_announced: false,
-        ends_with: None,
-        leaves: None,
+        ..Entry::default()
     };
     let root = image::configure_exec(&mut entry, task, context, &isolators, own)?;
     (context.isolation).grant(&task.spec, entry.identity.as_ref(), &mut entry.seclusion)?;
@@ -128,8 +125,7 @@ pub(super) fn with_user(
 pub(super) fn set_terminal(environment: &mut Vec<(String, String)>, wanted: &Wanted) {
     let kind = wanted.terminal.as_ref().map(|terminal| &terminal.kind);
     if let Some(kind) = kind.filter(|kind| !kind.is_empty()) {
-        environment.retain(|(name, _)| name != "TERM");
-        environment.push(("TERM".to_owned(), kind.clone()));
+        command::set_variable(environment, ("TERM".to_owned(), kind.clone()));
     }
 }
 

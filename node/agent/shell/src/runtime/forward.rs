@@ -103,7 +103,6 @@ impl Forwarder {
     }
 
     fn output(&self, one: &Running) -> Output {
-        let key = &one.task.key;
         // A new task has no offset file.
         let saved = fs::read(self.offset_file(one.container)).unwrap_or_default();
         let number = |at: usize| {
@@ -113,7 +112,7 @@ impl Forwarder {
             })
         };
         Output {
-            sandbox: (self.sandboxes).path(one.task.agent, key, one.container),
+            sandbox: self.sandboxes.of_running(one),
             heads: STREAMS.map(|(_, stream, priority)| head(self.log.kind, one, stream, priority)),
             sent: [number(0), number(1)],
         }

@@ -73,13 +73,8 @@ async fn run_post_start(
         let sandbox = launcher
             .sandboxes
             .path(task.agent, &task.key, task.container());
-        let result = run(
-            launcher,
-            (&with_settings(task, hook), &probe, limits::POST_START),
-            sandbox,
-            pid,
-        )
-        .await;
+        let hook = (&with_settings(task, hook), &probe, limits::POST_START);
+        let result = run(launcher, hook, sandbox, pid).await;
         result
             .map_err(|(label, why)| (label, format!("post_start hook {number} failed: {why}")))?;
     }

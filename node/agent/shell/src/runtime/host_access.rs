@@ -6,6 +6,7 @@ use shoal_api::TaskSpec;
 use shoal_api::container::{CapabilityChange, Namespace, Sysctl};
 use shoal_api::isolation::CapabilitySet;
 use shoal_api::linux::Ipc;
+use shoal_api::task::Assignment;
 use shoal_keeper::protocol::{Capabilities, Fixture, Identity, Seclusion};
 
 use super::capabilities::has_capability;
@@ -46,12 +47,16 @@ impl Isolation {
         self
     }
 
+    /// Checks a task's isolators, user and host access before a launch, and returns its isolators. It may block.
+    pub(super) fn admit(&self, task: &Assignment) -> Result<IsolatorSet, String> {
+        let isolators = self.for_task(&task.spec)?;
+        self.run_as.check(task)?;
+        self.check_host_access(&task.spec, &isolators)?;
+        Ok(isolators)
+    }
+
     /// Refuses the sysctls, capabilities and ulimits that this agent does not allow.
-    pub(super) fn check_host_access(
-        &self,
-        spec: &TaskSpec,
-        isolators: &IsolatorSet,
-    ) -> Result<(), String> {
+    fn check_host_access(&self, spec: &TaskSpec, isolators: &IsolatorSet) -> Result<(), String> {
         let settings = spec.settings();
         for sysctl in settings.sysctls {
             let checked = self.check_sysctl(sysctl, spec, isolators);

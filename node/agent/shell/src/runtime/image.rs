@@ -17,15 +17,20 @@ use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusi
 
 use super::context::AgentContext;
 use super::isolators::IsolatorSet;
+use super::mounts::text;
 use super::prepare::Launcher;
 use super::private::{View, mount_point};
-use super::volumes::inside;
+use super::volumes::{inside, terms_of};
 use super::{docker, image_files, image_user};
 use crate::exec::enter::Entry;
 use crate::settings::isolation::Isolator;
 
 /// The sandbox's path in a container. Source: Mesos, `--sandbox_directory`.
 pub(super) const SANDBOX: &str = "/mnt/mesos/sandbox";
+const NOSUID: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOSUID;
+const NOEXEC: MountAttrFlags = MountAttrFlags::MOUNT_ATTR_NOEXEC;
+/// The default for mounts without devices.
+pub(super) const PLAIN: MountAttrFlags = NOSUID.union(MountAttrFlags::MOUNT_ATTR_NODEV);
 /// OCI's `readonlyPaths`, below `/proc`. Source: Mesos.
 const READONLY_PATHS: [&str; 5] = ["bus", "fs", "irq", "sys", "sysrq-trigger"];
 /// OCI's `maskedPaths`, which would expose the host. Source: Mesos.
@@ -114,10 +119,8 @@ pub fn provide(
         );
     }
     let provide = |fresh| {
-        let image = Image {
-            fresh,
-            ..wanted.clone()
-        };
+        let mut image = wanted.clone();
+        image.fresh = fresh;
         provide_files(context, spawn, image, isolators, cancel)
     };
     let create = || match provide(wanted.fresh) {
@@ -434,15 +437,6 @@ fn complete(
 
 /// The pseudo file systems and `/dev`. `first` is the host's id for the container's root.
 fn system(first: u32, is_privileged: bool) -> Vec<Part> {
-    let (read_only, nosuid) = (
-        MountAttrFlags::MOUNT_ATTR_RDONLY,
-        MountAttrFlags::MOUNT_ATTR_NOSUID,
-    );
-    let (nodev, noexec) = (
-        MountAttrFlags::MOUNT_ATTR_NODEV,
-        MountAttrFlags::MOUNT_ATTR_NOEXEC,
-    );
-    let plain = nosuid | nodev;
     let mount = |kind: &str, target: &str, options: &[(&str, String)], flags: MountAttrFlags| {
         let options = options.iter();
         Part::System {
@@ -458,19 +452,20 @@ fn system(first: u32, is_privileged: bool) -> Vec<Part> {
         let (uid, gid) = (first.to_string(), first.to_string());
         [("mode", mode.to_owned()), ("uid", uid), ("gid", gid)]
     };
-    let mut parts = vec![mount("proc", "proc", &[], plain | noexec)];
+    let mut parts = vec![mount("proc", "proc", &[], PLAIN | NOEXEC)];
     if is_privileged {
-        parts.push(mount("sysfs", "sys", &[], plain | noexec));
+        parts.push(mount("sysfs", "sys", &[], PLAIN | NOEXEC));
     } else {
         parts.extend(READONLY_PATHS.map(|name| Part::Fixed {
             path: format!("proc/{name}"),
         }));
-        parts.push(mount("sysfs", "sys", &[], read_only | plain | noexec));
+        let flags = MountAttrFlags::MOUNT_ATTR_RDONLY | PLAIN | NOEXEC;
+        parts.push(mount("sysfs", "sys", &[], flags));
         parts.extend(MASKED_PATHS.map(|path| Part::Hidden {
             path: path.to_owned(),
         }));
     }
-    parts.push(mount("tmpfs", "dev", &mode("755"), nosuid | noexec));
+    parts.push(mount("tmpfs", "dev", &mode("755"), NOSUID | NOEXEC));
     let there = |name: &&str| Path::new("/dev").join(name).exists();
     let devices = DEVICES.into_iter().filter(there);
     parts.extend(devices.map(|name| bind(&format!("/dev/{name}"), &format!("dev/{name}"), false)));
@@ -479,8 +474,8 @@ fn system(first: u32, is_privileged: bool) -> Vec<Part> {
         ("mode", "0620".to_owned()),
         ("gid", (first + TTY_GID).to_string()),
     ];
-    parts.push(mount("devpts", "dev/pts", &terminals, nosuid | noexec));
-    parts.push(mount("tmpfs", "dev/shm", &mode("1777"), plain));
+    parts.push(mount("devpts", "dev/pts", &terminals, NOSUID | NOEXEC));
+    parts.push(mount("tmpfs", "dev/shm", &mode("1777"), PLAIN));
     parts.extend(LINKS.map(|(path, to)| Part::Link {
         path: path.to_owned(),
         to: to.to_owned(),
@@ -506,15 +501,12 @@ fn part(fixture: Fixture, sandbox: &Path) -> Result<Part, Fixture> {
             target,
             read_only,
         }),
-        Fixture::Memory { target, options } if !is_within(&target) => {
-            let flags = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
-            Ok(Part::System {
-                kind: "tmpfs".to_owned(),
-                target,
-                options,
-                flags: flags.bits(),
-            })
-        }
+        Fixture::Memory { target, options } if !is_within(&target) => Ok(Part::System {
+            kind: "tmpfs".to_owned(),
+            target,
+            options,
+            flags: PLAIN.bits(),
+        }),
         within => Err(within),
     }
 }
@@ -530,7 +522,7 @@ pub(super) fn volumes(
     let (sandboxes, task) = (&launcher.sandboxes, &spawn.assignment);
     let failed = |error: std::io::Error| format!("cannot set up a volume: {error}");
     let mut wanted = Vec::new();
-    for terms in (task.spec.resources.iter()).filter_map(|resource| resource.terms.as_ref()) {
+    for terms in terms_of(&task.spec.resources) {
         if let (Some(volume), Some(folder)) = (terms.volume(), sandboxes.volume(terms)) {
             wanted.push((volume.container_path.to_string(), folder));
         }
@@ -565,9 +557,4 @@ pub(super) fn volumes(
         });
     }
     Ok(())
-}
-
-fn text(path: &Path) -> Result<String, String> {
-    let text = path.to_str().map(str::to_owned);
-    text.ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }

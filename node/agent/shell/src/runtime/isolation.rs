@@ -249,13 +249,9 @@ impl Isolation {
             (limits.mem, "mem", "memory", "cgroups/mem"),
         ];
         for (limit, name, controller, isolator) in needs {
-            let is_enforced = self.controllers.iter().any(|it| match it.control {
-                Control::Quota(_) | Control::Memory { .. } => it.control.controller() == controller,
-                Control::Shares
-                | Control::CpuAccounting
-                | Control::Pids(_)
-                | Control::IoAccounting
-                | Control::DiskWeight(_) => false,
+            let is_enforced = self.controllers.iter().any(|it| {
+                matches!(it.control, Control::Quota(_) | Control::Memory { .. })
+                    && it.control.controller() == controller
             });
             if let Some(Ceiling::Amount(most)) = limit.filter(|_| !is_enforced) {
                 return Err(format!(

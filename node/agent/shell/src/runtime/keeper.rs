@@ -375,21 +375,15 @@ impl<'a> Link<'a> {
         epoch: KeeperEpoch,
         update: &'a mpsc::Sender<KeeperUpdate>,
     ) -> Link<'a> {
-        let Connected {
-            socket,
-            version,
-            is_outdated,
-            ..
-        } = connected;
         Link {
-            socket,
-            version,
+            socket: connected.socket,
+            version: connected.version,
             epoch,
             update,
             frames: Frames::default(),
             answered_to: 1,
             waiting: VecDeque::new(),
-            draining: is_outdated.then(BTreeSet::new),
+            draining: connected.is_outdated.then(BTreeSet::new),
             unleased: BTreeSet::new(),
         }
     }

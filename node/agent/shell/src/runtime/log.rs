@@ -8,8 +8,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::FileExt as _;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -86,47 +85,26 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(disk(error)),
         };
-        if bytes.len() < MAGIC.len() && MAGIC.starts_with(&bytes) && synced(&mark) == 0 {
+        let is_new = bytes.len() < MAGIC.len() && MAGIC.starts_with(&bytes) && synced(&mark) == 0;
+        let (file, length, records) = if is_new {
             let (file, length) = replace(&*io, path, &directory, &mark, &[]).map_err(disk)?;
-            let log = Log {
-                io,
-                path: path.to_owned(),
-                directory,
-                file,
-                mark,
-                length,
-                padded: 0,
-            };
-            return Ok((log, Vec::new()));
-        }
-        let read = frames::read(&bytes, synced(&mark));
-        let (records, length) = read.map_err(|error| match error {
-            // Versions differ only in the last byte of the magic number.
-            FramesError::Unknown if !bytes.starts_with(&MAGIC[..MAGIC.len() - 1]) => {
-                LogError::Damaged {
-                    path: path.to_owned(),
-                    offset: 0,
-                }
-            }
-            FramesError::Unknown => LogError::Unknown {
-                path: path.to_owned(),
-            },
-            FramesError::Damaged { offset } => LogError::Damaged {
-                path: path.to_owned(),
-                offset,
-            },
-        })?;
-        let file = OpenOptions::new().write(true).open(path).map_err(disk)?;
-        truncate_tail(&file, path, &bytes, length).map_err(disk)?;
-        // A crash may have left a frame that was appended but not synced, and the agent is about to act on it.
-        file.sync_all().map_err(disk)?;
+            (file, length, Vec::new())
+        } else {
+            let read = frames::read(&bytes, synced(&mark));
+            let (records, length) = read.map_err(|error| unreadable(path, &bytes, error))?;
+            let file = OpenOptions::new().write(true).open(path).map_err(disk)?;
+            truncate_tail(&file, path, &bytes, length).map_err(disk)?;
+            // A crash may have left a frame that was appended but not synced, and the agent is about to act on it.
+            file.sync_all().map_err(disk)?;
+            (file, length as u64, records)
+        };
         let log = Log {
             io,
             path: path.to_owned(),
             directory,
             file,
             mark,
-            length: length as u64,
+            length,
             padded: 0,
         };
         Ok((log, records))
@@ -173,6 +151,19 @@ impl Log {
     /// The length in bytes, without padding.
     pub fn length(&self) -> u64 {
         self.length
+    }
+}
+
+fn unreadable(path: &Path, bytes: &[u8], error: FramesError) -> LogError {
+    // Versions differ only in the last byte of the magic number.
+    let (path, is_log) = (
+        path.to_owned(),
+        bytes.starts_with(&MAGIC[..MAGIC.len() - 1]),
+    );
+    match error {
+        FramesError::Unknown if is_log => LogError::Unknown { path },
+        FramesError::Unknown => LogError::Damaged { path, offset: 0 },
+        FramesError::Damaged { offset } => LogError::Damaged { path, offset },
     }
 }
 

@@ -60,7 +60,7 @@ impl Logs {
     pub fn poll(&mut self, sandboxes: &Sandboxes, now: Timestamp, running: &[Running]) {
         self.truncate(sandboxes, now, running);
         for one in running {
-            let sandbox = sandboxes.path(one.task.agent, &one.task.key, one.container);
+            let sandbox = sandboxes.of_running(one);
             self.truncate_handles(&one.task, &self.handles.get(one.container, &sandbox));
         }
         self.forget(running);
@@ -85,12 +85,9 @@ impl Logs {
 
     /// Samples and truncates the log files at their usual paths.
     pub fn truncate(&mut self, sandboxes: &Sandboxes, now: Timestamp, tasks: &[Running]) {
-        for Running {
-            task, container, ..
-        } in tasks
-        {
-            let sandbox = sandboxes.path(task.agent, &task.key, *container);
-            let known = self.known.entry(*container).or_default();
+        for one in tasks {
+            let (task, sandbox) = (&one.task, sandboxes.of_running(one));
+            let known = self.known.entry(one.container).or_default();
             for ((name, variable), history) in FILES.iter().zip(known) {
                 let path = sandbox.join(name);
                 // A task may delete its log files.

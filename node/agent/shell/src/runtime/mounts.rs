@@ -16,7 +16,7 @@ use super::capabilities::has_capability;
 use super::isolation::Isolation;
 use super::private::{self, View, mount_point};
 use super::sandbox::Sandboxes;
-use super::volumes::inside;
+use super::volumes::{inside, terms_of};
 use super::weigh::bytes_of;
 use crate::settings::isolation::HostPath;
 
@@ -182,7 +182,7 @@ impl Isolation {
     }
 }
 
-fn text(path: &Path) -> Result<String, String> {
+pub(super) fn text(path: &Path) -> Result<String, String> {
     let text = path.to_str().map(str::to_owned);
     text.ok_or_else(|| format!("{} is not valid UTF-8", path.display()))
 }
@@ -207,8 +207,7 @@ fn sandbox_source(
         path => inside(path).map_err(|error| error.to_string())?,
     };
     // On the host, a volume's place in the sandbox is only a link or an empty mount point.
-    let mut all = resources.iter().filter_map(|one| one.terms.as_deref());
-    let volume = all.find_map(|terms| {
+    let volume = terms_of(resources).find_map(|terms| {
         let at = inside(&terms.volume()?.container_path).ok()?;
         let rest = relative.strip_prefix(at).ok()?;
         Some((Sandboxes::new(view.data).volume(terms)?, rest))

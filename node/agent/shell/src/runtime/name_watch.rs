@@ -76,7 +76,7 @@ impl NameWatch {
             let (task, Some(pid)) = (&one.task, one.pid) else {
                 continue;
             };
-            let sandbox = self.sandboxes.path(task.agent, &task.key, one.container);
+            let sandbox = self.sandboxes.of_running(one);
             let last = before.remove(&(one.container, pid));
             let was_reported = matches!(last, Some(Err(_)));
             let current = last.filter(Result::is_ok);

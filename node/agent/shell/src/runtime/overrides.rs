@@ -20,11 +20,7 @@ impl Launcher {
     /// Downloads what the agent lacks of a task's image, secrets and files. It blocks.
     pub(super) fn prefetch_release(&self, spawn: &Spawn, cancel: &Cancel) -> Result<(), String> {
         let (task, context) = (&*spawn.assignment, &self.context);
-        let isolators = context.isolation.for_task(&task.spec)?;
-        context.isolation.run_as.check(task)?;
-        context
-            .isolation
-            .check_host_access(&task.spec, &isolators)?;
+        let isolators = context.isolation.admit(task)?;
         let owner = isolators.owner(context.isolation.run_as.identity(task)?)?;
         let (logins, secrets): (Vec<&Secret>, Vec<&Secret>) =
             task.spec.secrets().partition(|it| it.is_pull_config());
@@ -33,17 +29,11 @@ impl Launcher {
             (context.images).provide_bundle(mount, spawn.container, isolators.users(), cancel)?;
         }
         if let Some(image) = task.spec.image() {
-            pull::pull(
-                context,
-                &[task],
-                image.for_platform(task.spec.settings().platform),
-                logins.first().map(|it| &*it.name),
-                cancel,
-            )?;
+            let image = image.for_platform(task.spec.settings().platform);
+            let login = logins.first().map(|it| &*it.name);
+            pull::pull(context, &[task], image, login, cancel)?;
         }
-        let path = self
-            .sandboxes
-            .path(task.agent, &spawn.task, spawn.container);
+        let path = self.sandboxes.of_spawn(spawn);
         let has_own_files = task
             .spec
             .fallback()

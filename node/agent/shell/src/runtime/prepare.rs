@@ -233,9 +233,7 @@ impl Launcher {
 
     fn make(&self, spawn: &Spawn, cancel: &Cancel) -> Prepared {
         let assignment = &spawn.assignment;
-        let isolators = self.context.isolation.for_task(&assignment.spec)?;
-        self.context.isolation.run_as.check(assignment)?;
-        (self.context.isolation).check_host_access(&assignment.spec, &isolators)?;
+        let isolators = self.context.isolation.admit(assignment)?;
         let root = image::provide(self, spawn, &isolators, cancel)?;
         if cancel.is_cancelled() {
             return Err("cancelled because the task was killed".to_owned());
@@ -248,7 +246,7 @@ impl Launcher {
         let with = (&isolators, root.as_ref(), cancel);
         // Other processes of the task's user may be running, so the agent owns the sandbox until it is complete.
         let failed = |error| format!("cannot create the sandbox: {error}");
-        let sandbox = (self.sandboxes).path(assignment.agent, &spawn.task, spawn.container);
+        let sandbox = self.sandboxes.of_spawn(spawn);
         let lacks_files = super::overrides::select_sandbox(spawn, &sandbox).map_err(failed)?;
         // Even a first start may have been prepared before, for a keeper that never got the request.
         sandbox::reclaim(&sandbox).map_err(failed)?;
@@ -452,9 +450,8 @@ impl Launcher {
             container.protect(view.sandbox, &spec, &mut confinement, &mut seclusion)?;
         }
         init::wrap_process(&assignment.spec, &mut spec);
-        for (name, value) in secrets {
-            spec.environment.retain(|(known, _)| *known != name);
-            spec.environment.push((name, value));
+        for secret in secrets {
+            command::set_variable(&mut spec.environment, secret);
         }
         if spawn.task.task.is_executor() {
             let environment = &mut spec.environment;

@@ -15,9 +15,9 @@ use shoal_agent::Spawn;
 use shoal_api::ContainerId;
 use shoal_keeper::protocol::Identity;
 
-use super::access;
+use super::access::{self, mode};
 use super::sandbox::Sandboxes;
-use super::volumes::inside;
+use super::volumes::{inside, terms_of};
 use crate::lock::lock;
 use crate::settings::isolation::SandboxAccess;
 
@@ -130,12 +130,7 @@ impl Sandboxes {
     fn used_by(&self, spawn: &Spawn, sandbox: &Path) -> Vec<(PathBuf, Used)> {
         let task = &spawn.assignment;
         let mut used = vec![(sandbox.to_owned(), Used::Sandbox)];
-        for terms in task
-            .spec
-            .resources
-            .iter()
-            .filter_map(|one| one.terms.as_ref())
-        {
+        for terms in terms_of(&task.spec.resources) {
             let kind = match terms.shared {
                 true => Used::SharedVolume,
                 false => Used::OwnVolume,
@@ -156,11 +151,7 @@ impl Sandboxes {
             let mut paths = shared.iter().filter_map(|shared| inside(&shared.path).ok());
             paths.any(|path| path.starts_with(&at))
         };
-        for terms in spawn
-            .host_volumes
-            .iter()
-            .filter_map(|one| one.terms.as_ref())
-        {
+        for terms in terms_of(&spawn.host_volumes) {
             let at = terms
                 .volume()
                 .and_then(|volume| inside(&volume.container_path).ok());
@@ -191,10 +182,6 @@ impl Sandboxes {
         }
         access::open_way(&self.root, path)
     }
-}
-
-fn mode(path: &Path) -> io::Result<u32> {
-    Ok(fs::metadata(path)?.mode() & 0o7777)
 }
 
 fn set_mode(path: &Path, mode: u32) -> io::Result<()> {

@@ -191,7 +191,7 @@ pub(super) fn mount_point(
     made().map_err(|error| format!("cannot create the mount point in the sandbox: {error}"))
 }
 
-fn set_owner(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
+pub(super) fn set_owner(file: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
     let Some(owner) = owner else {
         return Ok(());
     };

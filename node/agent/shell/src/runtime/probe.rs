@@ -117,16 +117,12 @@ pub async fn execute(
     probe: &Probe,
     timeout: Duration,
 ) -> Result<Report, AgentFault> {
-    let allowed = match probe {
-        Probe::Tcp { to } | Probe::Http { to, .. } | Probe::Https { to, .. }
-            if to.ip().is_unspecified() =>
-        {
-            timeout.saturating_add(limits::PROBE_HEAD_START)
-        }
-        Probe::Tcp { .. } | Probe::Http { .. } | Probe::Https { .. } | Probe::Command { .. } => {
-            timeout
-        }
-    };
+    let mut allowed = timeout;
+    if let Probe::Tcp { to } | Probe::Http { to, .. } | Probe::Https { to, .. } = probe
+        && to.ip().is_unspecified()
+    {
+        allowed = timeout.saturating_add(limits::PROBE_HEAD_START);
+    }
     // Waiting for a hung fork server must not use up the check's time.
     let mut inside = None;
     if let Some((server, entry)) = target.exec {
@@ -366,11 +362,7 @@ async fn run_inside(
     streams: [OwnedFd; 2],
 ) -> Result<i32, ProbeError> {
     let (groups, mut entry) = (&entry.groups, entry.clone());
-    let (name, arguments) = command::argv(what);
-    entry.command = [name]
-        .into_iter()
-        .chain(arguments.into_iter().skip(1))
-        .collect();
+    entry.command = command::command_line(what);
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
     match attend::run(control, entry, streams)

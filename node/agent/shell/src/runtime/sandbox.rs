@@ -18,11 +18,13 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use rustix::fs::{Access, CWD, FileType, Mode, OFlags, RenameFlags, mknodat, renameat_with};
 use rustix::io::Errno;
+use shoal_agent::Spawn;
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::{AgentId, ContainerId, TaskKey};
 use shoal_images::remove_tree;
 
 use super::files::{first_data, read_at};
+use super::running::Running;
 use super::{privacy, private};
 use crate::lock::lock;
 use crate::settings::isolation::SandboxAccess;
@@ -73,6 +75,15 @@ impl Sandboxes {
     pub fn path(&self, agent: AgentId, task: &TaskKey, container: ContainerId) -> PathBuf {
         let executor = self.executor(&agent.to_string(), task);
         executor.join("runs").join(container.to_string())
+    }
+
+    /// The path of the sandbox in which a task is about to start.
+    pub fn of_spawn(&self, spawn: &Spawn) -> PathBuf {
+        self.path(spawn.assignment.agent, &spawn.task, spawn.container)
+    }
+
+    pub fn of_running(&self, one: &Running) -> PathBuf {
+        self.path(one.task.agent, &one.task.key, one.container)
     }
 
     /// Creates a sandbox unless it exists, and points `runs/latest` to it.
@@ -320,10 +331,8 @@ fn sweep_runs(
 
 fn remove_dangling_links(executor: &Path) {
     for directory in ["runs", ""] {
-        for entry in fs::read_dir(executor.join(directory)).into_iter().flatten() {
-            let Ok(entry) = entry else {
-                continue;
-            };
+        let entries = fs::read_dir(executor.join(directory));
+        for entry in entries.into_iter().flatten().flatten() {
             let path = entry.path();
             if path.is_symlink() && !path.exists() {
                 let _kept = fs::remove_file(path);

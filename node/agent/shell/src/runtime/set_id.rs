@@ -36,16 +36,9 @@ pub(super) fn clear(directory: &Path, user: &Identity) -> io::Result<()> {
                 pending.push(path.join(entry?.file_name()));
             }
         } else if found.is_file() {
-            let mut foreign = if found.uid() == user.uid {
-                0
-            } else {
-                libc::S_ISUID
-            };
-            foreign |= if found.gid() == user.gid {
-                0
-            } else {
-                libc::S_ISGID
-            };
+            let bit = |is_own, bit| if is_own { 0 } else { bit };
+            let foreign = bit(found.uid() == user.uid, libc::S_ISUID)
+                | bit(found.gid() == user.gid, libc::S_ISGID);
             if found.mode() & foreign != 0 {
                 fs::set_permissions(&pinned, Permissions::from_mode(found.mode() & !foreign))?;
             }

@@ -71,14 +71,12 @@ impl SiteChannels {
     /// The other ends. `events` is the queue of the agent's inputs.
     pub fn ends(&self, events: mpsc::Sender<Input>) -> (watch::Receiver<Option<Arc<View>>>, Notes) {
         let outgoing = self.outgoing.downgrade();
-        (
-            self.view.subscribe(),
-            Notes {
-                answers: self.answers.clone(),
-                outgoing,
-                events,
-            },
-        )
+        let notes = Notes {
+            answers: self.answers.clone(),
+            outgoing,
+            events,
+        };
+        (self.view.subscribe(), notes)
     }
 
     /// Answers a local command. Its caller may have timed out.

@@ -24,11 +24,7 @@ impl Launcher {
             return self.prepare_job(spawn, cancel).inspect_err(warn);
         }
         let (task, context) = (&spawn.assignment, &self.context);
-        let isolators = context.isolation.for_task(&task.spec)?;
-        context.isolation.run_as.check(task)?;
-        context
-            .isolation
-            .check_host_access(&task.spec, &isolators)?;
+        let isolators = context.isolation.admit(task)?;
         context.isolation.devices(&task.spec)?;
         let root = image::provide(self, spawn, &isolators, cancel)?;
         let own = context.isolation.run_as.identity(task);
@@ -43,7 +39,7 @@ impl Launcher {
 
         let failed = |error: io::Error| format!("cannot create the sandbox: {error}");
         let make = || (self.sandboxes).make(task.agent, &spawn.task, spawn.container);
-        let path = (self.sandboxes).path(task.agent, &spawn.task, spawn.container);
+        let path = self.sandboxes.of_spawn(spawn);
         // The agent may have restarted during an earlier attempt.
         sandbox::reclaim(&path).map_err(failed)?;
         fetch::empty(&path).map_err(failed)?;

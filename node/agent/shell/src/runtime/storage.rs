@@ -171,7 +171,7 @@ impl Housekeeper {
         for one in running {
             let task = &one.task;
             if one.pid.is_some() && durability::restarts_at_boot(&task.spec) {
-                durability::adopt(&self.sandboxes.path(task.agent, &task.key, one.container));
+                durability::adopt(&self.sandboxes.of_running(one));
             }
         }
     }
@@ -194,10 +194,7 @@ impl Housekeeper {
 
     fn forward(&self, running: &[Running], ended: &[Running]) {
         if let Some(observer) = &self.observer {
-            let sandbox = |it: &Running| {
-                self.sandboxes
-                    .path(it.task.agent, &it.task.key, it.container)
-            };
+            let sandbox = |it: &Running| self.sandboxes.of_running(it);
             observer.running(&mut running.iter().map(|it| (&*it.task, sandbox(it))));
         }
         if let Some(forwarder) = &self.forwarder {

@@ -14,12 +14,10 @@ use super::gauge::StatsReader;
 pub fn measure(pids: &BTreeMap<TaskKey, u32>) -> BTreeMap<TaskKey, Usage> {
     let mut groups: BTreeMap<u32, Stat> = BTreeMap::new();
     let leads: BTreeSet<u32> = pids.values().copied().collect();
-    let entries = if pids.is_empty() {
-        None
-    } else {
-        fs::read_dir("/proc").ok()
-    };
-    for entry in entries.into_iter().flatten().flatten() {
+    if pids.is_empty() {
+        return BTreeMap::new();
+    }
+    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let name = entry.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else {
             continue;

@@ -51,7 +51,7 @@ impl Sandboxes {
 
     /// The directories of the volumes that a task uses.
     pub(super) fn volumes(&self, resources: &Resources) -> Vec<PathBuf> {
-        let terms = resources.iter().filter_map(|one| one.terms.as_ref());
+        let terms = terms_of(resources);
         terms.filter_map(|terms| self.volume(terms)).collect()
     }
 
@@ -107,7 +107,7 @@ impl Sandboxes {
         let shared = shared.map(|shared| inside(&shared.path));
         let shared = shared.collect::<io::Result<Vec<PathBuf>>>()?;
         shared.iter().try_for_each(|path| refuse_private(path))?;
-        for terms in volumes.iter().filter_map(|volume| volume.terms.as_ref()) {
+        for terms in terms_of(volumes) {
             let (Some(volume), Some(folder)) = (terms.volume(), self.volume(terms)) else {
                 continue;
             };
@@ -157,10 +157,7 @@ impl Sandboxes {
         for folder in shared {
             want(inside(&folder.at)?, folder.folder.clone());
         }
-        for terms in resources
-            .iter()
-            .filter_map(|resource| resource.terms.as_ref())
-        {
+        for terms in terms_of(resources) {
             let (Some(volume), Some(folder)) = (terms.volume(), self.volume(terms)) else {
                 continue;
             };
@@ -393,6 +390,10 @@ pub(super) fn carry_marker(volume: &Path) -> PathBuf {
     volume.with_extension("carried")
 }
 
+/// The terms of the resources that have any. Those of volumes are among them.
+pub(super) fn terms_of(resources: &Resources) -> impl Iterator<Item = &Terms> {
+    resources.iter().filter_map(|one| one.terms.as_deref())
+}
 #[cfg(test)]
 pub(super) mod tests {
     use std::sync::Arc;

@@ -25,25 +25,20 @@ pub fn bytes_of(disk: Amount) -> u64 {
 /// remaining `disk`. A task without `disk` is unlimited. Source: Mesos.
 pub fn excess(
     sandboxes: &Sandboxes,
-    Running {
-        task,
-        container,
-        holds,
-        pid,
-    }: &Running,
+    one: &Running,
     deleted_open: &BTreeMap<u32, u64>,
 ) -> Option<(Amount, u64)> {
-    let resources = holds.as_ref().unwrap_or(&task.spec.resources);
+    let resources = one.holds.as_ref().unwrap_or(&one.task.spec.resources);
     let (own, volumes) = quotas(sandboxes, resources);
     let volumes = volumes.into_iter();
     let mut paths: Vec<_> = volumes
         .map(|(directory, quota)| (directory, quota, 0))
         .collect();
     if let Some(quota) = own {
-        let sandbox = sandboxes.path(task.agent, &task.key, *container);
-        let deleted_open = pid.and_then(|pid| deleted_open.get(&pid));
+        let sandbox = sandboxes.of_running(one);
+        let deleted_open = one.pid.and_then(|pid| deleted_open.get(&pid));
         // The writable layer counts against the sandbox's quota.
-        let changes = shoal_images::changes(&sandboxes.root, *container);
+        let changes = shoal_images::changes(&sandboxes.root, one.container);
         let changed = disk_usage(&changes, bytes_of(quota), 0);
         paths.push((sandbox, quota, deleted_open.copied().unwrap_or(0) + changed));
     }

@@ -158,14 +158,8 @@ impl Window {
 
     /// The sandbox of a task, as its path on this machine.
     pub fn directory(&self, task: &TaskView) -> String {
-        let key = task.assignment.process();
-        let path = self.sandboxes.root.join(format!(
-            "slaves/{}/frameworks/{}/executors/{}/runs/{}",
-            task.assignment.agent,
-            key.framework,
-            key.task.executor(),
-            task.container
-        ));
+        let (agent, key) = (task.assignment.agent, task.assignment.process());
+        let path = self.sandboxes.path(agent, &key, task.container);
         path.display().to_string()
     }
 
@@ -233,22 +227,33 @@ impl Window {
         image: shoal_api::Image,
         secret: Option<String>,
     ) -> Result<(), String> {
-        let (view, context) = (
-            self.view().await.ok_or("the agent is stopping")?,
-            self.context.clone(),
-        );
-        let pulled = tokio::task::spawn_blocking(move || {
-            let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
-            let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
+        self.with_live_tasks(move |context, tasks| {
             super::pull::pull(
-                &context,
-                &tasks,
+                context,
+                tasks,
                 image,
                 secret.as_deref(),
                 &Default::default(),
             )
+        })
+        .await
+    }
+
+    /// Runs `work` on a blocking thread, with the tasks that are not terminal.
+    async fn with_live_tasks(
+        &self,
+        work: impl FnOnce(&AgentContext, &[&Assignment]) -> Result<(), String> + Send + 'static,
+    ) -> Result<(), String> {
+        let view = self.view().await.ok_or("the agent is stopping")?;
+        let context = self.context.clone();
+        let done = tokio::task::spawn_blocking(move || {
+            let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
+            work(
+                &context,
+                &Vec::from_iter(live.map(|task| &*task.assignment)),
+            )
         });
-        pulled.await.map_err(|error| error.to_string())?
+        done.await.map_err(|error| error.to_string())?
     }
 
     /// Keeps the data of a container for a carry-over.
@@ -256,14 +261,11 @@ impl Window {
     /// # Errors
     /// Why the update must not stop the container.
     pub async fn hold_data(&self, carry: shoal_api::layer::CarryOver) -> Result<(), String> {
-        let view = self.view().await.ok_or("the agent is stopping")?;
-        let (context, volumes) = (self.context.clone(), self.trash.named_directory());
-        let held = tokio::task::spawn_blocking(move || {
-            let live = view.tasks.iter().filter(|task| !task.state.is_terminal());
-            let tasks: Vec<_> = live.map(|task| &*task.assignment).collect();
-            super::carry::hold(&context, &volumes, &tasks, &carry)
-        });
-        held.await.map_err(|error| error.to_string())?
+        let volumes = self.trash.named_directory();
+        self.with_live_tasks(move |context, tasks| {
+            super::carry::hold(context, &volumes, tasks, &carry)
+        })
+        .await
     }
 
     /// Downloads a file for the next `launches` tasks of a `version` of a service.
@@ -327,13 +329,9 @@ impl Window {
         pid: u32,
         request: ExecRequest,
     ) -> Result<Entry, String> {
-        let ExecRequest {
-            command,
-            terminal,
-            user,
-        } = request;
+        let (command, terminal) = (request.command, request.terminal);
         let mut entered = task.clone();
-        if let Some(user) = user {
+        if let Some(user) = request.user {
             entered.assignment = entry::with_user(&task.assignment, &user, &self.context)?.into();
         }
         let mut entry = self.entry(&entered, pid, Wanted { command, terminal })?;

@@ -11,7 +11,7 @@ use shoal_api::{ClusterId, HostPort, Protocol};
 use shoal_auth::purpose::Purpose;
 use shoal_failpoint::{Point, pass};
 use shoal_host::backlog::Backlog;
-use shoal_peer::{Connection, DialError, FrameReader, FrameWriter, Identity, Stream, tunnel};
+use shoal_peer::{DialError, FrameReader, FrameWriter, Identity, Stream, tunnel};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -188,12 +188,7 @@ async fn serve(
         opened = shoal_peer::dial(identity, to, Purpose::Session) => opened,
         () = closed(&mut messages) => return None,
     };
-    let Connection {
-        peer,
-        reader,
-        writer,
-        ..
-    } = match opened {
+    let opened = match opened {
         Ok(opened) => opened,
         Err(error) => {
             log_refusal(to, &error, refusals);
@@ -201,11 +196,11 @@ async fn serve(
         }
     };
     refusals.lock().expect("the lock is not poisoned").clear();
-    protocol.get_or_init(|| peer.protocol);
+    protocol.get_or_init(|| opened.peer.protocol);
     report(events, Input::Connected { connection }).await;
     tokio::select! {
-        why = read(connection, reader, events) => Some(why),
-        why = write(writer, peer.protocol, messages) => why,
+        why = read(connection, opened.reader, events) => Some(why),
+        why = write(opened.writer, opened.peer.protocol, messages) => why,
     }
 }
 

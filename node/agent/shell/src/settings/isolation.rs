@@ -226,26 +226,11 @@ impl Isolator {
 
 impl fmt::Display for Isolator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Isolator::Pids(number) | Isolator::Users(number) => {
-                write!(f, "{}={number}", self.as_str())
-            }
-            Isolator::Posix
-            | Isolator::Cpu
-            | Isolator::Quota
-            | Isolator::Memory
-            | Isolator::Processors
-            | Isolator::Disks
-            | Isolator::DiskWeights
-            | Isolator::Privileges
-            | Isolator::Namespaces
-            | Isolator::Capabilities
-            | Isolator::Seccomp
-            | Isolator::Landlock
-            | Isolator::NoNetwork
-            | Isolator::Ports
-            | Isolator::Images => f.write_str(self.as_str()),
+        f.write_str(self.as_str())?;
+        if let Isolator::Pids(number) | Isolator::Users(number) = self {
+            write!(f, "={number}")?;
         }
+        Ok(())
     }
 }
 

@@ -48,12 +48,8 @@ pub fn entry(
         limits: context.isolation.process_limits(&task.spec)?,
         seclusion: sandboxing::as_running(Seclusion::default(), &status),
         has_terminal: wanted.terminal.is_some(),
-        is_confined: false,
-        keeps_children: false,
         survives_oom_kill: true,
-        is_announced: false,
-        ends_with: None,
-        leaves: None,
+        ..Entry::default()
     })
 }
 

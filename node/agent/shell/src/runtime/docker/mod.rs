@@ -20,11 +20,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::{fs, io};
 
+use shoal_agent::image::{Digest, ImageHealth, Process as ImageConfig};
 use shoal_agent::{End, Input, KeeperEvent, KeeperTask, Process};
 use shoal_api::image::Rules;
 use shoal_api::network::{Joined, Network};
 use shoal_api::task::{Assignment, Exit};
-use shoal_api::{ContainerId, NodeId, TaskKey, Timestamp};
+use shoal_api::{ContainerId, Image, NodeId, TaskKey, Timestamp};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
 
@@ -57,7 +58,7 @@ pub struct Docker {
 }
 
 /// The state of a recorded container.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Tracked {
     /// The key of its task.
     task: String,
@@ -125,10 +126,7 @@ fn name_of(container: ContainerId) -> String {
 
 impl AgentContext {
     /// The `HEALTHCHECK` of a running task's image, whichever runtime started it. It blocks.
-    pub(super) fn image_health(
-        &self,
-        task: &Assignment,
-    ) -> Result<shoal_agent::image::ImageHealth, String> {
+    pub(super) fn image_health(&self, task: &Assignment) -> Result<ImageHealth, String> {
         let container = task.container();
         match self.docker.as_ref().filter(|docker| docker.has(container)) {
             Some(docker) => docker.client.configuration(&name_of(container)),
@@ -156,10 +154,7 @@ impl AgentContext {
 
 impl Docker {
     /// The id and the configuration of an image, if the daemon has it.
-    pub(super) fn inspect_image(
-        &self,
-        image: &shoal_api::Image,
-    ) -> Option<(Option<shoal_images::Digest>, shoal_agent::image::Process)> {
+    pub(super) fn inspect_image(&self, image: &Image) -> Option<(Option<Digest>, ImageConfig)> {
         self.client.inspect_image(image)
     }
 
@@ -199,10 +194,7 @@ impl Docker {
     }
 
     /// The configuration of a container. It blocks.
-    pub(super) fn configuration(
-        &self,
-        container: ContainerId,
-    ) -> Result<shoal_agent::image::Process, String> {
+    pub(super) fn configuration(&self, container: ContainerId) -> Result<ImageConfig, String> {
         self.client.configuration(&name_of(container))
     }
 
@@ -401,9 +393,7 @@ impl Tracked {
     fn of(task: String) -> Tracked {
         Tracked {
             task,
-            process: None,
-            watch: None,
-            is_killed: false,
+            ..Tracked::default()
         }
     }
 
@@ -413,7 +403,6 @@ impl Tracked {
         }
     }
 }
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,9 +8,11 @@ use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 
-use rustix::fs::{Gid, Mode, OFlags, Uid};
+use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 use shoal_keeper::protocol::Identity;
+
+use crate::runtime::private::set_owner;
 
 /// The parent directory of nested sandboxes.
 const CONTAINERS: &str = "containers";
@@ -40,21 +42,13 @@ pub fn make(sandbox: &Path, names: &[Arc<str>], owner: Option<&Identity>) -> io:
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::APPEND;
         let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = rustix::fs::openat(&directory, name, flags, Mode::from_raw_mode(0o644))?;
-        give(&file, owner)?;
+        set_owner(&file, owner)?;
         Ok::<_, Errno>(File::from(file))
     };
     let files = [file("stdout")?, file("stderr")?];
     rustix::fs::fchmod(&directory, Mode::from_raw_mode(0o755))?;
-    give(&directory, owner)?;
+    set_owner(&directory, owner)?;
     Ok(files)
-}
-
-fn give(what: &OwnedFd, owner: Option<&Identity>) -> Result<(), Errno> {
-    let Some(owner) = owner else {
-        return Ok(());
-    };
-    let (user, group) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
-    rustix::fs::fchown(what, Some(user), Some(group))
 }
 
 /// Removes a nested sandbox recursively.

@@ -97,23 +97,16 @@ impl Switchboard {
         log: Option<File>,
         permit: OwnedSemaphorePermit,
     ) -> (Switchboard, Talk) {
-        let Spawned {
-            child,
-            input,
-            taken,
-            written,
-            control,
-        } = spawned;
         let listeners: Listeners = Arc::new(Mutex::new(Some(Vec::new())));
         let talk = Talk {
-            input: Arc::new(tokio::sync::Mutex::new(input)),
+            input: Arc::new(tokio::sync::Mutex::new(spawned.input)),
             listeners: Arc::clone(&listeners),
         };
         let switchboard = Switchboard {
-            child,
-            taken,
-            written,
-            control,
+            child: spawned.child,
+            taken: spawned.taken,
+            written: spawned.written,
+            control: spawned.control,
             listeners,
             owner,
             log: log.map(Arc::new),

@@ -176,10 +176,10 @@ impl Container {
     }
 
     /// Recovers a detached container, which may have exited meanwhile.
-    fn recover(slot: PathBuf, kept: Kept) -> Container {
+    fn recover(state: PathBuf, kept: Kept) -> Container {
         let (sender, end) = watch::channel(None);
         let (parent, is_supervised) = (kept.parent, kept.is_supervised());
-        let at = slot.clone();
+        let at = state.clone();
         if is_supervised {
             tokio::spawn(async move {
                 attend::exit_of(parent).await;
@@ -188,14 +188,18 @@ impl Container {
         } else {
             sender.send_replace(Some(kept::end(&at)));
         }
+        Container::detached(state, kept, end)
+    }
+
+    fn detached(state: PathBuf, kept: Kept, end: watch::Receiver<Option<Outcome>>) -> Container {
         Container {
             user: kept.user.map(Arc::from),
             talk: None,
             folder: kept.folder,
             process: kept.process,
-            parent,
+            parent: kept.parent,
             end,
-            kept: Some(slot),
+            kept: Some(state),
             known_since: Instant::now(),
         }
     }
@@ -205,10 +209,10 @@ impl Containers {
     /// Recovers the detached containers from `data`. `program` is the `shoal` binary.
     pub fn find(data: &Path, program: Arc<Path>) -> Containers {
         let folder = data.join("nested");
-        let known = kept::all(&folder).into_iter().filter_map(|(slot, kept)| {
+        let known = kept::all(&folder).into_iter().filter_map(|(state, kept)| {
             let names = kept.names.iter().map(|name| Arc::from(name.as_str()));
             let path = ContainerPath::new(names.collect())?;
-            let found = Container::recover(slot, kept);
+            let found = Container::recover(state, kept);
             Some((path, Slot::Known(Arc::new(found))))
         });
         Containers(Arc::new(Shared {
@@ -249,9 +253,14 @@ impl Containers {
         let tasks = seen.view.tasks.iter();
         let live = tasks.filter(|task| !task.state.is_terminal());
         let live: BTreeSet<String> = live.map(|task| task.container.to_string()).collect();
+        self.forget_if(|path| !live.contains(&*path.names()[0]));
+    }
+
+    /// Forgets the matching containers, except those whose launch is in progress.
+    fn forget_if(&self, matches: impl Fn(&ContainerPath) -> bool) {
         let mut gone = Vec::new();
         self.all().retain(|path, slot| match slot {
-            Slot::Known(container) if !live.contains(&*path.names()[0]) => {
+            Slot::Known(container) if matches(path) => {
                 gone.extend(container.kept.clone());
                 false
             }
@@ -265,15 +274,7 @@ impl Containers {
     /// # Errors
     /// An I/O error.
     pub async fn remove(&self, sandbox: PathBuf, path: &ContainerPath) -> io::Result<()> {
-        let mut gone = Vec::new();
-        self.all().retain(|other, slot| match slot {
-            Slot::Known(container) if other.names().starts_with(path.names()) => {
-                gone.extend(container.kept.clone());
-                false
-            }
-            Slot::Known(_) | Slot::Reserved => true,
-        });
-        forget(gone);
+        self.forget_if(|other| other.names().starts_with(path.names()));
         let names = path.names()[1..].to_vec();
         let removed = tokio::task::spawn_blocking(move || folder::remove(&sandbox, &names));
         removed.await.map_err(io::Error::other)?
@@ -305,7 +306,7 @@ impl Containers {
 /// Removes state directories on a blocking thread.
 fn forget(kept: Vec<PathBuf>) {
     if !kept.is_empty() {
-        tokio::task::spawn_blocking(move || kept.iter().for_each(|slot| kept::forget(slot)));
+        tokio::task::spawn_blocking(move || kept.iter().for_each(|it| kept::forget(it)));
     }
 }
 

@@ -21,8 +21,9 @@ use super::{Container, Containers, LaunchFault, Meant, Slot, folder};
 use crate::exec::attend;
 use crate::exec::enter::{DETACH, Entry};
 use crate::limits;
+use crate::runtime::command::{self, set_variable};
 use crate::runtime::entry::variables;
-use crate::runtime::{Window, command, image, privacy};
+use crate::runtime::{Window, image, privacy};
 
 /// The default `TERM`. Ours: every terminal supports it.
 const TERMINAL: &str = "xterm";
@@ -157,13 +158,13 @@ impl Containers {
         let kept = Kept {
             names: names.map(|name| name.to_string()).collect(),
             user: wanted.user.as_deref().map(str::to_owned),
-            folder: workdir.clone(),
+            folder: workdir,
             process,
             parent,
             started: Stat::of(parent).unwrap_or_default().started,
         };
-        let at = state.clone();
-        let written = tokio::task::spawn_blocking(move || kept.write(&at)).await;
+        let (at, record) = (state.clone(), kept.clone());
+        let written = tokio::task::spawn_blocking(move || record.write(&at)).await;
         // An error closes the control socket, which stops the command.
         written.map_err(io::Error::other)??;
         // The supervisor may have exited.
@@ -174,16 +175,7 @@ impl Containers {
             let _reaped = child.wait().await;
             sender.send_replace(Some(kept::end(&at)));
         });
-        let container = Container {
-            user: wanted.user,
-            talk: None,
-            folder: workdir,
-            process,
-            parent,
-            end,
-            kept: Some(state),
-            known_since: Instant::now(),
-        };
+        let container = Container::detached(state, kept, end);
         Ok(Started {
             container: Arc::new(container),
             output: None,
@@ -199,10 +191,7 @@ impl Containers {
         let Prepared { wanted, entry, .. } = ready;
         let permit = Arc::clone(&self.0.interactive).try_acquire_owned();
         let permit = permit.map_err(|_| LaunchFault::Full)?;
-        let size = wanted.terminal.map(|window| Size {
-            columns: window.columns,
-            rows: window.rows,
-        });
+        let size = terminal_size(&wanted);
         let (enclosing, folder) = (entry.ends_with.unwrap_or(entry.task), entry.folder.clone());
         let mut launched = attend::spawn(&self.0.program, entry, size).await?;
         let process = read_pid(&mut launched.control).await?;
@@ -293,7 +282,7 @@ fn prepare(
         if let Some(parent) = parent {
             entry.folder.clone_from(&parent.folder);
             for variable in variables(parent.process) {
-                put(&mut entry.environment, variable);
+                set_variable(&mut entry.environment, variable);
             }
         }
     } else {
@@ -306,11 +295,11 @@ fn prepare(
         let kept = ["PATH", "TERM"];
         (entry.environment).retain(|(name, _)| kept.contains(&name.as_str()));
         let own = ("MESOS_SANDBOX".to_owned(), entry.folder.clone());
-        put(&mut entry.environment, own);
+        set_variable(&mut entry.environment, own);
     }
     for (name, value) in &wanted.environment {
         let variable = (name.to_string(), value.to_string());
-        put(&mut entry.environment, variable);
+        set_variable(&mut entry.environment, variable);
     }
     entry.ends_with = parent.map(|parent| parent.process);
     Ok(Prepared {
@@ -322,22 +311,16 @@ fn prepare(
 
 /// The command and the terminal of a launch.
 fn command_of(launch: &Launch) -> Wanted {
-    let (program, arguments) = command::argv(&launch.command);
-    let words = [program].into_iter().chain(arguments.into_iter().skip(1));
     Wanted {
-        command: words.collect(),
-        terminal: launch.terminal.map(|window| Terminal {
+        command: command::command_line(&launch.command),
+        terminal: terminal_size(launch).map(|size| Terminal {
             kind: TERMINAL.to_owned(),
-            size: Size {
-                columns: window.columns,
-                rows: window.rows,
-            },
+            size,
         }),
     }
 }
 
-/// Sets a variable, replacing any previous value.
-fn put(environment: &mut Vec<(String, String)>, variable: (String, String)) {
-    environment.retain(|(name, _)| *name != variable.0);
-    environment.push(variable);
+fn terminal_size(launch: &Launch) -> Option<Size> {
+    let (columns, rows) = launch.terminal.map(|it| (it.columns, it.rows))?;
+    Some(Size { columns, rows })
 }
