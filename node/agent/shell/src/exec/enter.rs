@@ -29,8 +29,8 @@ use shoal_keeper::OomShield;
 use shoal_keeper::protocol::{Identity, Limit, Seclusion};
 
 use super::fork_server;
-use super::rest::{self, ExecCgroup};
-use super::words::quoted_words;
+use super::orphans::{self, ExecCgroup};
+use super::quoting::quoted_words;
 use crate::limits;
 use crate::settings::isolation::CGROUP_PARENT;
 
@@ -166,7 +166,7 @@ pub(super) fn supervise(mut control: UnixStream) {
 
 fn join_groups(entry: &Entry) -> Result<(), String> {
     for group in &entry.groups {
-        rest::join(group).map_err(|_| ENDED.to_owned())?;
+        orphans::join(group).map_err(|_| ENDED.to_owned())?;
     }
     // The cgroups of an exited task may be reused. If the task is alive after the join, its exit kills this process
     // too.
@@ -200,7 +200,7 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let child = shoal_keeper::fork(given, || become_command(&entry))
         .map_err(|error| format!("cannot start a process in the task: {error}"))?;
     if shield.is_some() {
-        rest::avoid_oom_kill(&entry.groups);
+        orphans::avoid_oom_kill(&entry.groups);
     }
     if entry.is_announced {
         let [a, b, c, d] = child.to_be_bytes();
@@ -211,10 +211,10 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let term = wait(control, child, holder);
     let term = term.map_err(|error| format!("cannot wait for the command: {error}"))?;
     if is_terminating(term.as_ref()) {
-        rest::wait(child, group.as_ref());
+        orphans::wait(child, group.as_ref());
     }
     if !entry.keeps_children {
-        rest::kill(child, group.as_ref());
+        orphans::kill(child, group.as_ref());
     }
     let status = waitpid(Some(pid(child)), WaitOptions::empty());
     let status = status.map_err(failed("cannot reap the command"))?;

@@ -9,6 +9,6 @@
 pub mod attend;
 pub mod enter;
 pub mod fork_server;
-mod rest;
+mod orphans;
+mod quoting;
 mod terminal;
-mod words;

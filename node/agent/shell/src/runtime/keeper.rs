@@ -27,7 +27,7 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-use super::{apart, gauge, scope};
+use super::cgroups::{scope, stats, unit};
 use crate::limits;
 
 /// How a keeper is started.
@@ -193,7 +193,7 @@ impl Starter {
         let mut connected = self.handshake().await?;
         if !scope::admit(connected.pid).await? && self.program.lifeline.is_none() {
             // A keeper with a lifeline exits with this process, so it can stay in the unit.
-            apart::leave_unit(connected.pid);
+            unit::leave_unit(connected.pid);
         }
         if !self.upgraded && self.is_of_another_build(connected.pid) {
             self.upgraded = true;
@@ -396,7 +396,7 @@ impl<'a> Link<'a> {
     ) -> io::Result<Closed> {
         let mut out = Vec::new();
         if ends == Ends::Measured && self.version >= ACCOUNTS {
-            let files = gauge::ACCOUNTED.map(str::to_owned).into();
+            let files = stats::ACCOUNTED.map(str::to_owned).into();
             out = encode(&Request::Account { files })?;
             self.waiting.push_back(None);
         }
@@ -505,7 +505,7 @@ impl<'a> Link<'a> {
         let mut running = Vec::new();
         let mut used = None;
         if let Body::Accounted(_, account) = &answer.body {
-            used = Some(Box::new(gauge::used(account)));
+            used = Some(Box::new(stats::used(account)));
         }
         let event = match answer.body {
             Body::Task(task) | Body::Accounted(task, _) => {

@@ -15,7 +15,7 @@ use shoal_lanes::message::{Outcome, Reply, Request};
 use shoal_lanes::worker::{self, LaneView};
 use tokio::sync::{mpsc, watch};
 
-use super::sandbox::Sandboxes;
+use super::sandbox::layout::Sandboxes;
 use crate::limits;
 
 /// A reply, and the task whose output belongs in it.

@@ -1,105 +1,42 @@
-//! The executor: the shell around the agent machine of this node.
+//! The agent runtime: the shell that does the I/O of the `shoal_agent` state machine, which makes all decisions
+//! about tasks and sessions.
 //!
-//! What lives here: connections to masters, the checkpoint log, sandboxes on disk, users, and the
-//! keeper as a child process. What deliberately does not: any decision about a task or a session;
-//! those are `shoal_agent`'s, which this only obeys.
+//! This file wires the parts together. Each row imports only from the rows below it.
+//!
+//! | Modules | Job |
+//! | --- | --- |
+//! | `drive` | The event loop; start at `Driver::perform` |
+//! | `api` | The handle for the HTTP APIs, and nested containers |
+//! | `health`, `housekeeping` | Checks and hooks; periodic enforcement and garbage collection |
+//! | `containerizer` | From a task to a keeper request; start at `Launcher::make` |
+//! | `isolators`, `output`, `trash` | Restrictions and mounts; task logs; removed and restored volumes |
+//! | `checkpoint`, `keeper`, `masters` | The write-ahead log; the connections to the keeper and to masters |
+//! | `executors`, `lanes`, `site` | The channels to custom executors, lane placers and site members |
+//! | `sandbox` | Sandboxes and volumes on disk |
+//! | `cgroups` | Limits and statistics |
+//! | `capabilities`, `pids`, `running` | Facts about processes |
 
-pub mod access;
-mod apart;
-mod batch;
-mod beside;
-pub mod callers;
+mod api;
 mod capabilities;
-mod carry;
-mod cgroup_mounts;
-mod check_output;
-mod checks;
-mod command;
-pub mod confine;
-mod context;
-mod controllers;
-mod devices;
-mod disk;
-mod docker;
-mod docker_mounts;
+mod cgroups;
+mod checkpoint;
+mod containerizer;
 mod drive;
-mod durability;
-mod entry;
-mod executor_pids;
-#[cfg(test)]
-mod faults;
-mod file_access;
-mod file_capabilities;
-pub mod files;
-mod forward;
-mod gauge;
-mod gpus;
-mod hooks;
-mod host_access;
-mod image;
-mod image_files;
-mod image_user;
-mod init;
-mod ipc;
-pub mod isolation;
+mod executors;
+mod health;
+mod housekeeping;
 mod isolators;
 mod keeper;
 mod lanes;
-mod launch_secrets;
-mod layer;
-mod log;
-mod log_handles;
-mod logs;
-mod mounts;
-mod name_files;
-mod name_watch;
-mod named;
-pub mod nested;
-mod nfs;
-mod orders;
-mod output_observer;
-mod overrides;
-mod oversubscription;
-mod pins;
-mod ports;
-mod prepare;
-mod pressure;
-mod privacy;
-mod private;
-mod probe;
-mod processes;
-mod pull;
-mod queue;
-mod reach;
-mod reserve;
-mod resolv_conf;
-mod run_as;
+mod masters;
+mod output;
+mod pids;
 mod running;
 #[doc(hidden)]
 pub mod sample;
 mod sandbox;
-mod sandboxing;
-pub mod scope;
-mod secrets;
-mod set_id;
 mod site;
-mod site_job;
-mod standby;
-pub mod storage;
-mod store;
-mod task_connection;
-mod templates;
-pub mod tokens;
-mod tombstones;
 pub mod trash;
-mod trial_task;
-mod turns;
-mod usage;
-pub mod user;
-mod volumes;
-mod weigh;
-mod window;
-mod wire;
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -119,20 +56,30 @@ use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::task::JoinHandle;
 
-use crate::limits;
+use super::limits;
+use checkpoint::{batch, store};
+use containerizer::{context, docker, launcher, queue};
+use drive::orders;
+use health::checks;
+use sandbox::durability;
 
-pub use controllers::ENABLE_MEMORY_CGROUP;
-pub use isolation::Isolation;
+pub use api::handle::{Seen, Window};
+pub use api::nested;
+pub use api::port_forward::TaskAddress;
+pub use cgroups::controllers::ENABLE_MEMORY_CGROUP;
+pub use cgroups::scope;
+pub use cgroups::usage::measure;
+pub use checkpoint::log::LogError;
+pub use executors::{callers, tokens};
+pub use housekeeping::Storage;
+pub use isolators::isolation::Isolation;
+pub use isolators::user;
 pub use keeper::{Ends, KeeperProgram};
 pub use lanes::Lanes;
-pub use log::LogError;
-pub use output_observer::OutputObserver;
+pub use output::observer::OutputObserver;
+pub use sandbox::{access, files};
 pub use shoal_network as network;
 pub use site::Notes;
-pub use storage::Storage;
-pub use task_connection::TaskAddress;
-pub use usage::measure;
-pub use window::{Seen, Window};
 
 /// The settings that are fixed when an agent starts.
 #[derive(Debug)]
@@ -266,10 +213,10 @@ impl Executor {
         let (events, inputs) = mpsc::channel(limits::EVENTS);
         let (orders, order_queue) = mpsc::channel(limits::ORDERS);
         let (update, updates) = mpsc::channel(limits::EVENTS);
-        let launcher = prepare::Launcher::new(&data, orders.clone(), events.clone(), context);
+        let launcher = launcher::Launcher::new(&data, orders.clone(), events.clone(), context);
         let (keeper, ends) = (config.keeper, config.ends);
         tokio::spawn(keeper::run(keeper_dir, keeper, ends, order_queue, update));
-        let housekeeper = storage::Housekeeper::new(config.storage, &config.info, &launcher);
+        let housekeeper = housekeeping::Housekeeper::new(config.storage, &config.info, &launcher);
         let site = site::SiteChannels::new();
         let (window, snapshots, executors, lanes) =
             Window::new(config.info, &launcher, status.clone(), &housekeeper, &site);
@@ -279,11 +226,11 @@ impl Executor {
             housekeeper,
             lanes,
             site,
-            masters: wire::Connections::new(config.identity, events.clone(), tunnels),
+            masters: masters::Connections::new(config.identity, events.clone(), tunnels),
             checkpoints: batch::Checkpointer::new(store),
             keeper: orders::KeeperOrders::new(orders),
             docker: docker::DockerEvents::new(launcher.clone()),
-            pids: executor_pids::Pids::default(),
+            pids: pids::Pids::default(),
             launches: queue::LaunchQueue::new(launcher.clone()),
             checks: checks::Checks::new(launcher.clone()),
             launcher,

@@ -119,8 +119,8 @@ mod tests {
 
     use shoal_api::named::terms;
 
-    use super::super::Sandboxes;
     use super::*;
+    use crate::runtime::trash::Sandboxes;
 
     #[test]
     fn a_switch_is_completed_after_a_crash_at_any_rename() {
