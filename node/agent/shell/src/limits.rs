@@ -1,4 +1,6 @@
 //! The limits of the agent runtime, each with what happens when it is reached.
+//!
+//! "Ours" marks a value chosen for Shoal, and "Source" one taken from another system.
 
 use std::time::Duration;
 

@@ -52,7 +52,7 @@ struct Totals {
     stalled: [f64; PRESSURES.len()],
 }
 
-/// The metrics of this process. They are registered on first use, so a node without an agent exports none.
+/// The usage metrics of tasks. They are registered on first use, so a node without an agent exports none.
 pub fn of_tasks() -> &'static Tasks {
     static TASKS: OnceLock<Tasks> = OnceLock::new();
     TASKS.get_or_init(|| {

@@ -1,4 +1,4 @@
-//! Reads the capability sets of processes.
+//! Reads the capability sets of processes. `isolators::restrictions` chooses those of a task.
 
 use std::fs;
 

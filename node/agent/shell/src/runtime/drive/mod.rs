@@ -499,7 +499,7 @@ impl Driver {
         }
     }
 
-    /// Tells the image store which writable layers are in use.
+    /// Reports to the image store which writable layers are in use.
     fn report_live(&self) {
         let live = self
             .agent

@@ -331,7 +331,7 @@ async fn send(
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(bad)?;
     let exchange = async {
         let mut response = sender.send_request(request).await?;
-        // The beginning of an HTML page says nothing.
+        // The beginning of an HTML page does not explain the failure.
         let kind = response.headers().get(CONTENT_TYPE);
         let is_page = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
         if response.status().as_u16() >= 400 && !is_page {

@@ -1,4 +1,7 @@
 //! The capabilities, the seccomp filter and the Landlock rules of a task.
+//!
+//! `host_access` applies added and dropped capabilities and `image.privileged`. `containerizer::oci::confine` sets
+//! the capabilities of a confined container.
 
 use std::fs;
 use std::path::Path;

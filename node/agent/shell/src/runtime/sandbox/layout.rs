@@ -129,7 +129,7 @@ impl Sandboxes {
         let _held = lock(&self.folders);
         if !self.has_spare.load(Ordering::Relaxed) {
             let spare = self.root.join(SPARE);
-            // After a failure, the next launch creates its own sandbox and reports any error.
+            // If this fails, the next launch creates its own sandbox and reports any error.
             let sandbox = spare.join(NEXT);
             let made = create_directories(&spare, &sandbox).map(|()| make_output(&sandbox));
             self.has_spare.store(made.is_ok(), Ordering::Relaxed);

@@ -37,7 +37,7 @@ pub struct Values<'a> {
     pub secret_variables: &'a [(String, String)],
     /// The secrets of its templates, by name.
     pub secrets: BTreeMap<&'a str, Vec<u8>>,
-    /// Their values of the key-value store, by path.
+    /// The values that its templates read from the key-value store, by path.
     pub kv: BTreeMap<&'a str, Vec<u8>>,
 }
 
