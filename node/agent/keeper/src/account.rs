@@ -1,13 +1,13 @@
-//! What a task has used, taken at its end for a client that wants to know: afterwards the kernel has forgotten it.
+//! Reads a task's resource usage when it exits, before its cgroups are removed.
 //!
-//! What deliberately does not live here: what the files of control groups mean. The client names them, and reads them.
+//! The client names the cgroup files and parses them.
 
 use std::path::PathBuf;
 
 use crate::protocol::{Account, Spent};
 use crate::{limits, process};
 
-/// The files of control groups that a client has asked for.
+/// The cgroup files that a client has requested.
 #[derive(Debug)]
 pub(crate) struct Accountant {
     files: Vec<String>,
@@ -15,7 +15,7 @@ pub(crate) struct Accountant {
 
 impl Accountant {
     /// # Errors
-    /// For people: there are too many, or one is no name of a file.
+    /// There are too many names, or one contains a slash.
     pub fn new(files: Vec<String>) -> Result<Accountant, String> {
         if files.len() > limits::ACCOUNT_FILES {
             let most = limits::ACCOUNT_FILES;
@@ -27,7 +27,7 @@ impl Accountant {
         }
     }
 
-    /// Of a task with these groups, which are still there.
+    /// Reads each file from the first of the task's cgroups that has it.
     pub fn account(&self, spent: Spent, groups: &[PathBuf]) -> Account {
         let read = |file: &String| {
             let mut groups = groups.iter();

@@ -1,7 +1,5 @@
-//! The folders in which control groups stand.
-//!
-//! What lives here: what such a folder was told, by which file a process enters a group in it, and how a group that a
-//! task has left becomes as good as new. What deliberately does not: which groups there are, and whose.
+//! The parent of the tasks' cgroups in one hierarchy: its settings, its controllers, and how a child is reset for
+//! reuse.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,29 +9,29 @@ use std::path::Path;
 use crate::groups::write;
 use crate::{limits, process};
 
-/// The file of a group that lists its processes, and by which they enter it.
+/// Lists the processes of a cgroup. A process joins by writing to it.
 pub(crate) const PROCESSES: &str = "cgroup.procs";
-/// The same for threads, in version 1. Who has but one enters by it at once. With the other file the kernel first
-/// makes sure that nobody on the machine starts or ends a thread meanwhile, which takes milliseconds.
+/// The same for threads, under cgroups v1. A single-threaded process joins faster through this file: `cgroup.procs`
+/// first blocks the creation and exit of all threads on the host, which takes milliseconds.
 const THREADS: &str = "tasks";
-/// What has files in the groups that can be used again, all of version 1.
+/// The file prefixes of the v1 controllers whose cgroups can be reused.
 const RENEWED: [&str; 5] = ["cgroup", "cpu", "cpuacct", "memory", "pids"];
 
-/// A folder in which groups stand.
+/// The cached state of a parent cgroup.
 #[derive(Debug)]
 pub(crate) struct Around {
-    /// Of its inode: others may have removed the folder, and made another one.
+    /// Detects that another process has removed and recreated the cgroup.
     number: u64,
-    /// What it was told.
+    /// The settings that were written to it.
     values: Vec<(String, String)>,
-    /// By which file a process with one thread enters a group in it.
+    /// The file through which a single-threaded process joins a child cgroup.
     pub door: &'static str,
-    /// What has files in it.
+    /// The prefixes of its file names.
     controllers: BTreeSet<String>,
 }
 
 impl Around {
-    /// One that was told these values.
+    /// Inspects a cgroup to which `values` have been written.
     pub fn new(folder: &Path, number: u64, values: &[(String, String)]) -> Around {
         let files = fs::read_dir(folder).into_iter().flatten().flatten();
         let files = files.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
@@ -52,23 +50,23 @@ impl Around {
         }
     }
 
-    /// Whether it is the folder with this inode, and knows these values.
+    /// Whether the cgroup still has this inode and these settings.
     pub fn knows(&self, number: u64, values: &[(String, String)]) -> bool {
         self.number == number && self.values == values
     }
 
-    /// Gives a group of an ended task what a new one has, its limits apart. False if something of the task is left in
-    /// it, or counts for it.
+    /// Resets the cgroup of an ended task to the state of a new one, except for its limits. Returns false if it still
+    /// has processes, children or counters of that task.
     pub fn renew(&self, group: &Path) -> bool {
         let mut all = self.controllers.iter();
         if self.door != THREADS || !all.all(|name| RENEWED.contains(&name.as_str())) {
             return false;
         }
-        // A folder has a link for each one in it, beside its own two.
+        // A directory has two links, plus one for each subdirectory.
         let is_whole = || fs::metadata(group).is_ok_and(|found| found.nlink() <= 2);
         let read = |file: &str| process::short(&group.join(file));
         let is_empty = || read(THREADS).is_some_and(|threads| threads.is_empty());
-        // Meanwhile somebody may go from this group into one in it, or come from there.
+        // A process can move between this cgroup and a child during the check.
         let is_left = is_whole() && is_empty() && is_whole();
         let has = |controller: &str| self.controllers.contains(controller);
         let set = |file: &str, value: &str| write(&group.join(file), value).is_ok();
@@ -79,14 +77,14 @@ impl Around {
         let is_zero = |file: &str| {
             read(file).is_some_and(|text| text.lines().all(|line| line.ends_with(" 0")))
         };
-        // Counted while there is a quota, which a task may have got later. Not every kernel has them.
+        // Periods are counted under a quota, which may have been set after the start. Some kernels lack the file.
         let had_none = || read("cpu.stat").is_none_or(|text| text.starts_with("nr_periods 0\n"));
         is_left
             && (!has("cpu") || (had_none() && set("cpu.shares", "1024")))
-            // The kernel never says less time than it has said once, and older ones forget none.
+            // The reported CPU time never decreases, and older kernels do not reset it.
             && (!has("cpuacct") || (set("cpuacct.usage", "0") && is_zero("cpuacct.stat")))
             && (!has("memory") || most().is_some_and(|most| most <= limits::SPARE_MEMORY_BYTES))
-            // Where the whole machine has no memory left, a task may lose processes that used little.
+            // A host-wide OOM can kill processes of a task that used little memory.
             && (!has("memory") || is_zero("memory.oom_control"))
             && (!has("pids") || is_zero("pids.events"))
     }

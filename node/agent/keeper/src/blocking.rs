@@ -1,4 +1,4 @@
-//! A client that waits: for tests and tools. The agent has its own, which does not.
+//! A blocking client for tests and tools. The agent has its own asynchronous one.
 
 use std::collections::VecDeque;
 use std::io::{self, Read as _, Write as _};
@@ -18,11 +18,10 @@ pub struct Blocking {
 }
 
 impl Blocking {
-    /// Connects to the keeper of a folder and says hello. Every later wait ends with an error after
-    /// `patience`.
+    /// Connects to the keeper in `dir` and sends the hello. Every read and write fails after `patience`.
     ///
     /// # Errors
-    /// There is no keeper, or it answers something else.
+    /// No keeper is listening, or its response is not a hello.
     pub fn connect(dir: &Path, patience: Duration) -> io::Result<Blocking> {
         let folder = std::fs::File::open(dir)?;
         let socket = UnixStream::connect(crate::socket_path(&folder))?;
@@ -42,10 +41,10 @@ impl Blocking {
         }
     }
 
-    /// Asks, and waits for the answer. Changes that come before it are kept.
+    /// Sends a request and waits for its response. Events that arrive first are queued.
     ///
     /// # Errors
-    /// The connection broke, or the answer took too long.
+    /// The connection broke or timed out.
     pub fn ask(&mut self, request: &Request) -> io::Result<Body> {
         let bytes = frame(request).map_err(io::Error::other)?;
         self.socket.write_all(&bytes)?;
@@ -59,10 +58,10 @@ impl Blocking {
         }
     }
 
-    /// The next change, in order; only once subscribed.
+    /// Waits for the next state change of a task. Requires [`Request::Subscribe`].
     ///
     /// # Errors
-    /// The connection broke, or nothing changed for too long.
+    /// The connection broke or timed out.
     pub fn change(&mut self) -> io::Result<Task> {
         loop {
             if let Some(task) = self.changes.pop_front() {
@@ -73,10 +72,10 @@ impl Blocking {
         }
     }
 
-    /// Waits until the keeper has ended.
+    /// Waits until the keeper exits.
     ///
     /// # Errors
-    /// It took too long.
+    /// The wait timed out.
     pub fn wait_for_end(&mut self) -> io::Result<()> {
         loop {
             match self.read() {

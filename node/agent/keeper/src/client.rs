@@ -1,4 +1,4 @@
-//! One client's connection as the keeper sees it: bytes in, requests out; answers in, bytes out.
+//! The keeper's end of a client connection: decodes requests and buffers responses.
 
 use std::os::fd::{AsFd, BorrowedFd};
 
@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use crate::protocol::{Answer, Body, Frames, Request, frame};
 use crate::{complain, limits};
 
-/// A connection, without blocking.
+/// A non-blocking connection.
 #[derive(Debug)]
 pub(crate) struct Client {
     socket: OwnedFd,
@@ -39,7 +39,7 @@ impl Client {
         self.socket.as_fd()
     }
 
-    /// Whether it is of no use any more.
+    /// Whether the connection must be dropped.
     pub fn is_broken(&self) -> bool {
         self.broken
     }
@@ -48,7 +48,7 @@ impl Client {
         !self.out.is_empty()
     }
 
-    /// Reads what is there, once.
+    /// Reads from the socket once.
     pub fn fill(&mut self) {
         let mut bytes = [0; 64 * 1024];
         match rustix::io::read(&self.socket, &mut bytes) {
@@ -78,7 +78,7 @@ impl Client {
         }
     }
 
-    /// Says something; it leaves with the next [`Client::flush`].
+    /// Queues a message for the next [`Client::flush`].
     pub fn say(&mut self, request: u64, body: Body) {
         match frame(&Answer { request, body }) {
             Ok(bytes) if self.out.len() + bytes.len() <= limits::CLIENT_BACKLOG_BYTES => {
@@ -95,7 +95,7 @@ impl Client {
         }
     }
 
-    /// Writes as much as the client takes.
+    /// Writes until the socket would block.
     pub fn flush(&mut self) {
         let mut written = 0;
         while written < self.out.len() && !self.broken {

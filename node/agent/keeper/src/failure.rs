@@ -6,7 +6,7 @@ use crate::protocol::{Failure, Spec};
 use crate::rights::Step;
 use crate::spawn::SpawnError;
 
-/// What went wrong, for people; what a shell would say of it goes to the task's own errors too.
+/// Builds the message for the client. As in a shell, a failed `exec` is also reported on the task's stderr.
 pub(crate) fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Failure {
     let cause = &error.error;
     match error.step {
@@ -23,7 +23,7 @@ pub(crate) fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Fai
         )),
         Step::Exec => {
             let text = format!("cannot execute '{}': {cause}", spec.program.escape_debug());
-            // The exit status says the same; this is for whoever reads the file.
+            // Best effort: the task's status has the same message.
             let _ = rustix::io::write(errors, format!("{text}\n").as_bytes());
             Failure::Exec(text)
         }

@@ -1,7 +1,7 @@
-//! What a process finds at paths of its own: folders and files of the machine, and such as are in memory only.
+//! Sets up a task's bind mounts, tmpfs mounts, generated files and sysctls.
 //!
-//! Set up by the child in its own mount namespace, by system calls only. No path is followed over a link, so that
-//! nobody who may write near it can have something else mounted, or elsewhere.
+//! The child does this in its own mount namespace, with system calls only. It follows no symlink, so write access to a
+//! directory on a path cannot redirect a mount's source or target.
 
 use std::ffi::{CStr, CString, NulError};
 use std::os::fd::OwnedFd;
@@ -17,7 +17,7 @@ use crate::remount::{self, attach_restricted};
 use crate::resolve::openat2;
 use crate::rights::{NO_OWNERS, READ_ONLY, Step};
 
-/// All of a process, ready for the kernel.
+/// The fixtures of one process, converted to system call arguments.
 #[derive(Debug, Default)]
 pub(crate) struct Fixtures(Vec<Ready>);
 
@@ -96,12 +96,12 @@ impl Fixtures {
         self.0.is_empty()
     }
 
-    /// Sets them up, in order.
+    /// Applies them in order.
     pub fn set_up(&self) -> Result<(), (Step, Errno)> {
         if self.0.is_empty() {
             return Ok(());
         }
-        // What the machine takes away goes here, too; nothing that is mounted here is seen there.
+        // Slave propagation: the host's unmounts reach this namespace, and no mount propagates back.
         let private = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
         rustix::mount::mount_change(c"/", private).map_err(|error| (Step::Fixture, error))?;
         self.0.iter().try_for_each(|one| {
@@ -176,7 +176,7 @@ pub(crate) fn find(path: &CStr) -> Result<OwnedFd, Errno> {
     openat2(CWD, path, flags, Mode::empty(), NO_LINKS)
 }
 
-/// As `mount` with `MS_BIND`, and perhaps `MS_REC`, but over no link.
+/// Like `mount` with `MS_BIND` and optionally `MS_REC`, but follows no symlink.
 pub(crate) fn bind(source: &CStr, target: &CStr, flags: MountFlags) -> Result<(), Errno> {
     let mut how = OpenTreeFlags::OPEN_TREE_CLONE
         | OpenTreeFlags::OPEN_TREE_CLOEXEC

@@ -6,21 +6,20 @@ use thiserror::Error;
 
 use crate::limits;
 
-/// Why bytes are not a frame; the connection is of no use any more.
+/// An invalid frame. The connection must be closed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
-    /// Longer than allowed.
+    /// The length exceeds [`limits::FRAME_BYTES`].
     #[error("a frame of {0} bytes is longer than the {limit} allowed", limit = limits::FRAME_BYTES)]
     TooLong(usize),
-    /// Not a message.
     #[error("cannot decode a frame: {0}")]
     Malformed(postcard::Error),
 }
 
-/// A message as a frame.
+/// Encodes a message with its length prefix.
 ///
 /// # Errors
-/// [`FrameError::TooLong`] if it does not fit in one.
+/// [`FrameError::TooLong`] if it exceeds the limit.
 pub fn frame<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
     let mut bytes = postcard::to_extend(message, vec![0; 4]).map_err(FrameError::Malformed)?;
     let length = bytes.len() - 4;
@@ -34,7 +33,7 @@ pub fn frame<T: Serialize>(message: &T) -> Result<Vec<u8>, FrameError> {
     Ok(bytes)
 }
 
-/// Cuts what arrives into messages. Holds at most one frame and what was read with it.
+/// Splits a byte stream into messages. Buffers at most one frame and the rest of the read that completed it.
 #[derive(Debug, Default)]
 pub struct Frames {
     bytes: Vec<u8>,
@@ -42,7 +41,7 @@ pub struct Frames {
 }
 
 impl Frames {
-    /// Adds what arrived.
+    /// Appends received bytes.
     pub fn push(&mut self, bytes: &[u8]) {
         if self.taken > 0 {
             self.bytes.drain(..self.taken);
@@ -51,10 +50,10 @@ impl Frames {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next whole message, if there is one.
+    /// Decodes the next message, if it is complete.
     ///
     /// # Errors
-    /// [`FrameError`]; nothing that follows can be read either.
+    /// The frame is invalid, which makes the rest of the stream unreadable.
     pub fn take<T: DeserializeOwned>(&mut self) -> Result<Option<T>, FrameError> {
         let rest = &self.bytes[self.taken..];
         let Some((header, rest)) = rest.split_first_chunk::<4>() else {

@@ -1,6 +1,6 @@
-//! Targets of the fuzzer: the journal, as it is and with its sums put right, and the socket.
+//! Fuzz targets for the journal and the socket protocol.
 //!
-//! Each says whether the bytes were accepted, and panics if a promise is broken.
+//! Each returns whether the input was accepted, and panics if an invariant is violated.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -12,7 +12,7 @@ use crate::protocol::{
     Mount, OwnNetwork, Part, Place, Request, Root, Seclusion, Spec, State, Task, frame,
 };
 
-/// A journal's file.
+/// Reads a journal twice: unchanged, and with its checksums corrected.
 pub fn journal(input: &[u8]) -> bool {
     let raw = one_journal(input);
     let mut sealed = input.to_vec();
@@ -46,7 +46,7 @@ fn one_journal(bytes: &[u8]) -> bool {
     !records.is_empty()
 }
 
-/// The bytes of a journal.
+/// The seed corpus for [`journal`].
 pub fn journals() -> Vec<Vec<u8>> {
     let key = || "task-1".to_owned();
     let records = [
@@ -81,7 +81,7 @@ pub fn journals() -> Vec<Vec<u8>> {
     vec![bytes]
 }
 
-/// What arrives on the socket, on either side.
+/// Decodes a stream as requests and as responses.
 pub fn socket(input: &[u8]) -> bool {
     let asked = one_side::<Request>(input);
     one_side::<Answer>(input) || asked
@@ -119,7 +119,7 @@ fn messages<T: DeserializeOwned>(pieces: &[&[u8]]) -> Vec<T> {
     found
 }
 
-/// All that can hold a process.
+/// Sets every field.
 fn confinement() -> Confinement {
     Confinement {
         groups: vec![Group {
@@ -144,7 +144,7 @@ fn confinement() -> Confinement {
     }
 }
 
-/// All that a process can do without.
+/// Sets every field.
 fn seclusion() -> Seclusion {
     Seclusion {
         capabilities: Some(Capabilities {
@@ -235,7 +235,7 @@ fn spec() -> Spec {
     }
 }
 
-/// What both sides say.
+/// The seed corpus for [`socket`].
 pub fn sockets() -> Vec<Vec<u8>> {
     let key = || "task-1".to_owned();
     let spec = spec();

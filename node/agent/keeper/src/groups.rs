@@ -1,10 +1,8 @@
-//! Control groups of tasks: made before a process, gone after its end.
+//! Creates a task's cgroups before its process starts, and removes them after it exits. The agent chooses their paths
+//! and limits.
 //!
-//! What lives here: folders and files as the agent names them, and what to do about processes in them.
-//! What deliberately does not: which groups there are and what a limit should be; the agent says that.
-//!
-//! To make groups and to remove them costs the kernel about as much as a short program does. Version 1 lets them be
-//! renamed, so there a task has those of an ended one that was held alike.
+//! Creating and removing cgroups costs about as much as running a short program. Cgroups v1 can be renamed, so there a
+//! task reuses those of an ended task with the same settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
@@ -26,51 +24,50 @@ use crate::protection::{Protection, protect_children};
 use crate::protocol::{End, Exit, Group};
 use crate::ranking::Ranking;
 
-/// A file or folder, and what went wrong with it.
+/// An error, and the path that caused it.
 type Fault = (PathBuf, io::Error);
 
-/// The groups of all tasks that may be there.
+/// All task cgroups that may exist, including those of forgotten tasks.
 ///
 /// # Invariants
-/// - a task is in one of `ended`, `leaving` and `spare` at most, and has ended then;
-/// - `spare_until` is set if `spare` has any.
+/// - A task is in at most one of `ended`, `leaving` and `spare`, and only after it has ended.
+/// - `spare_until` is set if `spare` is not empty.
 #[derive(Debug, Default)]
 pub(crate) struct Groups {
-    /// Those of each task.
     all: BTreeMap<String, Own>,
-    /// Tasks that have ended well. Whoever waits for one is told of that before its groups are looked at.
+    /// Tasks that exited with 0. Their cgroups are recycled later, so that the exit is reported first.
     ended: Vec<String>,
-    /// Tasks that have ended and whose groups are still there.
+    /// Ended tasks whose cgroups could not be removed yet.
     leaving: BTreeSet<String>,
-    /// When they are looked at again, and how long the pause before that was.
+    /// The time of the next removal attempt, and the backoff that precedes it.
     again: Option<(Instant, Duration)>,
-    /// Tasks that have ended and whose groups others may have, the latest last.
+    /// Ended tasks whose cgroups can be reused, newest last.
     spare: Vec<String>,
-    /// When they go if nobody ends before.
+    /// When the spare cgroups are removed, unless another is added first.
     spare_until: Option<Instant>,
-    /// The folders in which groups stand: removed with the keeper if nobody else uses them.
+    /// The parent cgroups. The keeper removes the empty ones when it exits.
     parents: BTreeSet<PathBuf>,
-    /// What is known of those in which this keeper made some.
+    /// The parents that this keeper has configured.
     around: BTreeMap<PathBuf, Around>,
     protection: Protection,
     ranking: Ranking,
 }
 
-/// The groups of a task.
+/// The cgroups of one task, one in each hierarchy.
 #[derive(Debug)]
 struct Own {
     folders: Vec<PathBuf>,
-    /// The same for tasks that are held alike. Nobody else may have groups without it.
+    /// Equal for tasks with the same settings. `None` prevents reuse.
     kind: Option<u64>,
 }
 
 impl Groups {
-    /// Takes note of the groups of a task, which may not be there yet.
+    /// Registers the cgroups of a task, which need not exist yet.
     pub fn add(&mut self, key: &str, folders: &[String]) {
         let folders: Vec<PathBuf> = folders.iter().map(PathBuf::from).collect();
         let parents = folders.iter().filter_map(|folder| folder.parent());
         self.parents.extend(parents.map(Path::to_owned));
-        // Once more the same task: what it left is its own.
+        // A reused key takes over the cgroups of its previous task.
         self.spare.retain(|spare| spare != key);
         self.ended.retain(|ended| ended != key);
         self.leaving.remove(key);
@@ -81,10 +78,11 @@ impl Groups {
         self.all.insert(key.to_owned(), own);
     }
 
-    /// Makes the groups of a task with their limits, and opens each for a process with one thread to enter.
+    /// Creates a task's cgroups with their limits. Returns the files through which a single-threaded process joins
+    /// them.
     ///
     /// # Errors
-    /// A text for people. Some may have been made.
+    /// A message for the user. Some of the cgroups may exist.
     pub fn make(&mut self, key: &str, groups: &[Group]) -> Result<Vec<OwnedFd>, String> {
         self.take_back();
         if !groups.is_empty() {
@@ -105,7 +103,7 @@ impl Groups {
         Ok(made)
     }
 
-    /// Has a task find groups that one left which was held alike, as if they had been made for it; false if there are none.
+    /// Renames spare cgroups with the same settings to the paths in `groups`. Returns whether that succeeded.
     fn hand_on(&mut self, kind: u64, groups: &[Group]) -> bool {
         let all = &self.all;
         let is_alike = |key: &String| all.get(key).is_some_and(|own| own.kind == Some(kind));
@@ -121,18 +119,18 @@ impl Groups {
         if are_renamed {
             self.all.remove(&key);
         } else {
-            // Those that have their new names are not found by the old ones.
+            // This uses the old paths, so the cgroups that were renamed stay.
             self.dissolve(&key);
         }
         are_renamed
     }
 
-    /// By which file a process enters a group that this keeper made.
+    /// The file through which a process joins a cgroup that this keeper created.
     fn door(&self, group: &Group) -> Option<&'static str> {
         Some(self.around.get(Path::new(&group.folder).parent()?)?.door)
     }
 
-    /// One whose door is known is there already.
+    /// If `door` is given, the cgroup exists already.
     fn make_one(&mut self, group: &Group, door: Option<&str>) -> Result<OwnedFd, Fault> {
         let folder = Path::new(&group.folder);
         let door = match door {
@@ -146,7 +144,7 @@ impl Groups {
         opened.map(OwnedFd::from).map_err(|error| (door, error))
     }
 
-    /// Makes the folder of a group, and says by which of its files a process enters.
+    /// Creates a cgroup and, if needed, its parent. Returns the file through which a process joins.
     fn make_folder(
         &mut self,
         folder: &Path,
@@ -164,7 +162,7 @@ impl Groups {
                     })
             });
             match made {
-                // Another keeper that ends may remove it again.
+                // Another keeper removes the empty parent when it exits.
                 Err((_, error))
                     if error.kind() == ErrorKind::NotFound && tries < limits::GROUP_TRIES =>
                 {
@@ -181,8 +179,8 @@ impl Groups {
         }
     }
 
-    /// Tells the folder around some groups its values, unless it knows them; says by which file of a group a process
-    /// enters.
+    /// Writes the settings of a parent cgroup, unless it has them. Returns the file through which a process joins a
+    /// child.
     fn prepare(
         &mut self,
         folder: &Path,
@@ -209,9 +207,9 @@ impl Groups {
         }
     }
 
-    /// Sends a signal to all processes of a task; false if it has no groups, or nobody in them.
+    /// Signals all processes of a task. Returns false if it has no cgroups, or they are empty.
     pub fn signal(&self, key: &str, signal: Signal) -> bool {
-        // Each of them has all processes.
+        // Every hierarchy lists all processes, so the first is enough.
         let Some(Own { folders, .. }) = self.all.get(key) else {
             return false;
         };
@@ -223,8 +221,8 @@ impl Groups {
             .is_some_and(|folder| send(folder, signal) > 0)
     }
 
-    /// A task's first process has ended, so that everything else in its groups ends, and they go. Says
-    /// how it ended, as far as they know better.
+    /// Releases the cgroups of a task whose first process has exited, which kills the other processes. Returns `end`,
+    /// or the memory or pids limit that explains it.
     pub fn end(&mut self, key: &str, end: End) -> End {
         let evicted = self.ranking.remove(key).filter(|_| end != End::Code(0));
         let end = evicted.map_or(end, |used| End::OutOfMemory { limit: 0, used });
@@ -245,7 +243,7 @@ impl Groups {
         end
     }
 
-    /// Keeps the groups of tasks that have ended well for others, or removes them.
+    /// Keeps the cgroups of successful tasks as spares, or removes them.
     fn take_back(&mut self) {
         for key in std::mem::take(&mut self.ended) {
             let has_room = self.spare.len() < limits::SPARE_GROUPS;
@@ -259,7 +257,7 @@ impl Groups {
         }
     }
 
-    /// Makes the groups of an ended task as good as new; false if one cannot be.
+    /// Resets the cgroups of an ended task. Returns false if one cannot be reused.
     fn renew(&self, folders: &[PathBuf]) -> bool {
         folders.iter().all(|folder| {
             let around = folder.parent().and_then(|around| self.around.get(around));
@@ -267,21 +265,21 @@ impl Groups {
         })
     }
 
-    /// Removes the groups of a task; those that somebody is still in as soon as he is gone.
+    /// Removes the cgroups of a task, or schedules a retry if they still have processes.
     fn dissolve(&mut self, key: &str) {
         self.protection.changed();
         let own = self.all.get(key);
         if own.is_none_or(|own| remove_all(&own.folders)) {
             self.all.remove(key);
         } else {
-            // Only this one is tried at once: many may end together. One that stays for long does not hold it up.
+            // The other pending removals wait, because many tasks can end together. The backoff restarts, so that a
+            // stuck cgroup does not delay this one.
             self.leaving.insert(key.to_owned());
             let pause = limits::GROUP_LOOK_MIN;
             self.again = Some((Instant::now() + pause, pause));
         }
     }
 
-    /// Removes those that were kept for others.
     fn dissolve_spare(&mut self) {
         self.spare_until = None;
         for key in std::mem::take(&mut self.spare) {
@@ -289,7 +287,7 @@ impl Groups {
         }
     }
 
-    /// Removes what can be removed, and ends who is in the way.
+    /// Runs the work that is due: recycling, memory protection, OOM ranking and removals.
     pub fn tidy(&mut self) {
         self.take_back();
         let now = Instant::now();
@@ -330,22 +328,22 @@ impl Groups {
         times.into_iter().flatten().chain(self.ranking.next()).min()
     }
 
-    /// Whether something that a task left behind is still to end.
+    /// Whether the cgroups of an ended task may still have processes.
     pub fn is_leaving(&self) -> bool {
         !self.leaving.is_empty() || !self.ended.is_empty()
     }
 
-    /// The folders of one task.
+    /// The cgroup paths of one task.
     pub fn of(&self, key: &str) -> &[PathBuf] {
         self.all.get(key).map_or(&[], |own| &own.folders)
     }
 
-    /// The folders of all of them, by task.
+    /// The cgroup paths of all tasks, by key.
     pub fn iter(&self) -> impl Iterator<Item = (&String, &Vec<PathBuf>)> {
         self.all.iter().map(|(key, own)| (key, &own.folders))
     }
 
-    /// Removes what was kept for others, and the folders around the groups; those in which others have some stay.
+    /// Removes the spare cgroups, and the parents that no other keeper uses.
     pub fn leave(&mut self) {
         self.take_back();
         self.dissolve_spare();
@@ -356,8 +354,8 @@ impl Groups {
     }
 }
 
-/// What is the same for all tasks that are held alike. None for one with a quota, as the kernel counts how often that
-/// was used up.
+/// Hashes the settings of a task's cgroups. Returns `None` under a CPU quota, whose throttling counters cannot be
+/// reset.
 fn kind(groups: &[Group]) -> Option<u64> {
     let mut hasher = DefaultHasher::new();
     for group in groups {
@@ -369,10 +367,10 @@ fn kind(groups: &[Group]) -> Option<u64> {
     (!groups.is_empty() && !has_quota).then(|| hasher.finish())
 }
 
-/// Writes what waits until the process has begun.
+/// Writes the settings that must wait until the process has started: [`Group::later`].
 ///
 /// # Errors
-/// A text for people.
+/// A message for the user.
 pub(crate) fn settle(groups: &[Group]) -> Result<(), String> {
     for group in groups {
         write_all(Path::new(&group.folder), &group.later).map_err(|(file, error)| {
@@ -382,10 +380,10 @@ pub(crate) fn settle(groups: &[Group]) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a group can be made with its limits: makes it, and removes it.
+/// Checks that a cgroup can be created with its limits, and removes it again.
 ///
 /// # Errors
-/// A text for people.
+/// A message for the user.
 pub fn try_out(group: &Group) -> Result<(), String> {
     let groups = std::slice::from_ref(group);
     let made = Groups::default().make("", groups).map(drop);
@@ -415,10 +413,10 @@ pub(crate) fn write(file: &Path, value: &str) -> io::Result<()> {
     file.write_all(value.as_bytes())
 }
 
-/// While the processes of a group are killed one after the other, none may start another.
+/// Prevents forks while the processes are killed one by one.
 fn forbid_forks(folders: &[PathBuf]) {
     for folder in folders {
-        // One of them counts processes, perhaps.
+        // At most one hierarchy has the pids controller.
         let _other_controller = write(&folder.join("pids.max"), "0");
     }
 }
@@ -440,7 +438,7 @@ pub(crate) fn members(folder: &Path) -> BTreeSet<u32> {
     found
 }
 
-/// Sends a signal to all processes of one group, and says how many got it.
+/// Signals all processes of one cgroup. Returns 0 if it reached none.
 fn send(folder: &Path, signal: Signal) -> usize {
     if signal == Signal::KILL && write(&folder.join("cgroup.kill"), "1").is_ok() {
         return 1;
@@ -453,7 +451,7 @@ fn send(folder: &Path, signal: Signal) -> usize {
             Some((number, watch))
         });
         let watched: Vec<(u32, OwnedFd)> = watched.collect();
-        // A number that has passed to another process meanwhile is not in the group any more.
+        // A pid that was reused before `pidfd_open` is missing from this second list.
         let still = processes(folder);
         for (_, watch) in watched.iter().filter(|(number, _)| still.contains(number)) {
             reached += usize::from(pidfd_send_signal(watch, signal).is_ok());
@@ -462,14 +460,13 @@ fn send(folder: &Path, signal: Signal) -> usize {
     reached
 }
 
-/// Removes the groups of a task; false if one is still there.
+/// Removes the cgroups of a task. Returns false if one remains.
 fn remove_all(folders: &[PathBuf]) -> bool {
-    // All of them are tried, whatever becomes of the first.
+    // `all` would stop at the first failure.
     folders.iter().filter(|folder| !remove(folder)).count() == 0
 }
 
-/// Removes a group, and those that its task made inside; false if it is still there. Whoever is in it is
-/// killed.
+/// Removes a cgroup and its descendants, and kills their processes. Returns false if it remains.
 fn remove(folder: &Path) -> bool {
     match fs::remove_dir(folder) {
         Ok(()) => return true,
@@ -486,7 +483,7 @@ fn remove(folder: &Path) -> bool {
     fs::remove_dir(folder).is_ok()
 }
 
-/// Which limit a task had reached that did not end well.
+/// The memory or pids limit that a failed task has reached, if any.
 fn cause(folders: &[PathBuf], exit: Exit) -> Option<End> {
     let crowded = |folder: &PathBuf| {
         let read = |name: &str| process::short(&folder.join(name));
@@ -630,7 +627,7 @@ mod tests {
                 values: Vec::new(),
                 later: Vec::new(),
             };
-            // No kernel puts a file into it by which to enter.
+            // A plain directory has no `cgroup.procs`.
             groups.make(key, &[group]).unwrap_err();
             fs::read_to_string(&told).unwrap()
         };
@@ -644,7 +641,7 @@ mod tests {
     fn a_task_has_the_groups_of_one_that_was_held_alike() {
         let around = folder(&[("tasks", ""), ("cpu.shares", "2048")]);
         let path = |name: &str| around.path().join(name);
-        // As the kernel makes it; it makes no other one here.
+        // Only this directory has the kernel's files, so a start succeeds only by using it.
         fs::create_dir(path("a")).unwrap();
         for file in ["a/tasks", "a/cpu.shares"] {
             fs::write(path(file), "").unwrap();
@@ -667,7 +664,7 @@ mod tests {
         assert!(start(&mut groups, "c", "10"));
         assert!(!path("a").exists());
         assert_eq!(fs::read_to_string(path("c/cpu.shares")).unwrap(), "1024");
-        // Somebody is left in it.
+        // A process remains in the cgroup.
         fs::write(path("c/tasks"), "7\n").unwrap();
         groups.end("c", End::Code(0));
         assert!(!start(&mut groups, "d", "10"));

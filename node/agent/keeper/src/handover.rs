@@ -1,9 +1,8 @@
-//! A keeper that goes on as another program, in the same process.
+//! Upgrades the keeper in place: its process executes a new binary.
 //!
-//! `exec` leaves a process its children, the signals that wait for it, and what it has open and not marked to be closed.
-//! What the keeper knows beside that is left in memory that both programs have open. As nothing can be taken back after
-//! an `exec`, the other program is first run beside the keeper, just as it would go on. It reads the same state, finds
-//! that this is of another process, seals it as a sign, and ends.
+//! `exec` preserves children, pending signals and descriptors without close-on-exec. All other state is passed in a
+//! memfd. An `exec` cannot be undone, so the new binary first does a trial run as a child, with the same arguments. It
+//! decodes the state, sees another pid in it, seals the memfd as confirmation, and exits.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -38,24 +37,23 @@ const MAGIC_RELAYS: &[u8; 8] = b"shoalkr1";
 /// Precedes a state with leases, which a program that would not enforce them must refuse.
 const MAGIC_LEASES: &[u8; 8] = b"shoalkl1";
 
-/// The environment variable with the number of the descriptor of a state. It is no argument, as the keepers of a
-/// folder have the same ones: by these a later one knows a child that a dead one had just cloned.
+/// The environment variable with the memfd's descriptor. It is not an argument, because all keepers of a directory must
+/// have the same command line: recovery uses that to recognize a dead keeper's child that has not called `exec` yet.
 const VARIABLE: &str = "SHOAL_KEEPER_STATE";
 
-/// What a keeper leaves to itself as another program. Descriptors are by number.
+/// The state that is passed to the new binary. Descriptors are stored as numbers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct State {
-    /// The process that goes on.
+    /// The keeper's pid, which distinguishes the upgrade from the trial run.
     pub pid: u32,
-    /// Holds the folder.
+    /// The lock on the keeper's directory.
     pub lock: i32,
-    /// Of the journal.
     pub journal: i32,
-    /// The socket to which clients come; they do also while no program takes them in.
+    /// The listening socket. Connections wait in its backlog during the upgrade.
     pub listener: i32,
-    /// The keys of its own children, by process. They may have ended, and then only it can hear how.
+    /// The task keys of the keeper's children, by pid. Only this process can collect their exit status.
     pub children: BTreeMap<i32, String>,
-    /// What it knows of all tasks, also what its journal lacks, as on a full disk.
+    /// The state of all tasks, including changes that the journal lacks, as after a full disk.
     pub records: Vec<Record>,
     /// Terminations in progress. If there are any, they follow the other fields, where release 0.1 ignores them.
     #[serde(skip)]
@@ -68,20 +66,20 @@ pub(crate) struct State {
     pub leases: Inherited,
 }
 
-/// How a process that is to be a keeper begins.
+/// Why this binary was started.
 #[derive(Debug)]
 pub(crate) enum Beginning {
-    /// With its folder only.
+    /// As a new process, which recovers from the journal.
     New,
-    /// Where it was as another program.
+    /// By an in-place upgrade.
     Again(State),
-    /// It was only asked whether it could go on for another process, and has said so.
+    /// As the trial run of an upgrade, which it has confirmed.
     Asked,
 }
 
 impl Beginning {
     /// # Errors
-    /// There is a state that this program cannot read.
+    /// This binary cannot read the state that was passed to it.
     pub fn find() -> io::Result<Beginning> {
         let number = env::var(VARIABLE).ok();
         let Some(number) = number.and_then(|text| text.parse::<i32>().ok()) else {
@@ -89,7 +87,7 @@ impl Beginning {
         };
         let mut memory = File::from(spawn::inherited(number)?);
         let mut bytes = Vec::new();
-        // Who wrote it, and who was asked before, left off at its end.
+        // The writer and the trial run share the file offset, and left it at the end.
         memory.rewind()?;
         memory.read_to_end(&mut bytes)?;
         let state = State::decode(&bytes)?;
@@ -101,7 +99,7 @@ impl Beginning {
     }
 }
 
-/// Put on a state by whoever could go on from it.
+/// The seal with which a trial run confirms that it can resume from the state.
 const SIGN: SealFlags = SealFlags::WRITE;
 
 impl State {
@@ -140,10 +138,10 @@ impl State {
         Ok(state)
     }
 
-    /// Leaves it in memory that every program started from here has open.
+    /// Writes the state to a memfd that stays open across `exec`.
     fn leave(&self) -> io::Result<File> {
         let flags = MemfdFlags::ALLOW_SEALING;
-        // Some systems refuse memory that could be executed; older kernels do not know how to say that it cannot.
+        // Some hosts refuse an executable memfd, and older kernels lack the flag.
         let memory = memfd_create(c"keeper", flags | MemfdFlags::NOEXEC_SEAL)
             .or_else(|_| memfd_create(c"keeper", flags))?;
         let mut memory = File::from(memory);
@@ -152,10 +150,10 @@ impl State {
     }
 }
 
-/// Has this process go on as the program at this path. Returns only if it does not, and then nothing has changed.
+/// Executes the binary at `path` in this process. Returns only on failure, with the keeper unchanged.
 ///
 /// # Errors
-/// The program is not there, cannot go on from what this one knows, or the kernel refuses it.
+/// The binary is missing, fails the trial run, or cannot be executed.
 pub(crate) fn go_on_as(
     path: &str,
     home: &Home,
@@ -164,9 +162,9 @@ pub(crate) fn go_on_as(
 ) -> io::Result<Infallible> {
     let file = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
         .map_err(|error| io::Error::other(format!("cannot open the program: {error}")))?;
-    // Whatever is at the path later, it is this one.
+    // Pins the file, in case the path is replaced after the trial run.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
-    // A copy is not marked to be closed, and goes with this function. The lock is held by any of them.
+    // Duplicates are not close-on-exec, and are closed if this function returns. They share the lock.
     let (lock, journal, listener) = (dup(home.lock())?, dup(table.journal())?, dup(listener)?);
     let (_sources, relays) = table.relays.duplicate()?;
     let (_pipes, leases) = table.leases.duplicate()?;
@@ -215,7 +213,7 @@ fn text(text: OsString) -> io::Result<CString> {
     Ok(CString::new(text.into_vec())?)
 }
 
-/// Runs a program as it would go on, except that the state is not its own; waits until it has ended.
+/// Runs the new binary as a child with the keeper's arguments and state, and waits for its exit.
 fn ask(program: &str, number: &str, patience: Duration) -> io::Result<()> {
     let mut words = env::args_os();
     let mut command = Command::new(program);
@@ -226,7 +224,7 @@ fn ask(program: &str, number: &str, patience: Duration) -> io::Result<()> {
     while matches!(asked.try_wait(), Ok(None)) && Instant::now() < until {
         std::thread::sleep(limits::TRIAL_PAUSE);
     }
-    // It does nothing to one that has ended.
+    // This has no effect if it has exited.
     let _ended = asked.kill();
     asked.wait()?;
     Ok(())
@@ -277,7 +275,7 @@ mod tests {
         assert!(fcntl_get_seals(&memory).unwrap().contains(SIGN));
     }
 
-    /// A keeper of this version must be able to go on as any later program.
+    /// A keeper of this version must be able to upgrade to any later binary.
     #[test]
     fn the_form_of_a_version_stays() {
         let known = b"shoalks1\x07\x06\x08\x0a\x01\x10\x04runs\x02";

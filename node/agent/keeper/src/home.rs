@@ -1,4 +1,4 @@
-//! The keeper's folder: held by one keeper, and missed when it is gone.
+//! Locks the keeper's directory, and detects its removal.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -8,10 +8,9 @@ use rustix::io::Errno;
 
 use crate::KeeperError;
 
-/// The name of the file that is locked.
 const LOCK: &str = "keeper.lock";
 
-/// A folder that this keeper holds for as long as it lives.
+/// An exclusive `flock`, held until the keeper exits.
 #[derive(Debug)]
 pub(crate) struct Home {
     lock_path: PathBuf,
@@ -19,7 +18,7 @@ pub(crate) struct Home {
 }
 
 impl Home {
-    /// One keeper per folder.
+    /// Fails if another keeper holds the lock.
     pub fn take(dir: &Path) -> Result<Home, KeeperError> {
         let lock_path = dir.join(LOCK);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
@@ -31,7 +30,7 @@ impl Home {
         }
     }
 
-    /// The folder of a keeper that has its lock already.
+    /// Uses the lock that an in-place upgrade has passed on.
     pub fn held(dir: &Path, lock: OwnedFd) -> Home {
         Home {
             lock_path: dir.join(LOCK),
@@ -39,14 +38,13 @@ impl Home {
         }
     }
 
-    /// Whoever has it open holds the folder.
+    /// Every duplicate of this descriptor holds the lock.
     pub fn lock(&self) -> &OwnedFd {
         &self.lock
     }
 
-    /// Whether no agent can find this keeper any more: its folder was removed, or another one stands in
-    /// its place. One that was only moved may yet be started from where it is, and an error of the disk
-    /// says nothing.
+    /// Whether the directory was removed or replaced, so that no agent can find this keeper. A rename does not count,
+    /// because an agent can start from the new path. Neither does an IO error.
     pub fn is_lost(&self) -> bool {
         let Ok(own) = rustix::fs::fstat(&self.lock) else {
             return false;

@@ -1,10 +1,9 @@
-//! The keeper's journal: what it intended, started and saw end.
+//! The append-only journal of task starts and exits.
 //!
-//! It protects against the death of the keeper, not of the machine: records are handed to the kernel
-//! and never synced, since no process outlives the machine. After a power cut the tail may be missing
-//! or damaged; it is cut at the first record that is not whole, and all that ran is known to be gone
-//! by the boot id. A record with a valid checksum is never cut: if it cannot be decoded, a newer keeper
-//! wrote it, and this one refuses to start.
+//! It protects against a crash of the keeper. Records are never synced, because no task survives a crash of the host.
+//! After a power cut, the file is truncated at the first incomplete record, and the boot id shows that all tasks are
+//! gone. A record with a valid checksum is never dropped: if it cannot be decoded, a newer keeper wrote it, and this
+//! one refuses to start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, Write as _};
@@ -17,35 +16,42 @@ use crate::protocol::{End, Failure};
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalkj1";
 
-/// One thing that happened. Variants are only ever appended.
+/// One event of a task. New variants must be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Record {
     /// A process is about to be started.
-    Intended { key: String },
-    /// It was.
+    Intended {
+        key: String,
+    },
     Started {
         key: String,
         pid: u32,
-        /// In the kernel's ticks since boot: tells two processes of one number apart.
+        /// Clock ticks since boot. Detects a reused pid.
         started: u64,
         boot: BootId,
         at: i64,
     },
-    /// It was not.
     NotStarted {
         key: String,
         failure: Failure,
         at: i64,
     },
-    /// It ended.
-    Ended { key: String, end: End, at: i64 },
-    /// Nobody will ask for it again.
-    Forgotten { key: String },
-    /// Control groups are about to be made for it; they may outlive it, and even its being forgotten.
-    Grouped { key: String, folders: Vec<String> },
+    Ended {
+        key: String,
+        end: End,
+        at: i64,
+    },
+    /// The client has released the task.
+    Forgotten {
+        key: String,
+    },
+    /// These cgroups are about to be created. They can outlive the task, even after it is forgotten.
+    Grouped {
+        key: String,
+        folders: Vec<String>,
+    },
 }
 
-/// The file.
 #[derive(Debug)]
 pub(crate) struct Journal {
     path: PathBuf,
@@ -54,7 +60,7 @@ pub(crate) struct Journal {
 }
 
 impl Journal {
-    /// Opens the journal, or makes an empty one, and gives back what it holds.
+    /// Opens or creates the journal, and returns its records.
     pub fn open(path: &Path) -> io::Result<(Journal, Vec<Record>)> {
         let mut file = OpenOptions::new()
             .read(true)
@@ -98,7 +104,7 @@ impl Journal {
         Ok((journal, records))
     }
 
-    /// A journal that is open already.
+    /// Uses the file that an in-place upgrade has passed on.
     pub fn held(path: &Path, file: File) -> io::Result<Journal> {
         let length = file.metadata()?.len();
         Ok(Journal {
@@ -108,12 +114,11 @@ impl Journal {
         })
     }
 
-    /// What is appended to.
     pub fn file(&self) -> &File {
         &self.file
     }
 
-    /// Appends a record.
+    /// Appends a record. A failed write is rolled back.
     pub fn append(&mut self, record: &Record) -> io::Result<()> {
         let bytes = encode(record);
         if let Err(error) = self.file.write_all(&bytes) {
@@ -125,12 +130,12 @@ impl Journal {
         Ok(())
     }
 
-    /// How long it is, in bytes.
+    /// The size in bytes.
     pub fn length(&self) -> u64 {
         self.length
     }
 
-    /// Replaces all records by these.
+    /// Replaces all records, with one rename.
     pub fn replace(&mut self, records: &[Record]) -> io::Result<()> {
         let mut bytes = MAGIC.to_vec();
         for record in records {
@@ -160,7 +165,7 @@ pub(crate) fn encode(record: &Record) -> Vec<u8> {
     bytes
 }
 
-/// All whole records after the header, and where they end.
+/// The intact records after the header, and the offset of their end.
 pub(crate) fn read_records(bytes: &[u8]) -> (Vec<Record>, usize) {
     let mut records = Vec::new();
     let mut at = MAGIC.len();

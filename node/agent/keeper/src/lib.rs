@@ -1,11 +1,11 @@
-//! The keeper: the small process that is the parent of an agent's tasks and outlives the agent.
+//! The keeper: a small process that is the parent of an agent's tasks and outlives the agent. It combines the roles of
+//! a containerd shim and an OCI runtime.
 //!
-//! What lives here: starting processes, waiting for their end, signals, control groups, a journal of it
-//! all, and the socket on which the agent asks for them. What deliberately does not: any decision about a task
-//! (which may run, when one is killed, what its end means), any knowledge of sandboxes, frameworks or
-//! masters, threads, and a runtime. It has little to do wrong, as nothing can restart it unseen.
+//! It spawns, signals and reaps processes, manages their cgroups, and journals their state. The agent decides what
+//! runs, when it stops and what an exit means. The keeper knows no sandboxes, frameworks or masters, and has one thread
+//! and no async runtime. It stays simple because its restart loses the exit codes of running tasks.
 
-// It panics where nothing can be written: `complain` does not.
+// `eprintln!` panics if the write fails. Use `complain`.
 #![warn(clippy::print_stderr)]
 
 mod account;
@@ -83,26 +83,25 @@ pub use rights::{give_up, landlock};
 pub use spawn::{defer_term, unshare_cgroups};
 pub use tcp_info::TcpSilence;
 
-/// How a keeper is started.
+/// The keeper's command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Its own folder, which exists: the socket, the journal and the lock are in it.
+    /// An existing directory for the socket, the journal and the lock.
     pub dir: PathBuf,
-    /// End all tasks and then itself as soon as standard input is closed. For clusters that a
-    /// developer starts and expects to vanish; without it tasks outlive everything but the machine.
+    /// Stops all tasks and exits when standard input closes. Development clusters use it to leave no processes behind.
     pub lifeline: bool,
 }
 
-/// Why a keeper did not start, or ended.
+/// Why a keeper failed to start or to continue.
 #[derive(Debug, Error)]
 pub enum KeeperError {
-    /// The folder has a keeper: nothing changed, talk to that one.
+    /// Another keeper holds the directory. Nothing has changed; connect to that keeper.
     #[error("a keeper is already running for {0}")]
     AlreadyRuns(PathBuf),
-    /// The arguments make no sense.
+    /// The command line is invalid.
     #[error("the keeper's arguments are not valid: {0}")]
     Usage(String),
-    /// Something that the keeper needs failed.
+    /// The named operation failed.
     #[error("the keeper cannot run: {0} failed: {1}")]
     Environment(&'static str, #[source] io::Error),
 }
@@ -129,11 +128,11 @@ impl Options {
     }
 }
 
-/// Runs a keeper in this process, which must have no other thread, until it is told to end. If this process was a
-/// keeper as another program, it goes on where that was.
+/// Runs a keeper until it shuts down. The process must have one thread. After an in-place upgrade, it resumes from the
+/// previous binary's state.
 ///
 /// # Errors
-/// [`KeeperError`] if it could not start, or lost the ability to wait.
+/// The keeper cannot start, or `poll` fails.
 pub fn run(options: &Options) -> Result<(), KeeperError> {
     let beginning = Beginning::find()
         .map_err(|error| KeeperError::Environment("reading the previous keeper's state", error))?;
@@ -147,13 +146,12 @@ pub fn run(options: &Options) -> Result<(), KeeperError> {
         .map_err(|error| KeeperError::Environment("waiting", error))
 }
 
-/// Writes a line to standard error, which is a log. On a full disk the keeper must live on without it.
+/// Logs a line to standard error. Write errors are ignored, so that the keeper survives a full disk.
 pub fn complain(line: impl fmt::Display) {
     let _lost = writeln!(io::stderr(), "{line}");
 }
 
-/// The name of the socket in an open folder, as short as a socket's name must be. It is good as long
-/// as the folder stays open.
+/// A path to the socket that fits in `sun_path`. It is valid while the directory stays open.
 pub fn socket_path(folder: &impl AsFd) -> String {
     let number = folder.as_fd().as_raw_fd();
     format!("/proc/self/fd/{number}/{}", protocol::SOCKET)

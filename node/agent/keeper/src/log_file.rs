@@ -93,7 +93,7 @@ impl LogFile {
     }
 }
 
-/// Opens a file for a task to append to; it never follows a link that a task may have left.
+/// Opens a log file that the task appends to. It does not follow a symlink, which a task may have left.
 pub(crate) fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
     let failed = |error: rustix::io::Errno| Failure::Setup(format!("cannot open {path}: {error}"));
     let flags = OFlags::WRONLY
@@ -104,12 +104,12 @@ pub(crate) fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
         | OFlags::CLOEXEC;
     let mode = Mode::from_raw_mode(0o666 & !spec.umask);
     let file = rustix::fs::open(path, flags, mode).map_err(failed)?;
-    // Nor one of the other kind: the file would be given to the task, whosever it is.
+    // With a hard link, the `fchown` below could give another user's file to the task.
     let found = rustix::fs::fstat(&file).map_err(failed)?;
     if found.st_nlink > 1 {
         return Err(failed(rustix::io::Errno::MLINK));
     }
-    // The keeper's own mask is stricter than the task's.
+    // The keeper's umask is stricter than the task's.
     if Mode::from_raw_mode(found.st_mode) != mode {
         rustix::fs::fchmod(&file, mode).map_err(failed)?;
     }
@@ -118,7 +118,7 @@ pub(crate) fn open_output(path: &str, spec: &Spec) -> Result<OwnedFd, Failure> {
         let group = rustix::fs::Gid::from_raw(identity.gid);
         rustix::fs::fchown(&file, Some(user), Some(group)).map_err(failed)?;
     }
-    // It was opened so that a FIFO in its place could not hold the keeper up.
+    // Clears `O_NONBLOCK`, which kept a FIFO at this path from blocking the keeper.
     rustix::fs::fcntl_setfl(&file, OFlags::APPEND).map_err(failed)?;
     Ok(file)
 }

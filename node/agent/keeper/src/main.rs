@@ -1,4 +1,4 @@
-//! A keeper on its own, for tests; `shoal keeper` is the same.
+//! A standalone keeper for tests, equivalent to `shoal keeper`.
 
 use std::process::ExitCode;
 

@@ -1,5 +1,5 @@
-//! A network of a process' own that was made before it, and that it only has to enter: by the agent, which knows how;
-//! or, if it has nothing but a loopback, by the keeper.
+//! Network namespaces that exist before their task. The agent creates connected ones, and the keeper those with only a
+//! loopback interface.
 
 use std::ffi::{CString, NulError};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -12,7 +12,7 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use crate::protocol::OwnNetwork;
 use crate::{limits, spawn};
 
-/// One of them, ready for the kernel.
+/// A namespace that the agent has created.
 #[derive(Debug)]
 pub(crate) struct Network {
     space: CString,
@@ -21,7 +21,7 @@ pub(crate) struct Network {
 
 impl Network {
     /// # Errors
-    /// A text has a NUL byte.
+    /// A string has a NUL byte.
     pub fn new(sent: &OwnNetwork) -> Result<Network, NulError> {
         Ok(Network {
             space: CString::new(sent.space.as_str())?,
@@ -29,7 +29,7 @@ impl Network {
         })
     }
 
-    /// Enters it, by system calls only. The process has a namespace of its own for the machine's name.
+    /// Joins it and sets the hostname, with system calls only. The process must have its own UTS namespace.
     pub fn enter(&self) -> Result<(), Errno> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
         let space = openat(CWD, self.space.as_c_str(), flags, Mode::empty())?;
@@ -39,17 +39,17 @@ impl Network {
     }
 }
 
-/// Namespaces in which nobody is.
+/// Namespaces without processes.
 #[derive(Debug)]
 pub(crate) struct Spaces {
-    /// It answers itself, and nobody else.
+    /// Has only a loopback interface, which is up.
     pub network: OwnedFd,
-    /// For messages and shared memory; none for a process that shares those of the machine.
+    /// `None` for a task that shares the host's IPC namespace.
     pub ipc: Option<OwnedFd>,
 }
 
 impl Spaces {
-    /// Enters them, by system calls only.
+    /// Joins them, with system calls only.
     pub fn enter(&self) -> Result<(), Errno> {
         move_into_link_name_space(self.network.as_fd(), Some(LinkNameSpaceType::Network))?;
         let kind = Some(LinkNameSpaceType::InterProcessCommunication);
@@ -57,23 +57,23 @@ impl Spaces {
     }
 }
 
-/// The namespaces of the next process that is to have nothing but a loopback. They are made once nobody has asked for
-/// them for a moment: that takes the kernel a good part of what it takes to start such a process.
+/// Namespaces for the next task without a network. Creating them is a large part of such a start, so the keeper does it
+/// in advance, during a pause between starts.
 #[derive(Debug, Default)]
 pub(crate) struct Spare {
     space: Option<Spaces>,
-    /// When one is made; or when the one that is there goes.
+    /// When the namespaces are created or, if they exist, dropped.
     next: Option<Instant>,
 }
 
 impl Spare {
-    /// The one that is there, for this process alone. There will be another one.
+    /// Takes the namespaces for one task, and schedules their replacement.
     pub fn take(&mut self) -> Option<Spaces> {
         self.next = Some(Instant::now() + limits::SPARE_AFTER);
         self.space.take()
     }
 
-    /// Makes one, or lets the one go that nobody took.
+    /// Creates the namespaces, or drops unused ones, if that is due.
     pub fn tidy(&mut self) {
         if self.next.is_none_or(|next| Instant::now() < next) {
             return;
@@ -82,7 +82,7 @@ impl Spare {
         if self.space.take().is_some() {
             return;
         }
-        // Without it the next process makes its own, and says why if it cannot.
+        // After a failure, the next task creates its own and reports any error.
         if let Ok(space) = spawn::spaces() {
             self.space = Some(space);
             self.next = Some(Instant::now() + limits::SPARE_FOR);

@@ -1,4 +1,4 @@
-//! What `/proc` says of processes.
+//! Reads the state of processes from `/proc`.
 
 use std::fs::File;
 use std::io::Read as _;
@@ -15,22 +15,21 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 
-/// The environment variable that marks a task's processes with its key, so that a process which was
-/// started just before the keeper died is found again.
+/// The environment variable with a task's key. Recovery uses it to find a process whose start is not in the journal.
 pub(crate) const MARKER: &str = "SHOAL_TASK_KEY";
-/// How often a process is looked at that is busy with starting another one, a millisecond apart.
+/// Reads of the signal masks of a process that is forking, one millisecond apart.
 const LOOKS: usize = 50;
 const NANOS: u64 = 1_000_000_000;
 
-/// One life of the machine's kernel.
+/// Identifies one boot of the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BootId(pub u128);
 
 impl BootId {
-    /// Of the running kernel.
+    /// Reads the id of the running kernel.
     ///
     /// # Errors
-    /// `/proc` is not there, or is not Linux'.
+    /// `/proc` is not mounted, or is not Linux's procfs.
     pub fn current() -> io::Result<BootId> {
         let text = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
         let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
@@ -40,7 +39,7 @@ impl BootId {
     }
 }
 
-/// What a process' `stat` says.
+/// Fields of `/proc/PID/stat`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stat {
     pub parent: u32,
@@ -48,24 +47,24 @@ pub(crate) struct Stat {
     pub session: u32,
     /// In ticks since boot.
     pub started: u64,
-    /// Whether it has ended and waits for its parent.
+    /// Whether it has exited and is not reaped yet.
     pub zombie: bool,
 }
 
-/// Of a process, if there is one of that number.
+/// Returns `None` if the process does not exist.
 pub(crate) fn stat(pid: u32) -> Option<Stat> {
     parse_stat(&short(Path::new(&format!("/proc/{pid}/stat")))?)
 }
 
-/// The present in the ticks of [`Stat::started`].
+/// The current time in the unit of [`Stat::started`].
 pub(crate) fn ticks() -> u64 {
     let now = clock_gettime(ClockId::Boottime);
     let each_second = rustix::param::clock_ticks_per_second();
     now.tv_sec.unsigned_abs() * each_second + now.tv_nsec.unsigned_abs() * each_second / NANOS
 }
 
-/// When a child started that was made within these [`ticks`]. Mostly they are one, and `/proc` need not be
-/// asked, which answers only once the child's program is loaded.
+/// The start time of a child that was cloned within these [`ticks`]. They are usually equal, which saves a read of
+/// `/proc` that blocks until the child's program is loaded.
 pub(crate) fn started(child: Pid, within: RangeInclusive<u64>) -> u64 {
     match within.start() == within.end() {
         true => *within.start(),
@@ -73,7 +72,7 @@ pub(crate) fn started(child: Pid, within: RangeInclusive<u64>) -> u64 {
     }
 }
 
-/// What a file of a few lines says. The kernel gives it whole to the first read.
+/// Reads up to 2,048 bytes of a kernel file, which returns them in one call.
 pub(crate) fn short(path: &Path) -> Option<String> {
     let mut bytes = [0; 2048];
     let length = File::open(path).ok()?.read(&mut bytes).ok()?;
@@ -81,7 +80,7 @@ pub(crate) fn short(path: &Path) -> Option<String> {
 }
 
 fn parse_stat(text: &str) -> Option<Stat> {
-    // The name stands in parentheses and may hold anything, parentheses too.
+    // The command name is in parentheses, and can contain any character.
     let (_, rest) = text.rsplit_once(')')?;
     let mut fields = rest.split_ascii_whitespace();
     let state = fields.next()?;
@@ -98,8 +97,7 @@ fn parse_stat(text: &str) -> Option<Stat> {
     })
 }
 
-/// Whether a signal does to a process what it does as a rule. To the first process of a namespace it does
-/// nothing, unless that handles it; then only KILL is left to end it.
+/// Whether a signal has its usual effect. The kernel discards all but KILL for a namespace's PID 1 that has no handler.
 pub(crate) fn takes(pid: u32, signal: Signal) -> bool {
     if signal == Signal::KILL {
         return true;
@@ -120,8 +118,8 @@ pub(crate) fn waits_for_signals(pid: u32) -> bool {
     call.starts_with(&format!("{} ", libc::SYS_rt_sigtimedwait))
 }
 
-/// As [`takes`]; nothing if it is too early to say. Who waits for a signal that it blocks sleeps, but who starts
-/// a child blocks all of them as well, for a moment in which it does not.
+/// Like [`takes`], but returns `None` if the status is ambiguous. A process that waits for a blocked signal sleeps. One
+/// that is forking also blocks signals briefly, but does not sleep.
 fn status_takes(status: &str, signal: i32) -> Option<bool> {
     let field = |name: &str| {
         let mut lines = status.lines();
@@ -143,24 +141,22 @@ fn status_takes(status: &str, signal: i32) -> Option<bool> {
     }
 }
 
-/// Where the kernel is told whom to spare when the machine has no memory left.
 fn spared(pid: &str) -> String {
     format!("/proc/{pid}/oom_score_adj")
 }
 
-/// A keeper may be spared when the machine has no memory left, and its children inherit that; a task is not
-/// worth more than what else runs there.
+/// Resets a negative `oom_score_adj` that a child has inherited. A task must not be safer than the host's other
+/// processes.
 pub(crate) fn do_not_spare(child: u32) {
     static OWN: LazyLock<Option<File>> = LazyLock::new(|| File::open(spared("self")).ok());
     let mut sign = [0];
     let is_read = |own: &File| own.read_exact_at(&mut sign, 0).is_ok();
     if OWN.as_ref().is_some_and(is_read) && sign == *b"-" {
-        // It may have ended.
         let _ended = fs::write(spared(&child.to_string()), "0");
     }
 }
 
-/// All processes.
+/// The pids of all processes.
 pub(crate) fn all() -> impl Iterator<Item = u32> {
     fs::read_dir("/proc")
         .into_iter()
@@ -183,11 +179,10 @@ pub(crate) fn living_children(parent: u32) -> Vec<u32> {
         .collect()
 }
 
-/// The leader of the process group that carries a task's mark, if it lives.
+/// Finds the running process group leader whose [`MARKER`] is `key`.
 ///
-/// A process that is about to become its program does not carry the mark yet: it is what the keeper
-/// before this one was, and then, for a moment, has no environment at all, though whoever started it
-/// goes on already. Such a one is looked at again.
+/// A child gets the marker only with `exec`. Before that it looks like the previous keeper. During `exec` it briefly
+/// has no environment, although its parent has resumed. The scan repeats while such a process exists.
 pub(crate) fn marked(key: &str) -> Option<(u32, Stat)> {
     let mark = format!("{MARKER}={key}");
     for _ in 0..limits::BECOMING_TRIES {
@@ -218,11 +213,11 @@ pub(crate) fn marked(key: &str) -> Option<(u32, Stat)> {
 /// What a process runs.
 #[derive(Debug)]
 enum Program {
-    /// A program with these variables, each ended by a zero; none perhaps.
+    /// The environment of a loaded program, as zero or more NUL-terminated variables.
     With(Vec<u8>),
-    /// None yet: it was cloned by a keeper of this folder, or the kernel is loading its program.
+    /// A keeper of this directory has cloned it, or the kernel is loading its program.
     Becoming,
-    /// It has ended, is a thread of the kernel, or is not ours to look at.
+    /// It has exited, is a kernel thread, or cannot be inspected.
     None,
 }
 
@@ -234,7 +229,7 @@ fn program(pid: u32) -> Program {
     };
     let is_keeper = || fs::read("/proc/self/cmdline").is_ok_and(|own| own == arguments);
     if arguments.is_empty() {
-        // Threads of the kernel stay without arguments, and have no program.
+        // Kernel threads have neither arguments nor an executable.
         match fs::read_link(format!("/proc/{pid}/exe")) {
             Ok(_) => Program::Becoming,
             Err(_) => Program::None,
@@ -246,7 +241,7 @@ fn program(pid: u32) -> Program {
     }
 }
 
-/// A number as the kernel's process id; no process has 0 or a number too large.
+/// Returns `None` for 0 and for numbers that do not fit in `pid_t`.
 pub(crate) fn pid(number: u32) -> Option<Pid> {
     Pid::from_raw(i32::try_from(number).ok()?)
 }
@@ -307,7 +302,7 @@ mod tests {
             status_takes(&status("7\t1", asleep, "0", term), 1),
             Some(false)
         );
-        // It waits for the signal, or starts a child.
+        // A process blocks the signal while it waits for it, and while it forks.
         assert_eq!(
             status_takes(&status("7\t1", asleep, term, "0"), 15),
             Some(true)

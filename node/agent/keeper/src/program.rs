@@ -1,4 +1,4 @@
-//! A program as a file that nobody can write to by way of a process that runs it.
+//! Protects the node's binary from writes through `/proc/PID/exe`.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -14,13 +14,13 @@ use crate::rights::{READ_ONLY, set_mount, unshare_mounts};
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
-/// A program, through a mount of its own that is read-only and stands nowhere.
+/// Opens a program through a detached, read-only bind mount.
 ///
-/// What starts a process in the files of an image can be led to start itself there, by a link to `/proc/self/exe`, and
-/// whoever is root in there then finds its file by `/proc`. Source: CVE-2019-5736.
+/// With a symlink to `/proc/self/exe`, an image can make the runtime execute itself in the container. Root in the
+/// container can then open the binary through `/proc`. Source: CVE-2019-5736.
 ///
 /// # Errors
-/// The kernel's. Who gets one cannot give a process files of its own, either.
+/// The mount failed. Such a caller cannot mount a container's root file system either.
 pub fn read_only(program: &Path) -> io::Result<OwnedFd> {
     let file = open_tree(CWD, program, CLONE)?;
     match set_mount(&file, READ_ONLY) {
@@ -61,7 +61,7 @@ mod tests {
         let file = match read_only(&program) {
             Ok(file) => file,
             Err(error) => {
-                // Only root mounts, and not in every container.
+                // Mounting needs root, and some containers forbid it.
                 use io::ErrorKind::{PermissionDenied, Unsupported};
                 assert!(
                     matches!(error.kind(), PermissionDenied | Unsupported),

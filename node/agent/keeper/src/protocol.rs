@@ -1,8 +1,15 @@
-//! What is said on the keeper's socket: frames of a length (four bytes, little endian) and that many
-//! bytes of `postcard`.
+//! The messages on the keeper's socket. A frame is a 32-bit little-endian length and that many bytes of `postcard`.
 //!
-//! A client says [`Request::Hello`] first. Requests are answered in order, each answer with the number
-//! of its request; changes of tasks come in between, once subscribed.
+//! A client sends [`Request::Hello`] first. Responses come in order, each with the number of its request. After
+//! [`Request::Subscribe`], task events are interleaved with them. A *key* is the client's name for a task.
+//!
+//! Released type names are frozen. These are their counterparts in the OCI runtime specification:
+//!
+//! - [`Spec`], [`Identity`] and [`Limit`]: `process`, with its `user` and `rlimits`.
+//! - [`Confinement`] and [`Group`]: `linux.namespaces`, `linux.cgroupsPath` and `linux.resources`.
+//! - [`Seclusion`]: the other security settings, such as `process.capabilities` and `linux.seccomp`.
+//! - [`Root`] and [`Part`]: `root`, with its `mounts`, devices, and masked and read-only paths.
+//! - [`Fixture`]: `mounts` and `linux.sysctl`, applied before `pivot_root`.
 
 use std::time::Duration;
 
@@ -10,110 +17,91 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::framing::{FrameError, Frames, frame};
 
-/// The version of this protocol; a keeper outlives the agent that started it, so it may be older.
+/// The latest protocol version. A keeper outlives its agent, so it may speak an older one.
 pub const VERSION: u32 = 11;
-/// Since this version there is [`Request::Confine`].
+/// The first version with [`Request::Confine`].
 pub const CONFINES: u32 = 2;
-/// Since this version there is [`Request::Seclude`].
+/// The first version with [`Request::Seclude`].
 pub const SECLUDES: u32 = 3;
-/// Since this version there are [`Seclusion::root`] and [`Seclusion::network`].
+/// The first version with [`Seclusion::root`] and [`Seclusion::network`].
 pub const ROOTS: u32 = 4;
-/// Since this version there is [`Request::Upgrade`].
+/// The first version with [`Request::Upgrade`].
 pub const UPGRADES: u32 = 5;
-/// Since this version there is [`Request::Account`].
+/// The first version with [`Request::Account`].
 pub const ACCOUNTS: u32 = 6;
-/// Since this version there is [`Request::Stack`].
+/// The first version with [`Request::Stack`].
 pub const STACKS: u32 = 7;
-/// Since this version there is [`Request::Terminate`].
+/// The first version with [`Request::Terminate`].
 pub const TERMINATES: u32 = 8;
-/// Since this version there is [`Request::Launch`].
+/// The first version with [`Request::Launch`].
 pub const LAUNCHES: u32 = 8;
-/// Since this version there is [`Part::Cgroup`].
+/// The first version with [`Part::Cgroup`].
 pub const CGROUP_NAMESPACES: u32 = 9;
-/// Since this version there are devices, hostnames, read-only roots, sysctls and file modes.
+/// The first version with devices, hostnames, read-only roots, sysctls and file modes.
 pub const CONTAINER_SETTINGS: u32 = 9;
-/// Since this version there is [`Request::Lease`].
+/// The first version with [`Request::Lease`].
 pub const LEASES: u32 = 10;
-/// Since this version there are [`Part::Confined`] and [`Part::PidNamespace`].
+/// The first version with [`Part::Confined`] and [`Part::PidNamespace`].
 pub const CONFINED_CONTAINERS: u32 = 11;
 /// Where cgroups are mounted, on the host and in a container.
 pub const CGROUP_MOUNT: &str = "/sys/fs/cgroup";
 /// A root whose directory has this file outlives its process, so it is mounted without `volatile`.
 pub const KEPT_ROOT: &str = "kept.json";
-/// The name of the socket in the keeper's folder.
+/// The name of the socket in the keeper's directory.
 pub const SOCKET: &str = "keeper.sock";
 
-/// From client to keeper. Variants are only ever appended.
+/// A message from a client. New variants must be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Once, first.
+    /// Must be the first request.
     Hello {
         /// The highest version that the client speaks.
         version: u32,
     },
-    /// Start a process; a key that is known is not started again, and the answer says how it is.
-    Spawn {
-        /// The client's name for the task.
-        key: String,
-        /// What to start.
-        spec: Box<Spec>,
-    },
-    /// Send a signal to a task's process group.
+    /// Start a process. If the key is known, nothing starts, and the response has that task's state.
+    Spawn { key: String, spec: Box<Spec> },
+    /// Signal all processes in a task's cgroups or, if it has none, its process group.
     Signal {
-        /// Which task.
         key: String,
         /// 1 to 64.
         signal: u8,
     },
-    /// Say how all tasks are.
+    /// Return the state of all tasks.
     List,
-    /// Say how all tasks are, and each change from here on.
+    /// Return the state of all tasks, and then send each change.
     Subscribe,
     /// Forget a task that has ended, so that its key may be used again.
-    Forget {
-        /// Which.
-        key: String,
-    },
-    /// End all tasks, then the keeper: TERM, and KILL after the grace. The connection ends with it.
-    Shutdown {
-        /// In milliseconds.
-        grace_ms: u64,
-    },
-    /// The same as a spawn, of a process that is held.
+    Forget { key: String },
+    /// Stop all tasks with TERM, and KILL after the grace period. The keeper then exits, which closes the connection.
+    Shutdown { grace_ms: u64 },
+    /// Like [`Request::Spawn`], with cgroups, rlimits and namespaces.
     Confine {
-        /// The client's name for the task.
         key: String,
-        /// What to start.
         spec: Box<Spec>,
-        /// By what it is held.
         confinement: Confinement,
     },
-    /// The same, of a process that has to do without more.
+    /// Like [`Request::Confine`], with sandboxing.
     Seclude {
-        /// The client's name for the task.
         key: String,
-        /// What to start.
         spec: Box<Spec>,
-        /// By what it is held.
         confinement: Confinement,
-        /// What else it does without.
         seclusion: Box<Seclusion>,
     },
-    /// Go on as another program, with the same process and tasks. All connections end with it, and the next one is
-    /// to that program; an answer says why the keeper goes on as it is.
+    /// Execute another binary, keeping the pid and the tasks. Success closes all connections; only a failure has a
+    /// response.
     Upgrade {
-        /// The path of the program, as the keeper finds it.
+        /// A path in the keeper's mount namespace.
         program: String,
     },
-    /// Tell of the end of each child by [`Body::Accounted`] from here on.
+    /// Report each later exit of a child as [`Body::Accounted`].
     Account {
-        /// What is read of its control groups; at most [`crate::limits::ACCOUNT_FILES`] names. The latest request counts.
+        /// The cgroup files to read, at most [`crate::limits::ACCOUNT_FILES`]. They replace those of earlier requests.
         files: Vec<String>,
     },
-    /// A process may soon come whose [`Root`] is this folder, by whatever name: its layers are put together ahead. Only
-    /// a hint, of which the latest counts; the answer is [`Body::Done`] whatever comes of it.
+    /// Mount the overlay of a [`Root`] in advance. Its directory may be renamed before the start. This is a hint that
+    /// replaces the previous one, and the response is always [`Body::Done`].
     Stack {
-        /// As [`Root::folder`]; no process has had it as it is.
+        /// As [`Root::folder`]. No process may have used its current contents.
         folder: String,
         /// As [`Root::layers`].
         layers: u32,
@@ -121,16 +109,13 @@ pub enum Request {
     /// Send TERM to all processes of a task, and KILL to those that outlast the grace period. The task runs until the
     /// last of them has exited. A repeated request sends no second TERM, and can only shorten the grace period.
     Terminate {
-        /// The client's name for the task.
         key: String,
         /// The grace period, in milliseconds.
         grace_ms: u64,
     },
     /// The same as [`Request::Seclude`], with a [`Runtime`].
     Launch {
-        /// The client's name for the task.
         key: String,
-        /// What to start.
         spec: Box<Spec>,
         /// Its cgroups and limits.
         confinement: Confinement,
@@ -140,12 +125,7 @@ pub enum Request {
         runtime: Runtime,
     },
     /// Set or renew the lease of a task, which need not have started yet. The task then also dies with the keeper.
-    Lease {
-        /// The client's name for the task.
-        key: String,
-        /// When the lease ends.
-        deadlines: Deadlines,
-    },
+    Lease { key: String, deadlines: Deadlines },
 }
 
 /// The end of a lease, on `CLOCK_BOOTTIME`.
@@ -181,7 +161,7 @@ impl Request {
             {
                 CONTAINER_SETTINGS
             }
-            // An older one would not see them, and leave the process the machine's files and network.
+            // An older keeper would ignore these fields, and leave the process with the host's files and network.
             Request::Seclude { seclusion, .. }
                 if seclusion.root.is_some() || seclusion.network.is_some() =>
             {
@@ -279,61 +259,56 @@ pub enum IpcNamespace {
 /// A process to start.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spec {
-    /// A path, or a word that is looked up in the PATH of `environment`.
+    /// A path, or a name that is looked up in the `PATH` of `environment`.
     pub program: String,
-    /// What the program sees, its own name first.
+    /// Includes `argv[0]`.
     pub arguments: Vec<String>,
-    /// Everything that it sees, apart from the marker that the keeper adds.
+    /// The complete environment. The keeper adds only `SHOAL_TASK_KEY`.
     pub environment: Vec<(String, String)>,
-    /// Where it starts; absolute.
+    /// The absolute path of the working directory.
     pub directory: String,
-    /// Its output is appended to this file; absolute.
+    /// The absolute path of the file to which standard output is appended.
     pub stdout: String,
-    /// Its errors are appended to this file; absolute.
+    /// The same for standard error.
     pub stderr: String,
-    /// Under whom it runs; the keeper's own where absent.
+    /// `None` keeps the keeper's user.
     pub identity: Option<Identity>,
-    /// The file mode bits that it takes away by default.
     pub umask: u32,
 }
 
-/// What holds a process, and everything that it starts.
+/// The cgroups, rlimits and namespaces of a process and its descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Confinement {
-    /// Control groups that are made for it and removed after its end, one in each hierarchy.
+    /// One cgroup in each hierarchy. They are created for the task, and removed when it ends.
     pub groups: Vec<Group>,
-    /// Whether it and all that it starts can only lose rights from here on: programs that run as their
-    /// owner do not.
+    /// Sets `no_new_privs`, so that setuid programs gain no privileges.
     pub no_new_privileges: bool,
-    /// Limits of the kernel.
     pub limits: Vec<Limit>,
-    /// It has namespaces of its own for processes, mounts, shared memory and the machine's name; and then
-    /// this is mounted there, in order.
+    /// If set, the process gets new PID, mount, IPC and UTS namespaces, with these mounts in order.
     pub private: Option<Vec<Mount>>,
 }
 
-/// What a process does without, beside what a [`Confinement`] keeps from it, and what it sees instead. Without a root,
-/// places, a filter or fixtures imply `no_new_privs`.
+/// The sandboxing of a process, in addition to its [`Confinement`]. Without a `root`, each of `writes`, `filter` and
+/// `fixtures` implies `no_new_privs`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seclusion {
-    /// Its rights of root; those that its user has without it.
+    /// `None` keeps the default capabilities of its user.
     pub capabilities: Option<Capabilities>,
-    /// It writes to these places only, as far as its user may; wherever that may without it. Each is there.
+    /// If set, Landlock allows writes only to these paths, which must exist. File permissions still apply.
     pub writes: Option<Vec<Place>>,
-    /// A program for the kernel that decides over its system calls; it makes all of them if this is empty. Each
-    /// number has an instruction's code in its highest 16 bits, then 8 bits for each of its jumps, and 32 for its
-    /// operand.
+    /// A seccomp BPF program, or empty for none. From the highest bit, an instruction has 16 bits of opcode, 8 for each
+    /// jump and 32 of operand.
     pub filter: Vec<u64>,
-    /// What it finds at paths of its own, set up in order in a mount namespace of its own.
+    /// Applied in order, in a new mount namespace.
     pub fixtures: Vec<Fixture>,
-    /// Its network is its own loopback.
+    /// Gives it a network namespace with only a loopback interface.
     pub no_network: bool,
-    /// Users and groups from 0 to 65535 are to it those that the machine knows from this one on: as root it is root
-    /// nowhere else. Its identity is among them, as the machine knows that.
+    /// If set, it runs in a user namespace that maps ids 0 to 65535 to the host's ids from this one. [`Spec::identity`]
+    /// holds host ids in that range.
     pub users: Option<u32>,
-    /// The files that it sees as all that there are; those of the machine without.
+    /// `None` keeps the host's root file system.
     pub root: Option<Root>,
-    /// The network that it is in; that of the machine without.
+    /// `None` keeps the host's network namespace.
     pub network: Option<OwnNetwork>,
 }
 
@@ -356,80 +331,60 @@ impl Seclusion {
     }
 }
 
-/// A network that was made for a process.
+/// A network namespace that the agent has created for a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnNetwork {
-    /// The file that holds its namespace; absolute.
+    /// The absolute path of the namespace file.
     pub space: String,
-    /// What the process finds as the name of its machine.
+    /// Set in a new UTS namespace.
     pub hostname: String,
 }
 
-/// Files of a process' own. They are put together in its mount namespace, and are gone with that.
+/// A container's root file system. It is mounted in the container's mount namespace, and unmounted with it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Root {
-    /// A folder that only the keeper's user can look into, absolute and without links. The files are in its folder
-    /// `root`, or are seen there as long as the process runs.
+    /// A directory that only the keeper's user can enter, as an absolute path without symlinks. Its subdirectory `root`
+    /// holds the files, or is the overlay's mount point.
     pub folder: String,
-    /// So many folders are seen as one: those that `0`, `1` and so on in the folder link to, the first on top. What the
-    /// process changes is kept in `changes`, and the kernel needs `work` for that. With 0 `root` has the files.
+    /// The number of overlay layers. The symlinks `0`, `1` and so on in the directory lead to them, topmost first.
+    /// `changes` is the upper directory and `work` the work directory. With 0, `root` holds the files.
     pub layers: u32,
-    /// User and group of what is made on the way to the parts.
+    /// The uid and gid of the mount points and parent directories that are created.
     pub owner: u32,
-    /// What is found there beside the files, in order.
+    /// Applied in order.
     pub parts: Vec<Part>,
 }
 
-/// Something that is found in a [`Root`] beside its own files. Paths are from there, and links are followed within it.
-/// What is missing on the way is made.
+/// A mount, file or setting of a [`Root`]. Paths and symlinks resolve inside that root. Missing parents are created.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// What the machine has.
+    /// A bind mount from the host.
     Bind {
-        /// There; absolute and without links.
+        /// An absolute host path without symlinks.
         source: String,
-        /// Here.
         target: String,
-        /// Whether that is a folder, if it has to be made.
+        /// Whether a missing mount point is created as a directory.
         is_folder: bool,
-        /// Whether it cannot be changed here.
         read_only: bool,
     },
-    /// A file system of the kernel's.
+    /// A mount of a virtual file system.
     System {
-        /// Its kind, as `proc`.
+        /// The file system type, such as `proc`.
         kind: String,
-        /// Where.
         target: String,
-        /// Names and values, as mount(8) has them.
+        /// Names and values, as in mount(8).
         options: Vec<(String, String)>,
-        /// The kernel's attributes of a mount.
+        /// `MOUNT_ATTR_*` bits.
         flags: u32,
     },
-    /// A link, where nothing is.
-    Link {
-        /// Where.
-        path: String,
-        /// To what.
-        to: String,
-    },
-    /// A folder, if nothing is there.
-    Folder {
-        /// Where.
-        path: String,
-        /// Its mode.
-        mode: u32,
-    },
-    /// What is there cannot be changed, if something is.
-    Fixed {
-        /// Where.
-        path: String,
-    },
-    /// What is there cannot be seen, if something is.
-    Hidden {
-        /// Where.
-        path: String,
-    },
+    /// A symlink. Its path must not exist.
+    Link { path: String, to: String },
+    /// A directory, unless the path exists.
+    Folder { path: String, mode: u32 },
+    /// Makes a path read-only if it exists, like OCI's `readonlyPaths`.
+    Fixed { path: String },
+    /// Masks a path if it exists, like OCI's `maskedPaths`.
+    Hidden { path: String },
     /// The process' own v2 cgroup, read-only at [`CGROUP_MOUNT`], as the root of a new cgroup namespace.
     Cgroup {
         /// Its directory on the host.
@@ -437,7 +392,6 @@ pub enum Part {
     },
     /// A new device node, which replaces a file at its path.
     Device {
-        /// Its path.
         path: String,
         /// Its file type and permissions, as in `st_mode`.
         mode: u32,
@@ -491,39 +445,35 @@ impl Part {
     }
 }
 
-/// Something that a process finds at a path where others do not. Paths are absolute and without links.
+/// A mount, file or sysctl in a process' own namespaces. Paths are absolute and have no symlinks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fixture {
-    /// What is at one path is at another one, too.
+    /// A recursive bind mount.
     Bind {
-        /// What.
         source: String,
-        /// Where; it is there, and as much a folder as the source.
+        /// Must exist, and be a directory exactly if the source is one.
         target: String,
-        /// Whether it cannot be changed there.
         read_only: bool,
     },
-    /// An empty folder in memory.
+    /// An empty tmpfs.
     Memory {
-        /// Where; a folder.
+        /// An existing directory.
         target: String,
-        /// Names and values, as tmpfs(5) has them.
+        /// Names and values, as in tmpfs(5).
         options: Vec<(String, String)>,
     },
-    /// A new file that only its owner reads.
+    /// A new file with mode 0400.
     File {
-        /// Where; nothing is there.
+        /// A path that does not exist.
         path: String,
-        /// What is in it.
         bytes: Vec<u8>,
-        /// User and group; the keeper's own where absent.
+        /// Its user and group, or else the keeper's.
         owner: Option<(u32, u32)>,
     },
     /// A [`Fixture::File`] with other permissions.
     FileWithMode {
         /// A path that does not exist.
         path: String,
-        /// Its content.
         bytes: Vec<u8>,
         /// Its user and group, or else the keeper's.
         owner: Option<(u32, u32)>,
@@ -539,141 +489,125 @@ pub enum Fixture {
     },
 }
 
-/// Capabilities, each the bit of its number in the kernel.
+/// Capability sets, as bit masks indexed by the kernel's capability numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// No program can give it others.
+    /// No `exec` can grant a capability outside this set.
     pub bounding: u64,
-    /// It has these from the first, whoever its user is; what that user has without it.
+    /// The effective, permitted, inheritable and ambient sets, for any user. `None` keeps the user's defaults.
     pub effective: Option<u64>,
 }
 
-/// Where a process may write.
+/// A path to which Landlock allows writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Place {
-    /// To all that is below this folder; it makes no devices there.
+    /// Everything below this directory, except the creation of device nodes.
     Folder(String),
-    /// To this file.
     File(String),
 }
 
-/// A limit of the kernel on a process.
+/// An rlimit. Source: setrlimit(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limit {
-    /// The kernel's number of what is limited.
+    /// An `RLIMIT_*` number.
     pub resource: u32,
-    /// What holds; the highest number is no limit.
+    /// `u64::MAX` means unlimited.
     pub soft: u64,
-    /// Up to where the process may raise it.
+    /// The ceiling for the soft limit.
     pub hard: u64,
 }
 
-/// Something to mount, as mount(2) takes it.
+/// The arguments of mount(2).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// What.
     pub source: String,
-    /// Where; absolute.
+    /// An absolute path.
     pub target: String,
-    /// The kind of file system.
+    /// The file system type.
     pub kind: String,
-    /// The kernel's flags.
+    /// `MS_*` bits.
     pub flags: u32,
-    /// Of the file system.
+    /// The `data` argument.
     pub options: String,
 }
 
-/// A control group.
+/// A cgroup. Its settings are pairs of a file name and a value, and are written in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
-    /// Its folder; absolute. The one around it is made if it is missing, and removed if nobody uses it.
+    /// Its absolute path. The parent is created if it is missing, and removed when it is unused.
     pub folder: String,
-    /// What to write into which file of the one around it before that, in order.
+    /// The parent's settings, which are written first.
     pub around: Vec<(String, String)>,
-    /// What to write into which of its files, in order.
+    /// Settings that are written before the process starts.
     pub values: Vec<(String, String)>,
-    /// The same once the process has begun: whatever keeps it from a processor would hold up the keeper,
-    /// which waits for that.
+    /// Settings that are written after `exec`. The keeper blocks until then, so a CPU limit would delay it.
     pub later: Vec<(String, String)>,
 }
 
-/// A user, in numbers.
+/// The user and groups of a process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// The user.
     pub uid: u32,
-    /// Its main group.
+    /// The primary group.
     pub gid: u32,
-    /// Its further groups.
+    /// The supplementary groups.
     pub groups: Vec<u32>,
 }
 
-/// A task and how it is.
+/// A task's key and state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Task {
-    /// The client's name for it.
     pub key: String,
-    /// How it is.
     pub state: State,
 }
 
-/// How a task is. Times are nanoseconds since 1970.
+/// The state of a task. Times are nanoseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum State {
-    /// Its process runs.
     Running {
-        /// The process, and its group.
+        /// Also the id of its process group.
         pid: u32,
-        /// Since when.
         since: i64,
     },
-    /// Its process ended.
     Ended {
-        /// How.
         end: End,
-        /// When that was seen.
+        /// When the keeper observed the exit.
         at: i64,
     },
     /// No process was ever started.
-    NotStarted {
-        /// Why.
-        failure: Failure,
-        /// When.
-        at: i64,
-    },
+    NotStarted { failure: Failure, at: i64 },
 }
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum End {
-    /// By itself, with this code.
+    /// It exited with this code.
     Code(u8),
-    /// By a signal.
+    /// This signal killed it.
     Signal(u8),
-    /// While no keeper watched.
+    /// It was not a child of this keeper, or it exited with 0 during the keeper's shutdown.
     Unknown,
-    /// Not well, and the kernel killed processes of it because it had no memory left. In bytes.
+    /// It failed after an OOM kill in the task. Amounts are bytes.
     OutOfMemory {
         /// The limit that it reached, or 0 if the host ran out of memory.
         limit: u64,
-        /// What it had at most.
+        /// Its peak usage.
         used: u64,
     },
-    /// Not well, and the kernel had refused it a process or a thread.
+    /// It failed after the pids controller had refused it a process or a thread.
     OutOfProcesses {
-        /// How many it may have.
+        /// The value of `pids.max`.
         limit: u64,
-        /// How it ended.
         exit: Exit,
     },
 }
 
-/// What a parent is told of the end of its child.
+/// The wait status of a child.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Exit {
-    /// By itself, with this code.
+    /// It exited with this code.
     Code(u8),
-    /// By a signal.
+    /// This signal killed it.
     Signal(u8),
 }
 
@@ -682,68 +616,66 @@ pub enum Exit {
 pub enum Failure {
     /// The program could not be executed; the cause is also in the task's stderr.
     Exec(String),
-    /// Something before that failed.
+    /// A step before `exec` failed.
     Setup(String),
 }
 
-/// From keeper to client.
+/// A response or an event from the keeper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Answer {
-    /// The place of the request on this connection, from 1; 0 is a change that was subscribed to.
+    /// The number of the request on this connection, from 1. Events have 0.
     pub request: u64,
-    /// What.
     pub body: Body,
 }
 
-/// What a keeper says. Variants are only ever appended.
+/// The content of an [`Answer`]. New variants must be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
-    /// To a hello.
     Hello {
-        /// The version that is spoken from here on.
+        /// The negotiated version.
         version: u32,
-        /// The keeper's process.
+        /// The keeper's pid.
         pid: u32,
-        /// It is about to end: ask its successor.
+        /// The keeper is shutting down. The client must wait for the next one.
         stopping: bool,
     },
-    /// To a spawn, or a change.
+    /// The response to a spawn, or an event.
     Task(Task),
-    /// To a list or a subscription, by key.
+    /// The response to a list or a subscription, sorted by key.
     Tasks(Vec<Task>),
-    /// It was done, or there was nothing to do.
+    /// The request succeeded, or there was nothing to do.
     Done,
-    /// No task of that key is there, or it is not in the state for that.
+    /// The key is unknown, or its task is not running.
     NoSuchTask,
-    /// It is not done.
+    /// The request failed for this reason.
     Refused(String),
-    /// To a spawn: the keeper is about to end and starts nothing; ask its successor.
+    /// The keeper is shutting down. The client must repeat the request with the next one.
     Ending,
-    /// A change: a task has ended, and has used this. It is said once, and is not in the journal.
+    /// An exit event with the task's resource usage. The usage is sent once, and is not journaled.
     Accounted(Task, Account),
 }
 
-/// What a task has used.
+/// The resource usage of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Account {
-    /// By its first process.
+    /// The usage of its first process.
     pub spent: Spent,
-    /// By its control groups: the files that were asked for and are there, each with its first 2 048 bytes.
+    /// The name and the first 2,048 bytes of each requested cgroup file that exists.
     pub files: Vec<(String, String)>,
 }
 
-/// What a process has used, with the children that it waited for. Source: getrusage(2).
+/// The resource usage of a process and the children that it has reaped. Source: getrusage(2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Spent {
-    /// Of a processor, in programs.
+    /// CPU time in user mode.
     pub user: Duration,
-    /// The same, in the kernel.
+    /// CPU time in the kernel.
     pub system: Duration,
-    /// The most that one of them had in memory.
+    /// The largest resident size of any one of the processes.
     pub peak_bytes: u64,
-    /// From disks.
+    /// Block device reads.
     pub read_bytes: u64,
-    /// To disks.
+    /// Block device writes.
     pub written_bytes: u64,
 }
 

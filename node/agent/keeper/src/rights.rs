@@ -1,8 +1,7 @@
-//! What a process gives up before it becomes its program: its user, capabilities, places to write to, and system
-//! calls.
+//! Drops privileges before `exec`: switches the user, and applies capabilities, Landlock and seccomp.
 //!
-//! All of it is done by system calls only, on what was prepared before, so that a child may do it while it runs on
-//! the memory of its parent. What deliberately does not live here: what a task should keep; the agent says that.
+//! It makes only system calls with prepared arguments, so a child that shares its parent's memory can use it. The agent
+//! decides which privileges a task keeps.
 
 #![expect(
     unsafe_code,
@@ -63,12 +62,11 @@ impl Step {
         Step::Sysctl,
     ];
 
-    /// The one with this number.
     pub fn of(number: c_int) -> Option<Step> {
         Step::ALL.into_iter().find(|step| *step as c_int == number)
     }
 
-    /// What failed, for people.
+    /// The error message for this step.
     pub fn what(self) -> &'static str {
         match self {
             Step::Clone => "cannot create the process",
@@ -91,10 +89,10 @@ impl Step {
     }
 }
 
-/// What to give up, ready for the kernel.
+/// A task's privileges, converted to system call arguments.
 #[derive(Debug)]
 pub(crate) struct Rights {
-    /// The user namespace to enter first, to which the user belongs.
+    /// The user namespace to join first. The ids in `user` are relative to it.
     users: Option<OwnedFd>,
     user: Option<(Uid, Gid, Vec<Gid>)>,
     capabilities: Option<Capabilities>,
@@ -112,7 +110,7 @@ impl Rights {
         seclusion: &Seclusion,
         users: Option<OwnedFd>,
     ) -> Result<Rights, NulError> {
-        // One that is not in the namespace is none that the kernel takes there.
+        // The kernel rejects an id outside the namespace's range.
         let own = |id: u32| id.wrapping_sub(seclusion.users.unwrap_or(0));
         let user = identity.map(|identity| {
             let groups = (identity.groups.iter()).map(|group| Gid::from_raw(own(*group)));
@@ -143,10 +141,10 @@ impl Rights {
         self.users.as_ref().map(|it| it.as_raw_fd())
     }
 
-    /// Gives it all up, for good.
+    /// Irreversibly restricts the calling thread to these privileges.
     pub fn give_up(&self) -> Result<(), (Step, Errno)> {
         let failed = |step| move |error| (step, error);
-        // While it is root still: its user may not find the way to them.
+        // The paths are opened as root, because the task's user may be unable to traverse them.
         let places = self.places.as_deref().map(lock).transpose();
         let places = places.map_err(failed(Step::Places))?;
         if let Some(users) = &self.users {
@@ -166,7 +164,7 @@ impl Rights {
         }
         self.keep_capabilities()
             .map_err(failed(Step::Capabilities))?;
-        // Without that the kernel lets root only give up the rest.
+        // Without `no_new_privs`, Landlock and seccomp need SYS_ADMIN.
         if no_new_privileges {
             rustix::thread::set_no_new_privs(true).map_err(failed(Step::Privileges))?;
         }
@@ -187,7 +185,7 @@ impl Rights {
         self.user.as_ref().is_none_or(|(uid, _, _)| uid.is_root())
     }
 
-    /// What root must do: nothing gives it more than this from here on.
+    /// Reduces the bounding set. This needs root, so it precedes the switch of user.
     fn limit_capabilities(&self) -> Result<(), Errno> {
         let Some(capabilities) = self.capabilities else {
             return Ok(());
@@ -198,14 +196,14 @@ impl Rights {
             }
             let one = CapabilitySet::from_bits_retain(1 << number);
             match rustix::thread::remove_capability_from_bounding_set(one) {
-                // The kernel has no more of them.
+                // The number is past the kernel's last capability.
                 Err(Errno::INVAL) => break,
                 done => done?,
             }
         }
         if capabilities.effective.is_some() {
             if self.is_root() {
-                // Or else its program would have all of them again, being root's.
+                // Otherwise `exec` would give uid 0 all capabilities again.
                 let bits = CapabilitiesSecureBits::NO_ROOT | CapabilitiesSecureBits::NO_ROOT_LOCKED;
                 rustix::thread::set_capabilities_secure_bits(bits)?;
             }
@@ -214,7 +212,7 @@ impl Rights {
         Ok(())
     }
 
-    /// Its program has these, whoever its user is.
+    /// Sets the capabilities that the program starts with, whatever its user.
     fn keep_capabilities(&self) -> Result<(), Errno> {
         let Some(Capabilities {
             bounding,
@@ -246,11 +244,11 @@ impl Rights {
     }
 }
 
-/// Has this process, which must have one thread, give up what a task does not have. `users` is the task's user
-/// namespace, if it has one of its own.
+/// Restricts this process, which must have one thread, to a task's privileges. `users` is the task's user namespace, if
+/// it has one.
 ///
 /// # Errors
-/// What could not be given up, for people, and the kernel's error. Some may have been.
+/// A message for the failed step, and the kernel's error. Earlier steps stay in effect.
 pub fn give_up(
     identity: Option<&Identity>,
     no_new_privileges: bool,
@@ -258,7 +256,7 @@ pub fn give_up(
     users: Option<OwnedFd>,
 ) -> Result<(), (&'static str, io::Error)> {
     if seclusion.users.is_some() != users.is_some() {
-        // Its numbers would be somebody else's.
+        // In the wrong namespace, the ids would mean another user.
         let why = "the task's user does not belong to the user namespace";
         return Err((why, io::ErrorKind::NotFound.into()));
     }
@@ -269,29 +267,29 @@ pub fn give_up(
         .map_err(|(step, error)| (step.what(), error.into()))
 }
 
-/// The version of Landlock that the kernel has; none where that is not active.
+/// The kernel's Landlock ABI version, or `None` if Landlock is disabled.
 pub fn landlock() -> Option<u32> {
     const VERSION: c_long = 1;
     let version = call(libc::SYS_landlock_create_ruleset, [0, 0, VERSION, 0]);
     version.ok().and_then(|version| version.try_into().ok())
 }
 
-/// Of the thread, which is all of its process or a child that only the kernel knows: the wrappers of the C library
-/// change what they believe to be the other threads, too.
+/// Uses the per-thread system calls. The libc wrappers change all threads that libc knows, which in a cloned child are
+/// those of its parent.
 fn become_user(uid: Uid, gid: Gid, groups: &[Gid]) -> Result<(), Errno> {
     rustix::thread::set_thread_groups(groups)?;
     rustix::thread::set_thread_res_gid(gid, gid, gid)?;
     rustix::thread::set_thread_res_uid(uid, uid, uid)
 }
 
-/// To write to a file, and to cut it. Source: `linux/landlock.h`, as all of these.
+/// The rights to write and truncate a file. Source of these constants: `linux/landlock.h`.
 const TO_FILES: u64 = 1 << 1 | 1 << 14;
-/// The same, and to make, move and remove whatever is no device.
+/// The same, and the rights to create, move and remove everything but devices.
 const IN_FOLDERS: u64 =
     TO_FILES | 1 << 4 | 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 13;
-/// To make devices.
+/// The rights to create character and block devices.
 const DEVICES: u64 = 1 << 6 | 1 << 11;
-/// What a place is a rule for.
+/// `LANDLOCK_RULE_PATH_BENEATH`.
 const BELOW: c_long = 1;
 
 #[repr(C, packed)]
@@ -300,7 +298,7 @@ struct Rule {
     place: c_int,
 }
 
-/// The rules by which a process writes to these places only.
+/// Builds a ruleset that allows writes only to these paths.
 fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
     let handled: u64 = IN_FOLDERS | DEVICES;
     let about = [
@@ -310,7 +308,7 @@ fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
         0,
     ];
     let number = call(libc::SYS_landlock_create_ruleset, about)?;
-    // SAFETY: the kernel has just given this descriptor out, so that it belongs to nobody else.
+    // SAFETY: the kernel has just created the descriptor, so it has no other owner.
     let rules = unsafe { OwnedFd::from_raw_fd(number as c_int) };
     for (path, allowed) in places {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
@@ -328,21 +326,19 @@ fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
     Ok(rules)
 }
 
-/// A mount that takes no change. Source: `linux/mount.h`, as the others.
+/// `MOUNT_ATTR_RDONLY`. Source of these constants: `linux/mount.h`.
 pub(crate) const READ_ONLY: u64 = 1;
-/// One that runs no program as its owner.
 pub(crate) const NO_OWNERS: u64 = 2;
-/// One whose devices are none.
 pub(crate) const NO_DEVICES: u64 = 4;
 
 /// Adds attributes to a mount and to all mounts below it. Needs Linux 5.12.
 pub(crate) fn set_mount(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
-    // What to set, what to clear, how it spreads, and whose ids it shows.
+    // `struct mount_attr`: `attr_set`, `attr_clr`, `propagation` and `userns_fd`.
     let change: [u64; 4] = [attributes, 0, 0, 0];
     let below = c_long::from(libc::AT_EMPTY_PATH | libc::AT_RECURSIVE);
     let number = c_long::from(tree.as_raw_fd());
     let (change, nothing) = (ptr::from_ref(&change) as c_long, c"".as_ptr() as c_long);
-    // SAFETY: a plain system call that reads an empty text and a record of this size, which live until it is over.
+    // SAFETY: the kernel only reads the empty string and the struct of this size, which outlive the call.
     let done = unsafe {
         libc::syscall(
             libc::SYS_mount_setattr,
@@ -354,7 +350,7 @@ pub(crate) fn set_mount(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
         )
     };
     match done {
-        // SAFETY: the thread's own error number.
+        // SAFETY: `errno` is thread-local.
         -1 => Err(Errno::from_raw_os_error(unsafe {
             *libc::__errno_location()
         })),
@@ -367,7 +363,7 @@ pub(crate) fn unshare_mounts() -> Result<(), Errno> {
     call(libc::SYS_unshare, [libc::CLONE_NEWNS.into(), 0, 0, 0]).map(drop)
 }
 
-/// An instruction as it is sent: its code, its two jumps, its number.
+/// Decodes one instruction of [`Seclusion::filter`].
 fn instruction(sent: &u64) -> libc::sock_filter {
     let [c1, c0, jt, jf, k3, k2, k1, k0] = sent.to_be_bytes();
     libc::sock_filter {
@@ -388,10 +384,10 @@ fn filter(program: &[libc::sock_filter]) -> Result<(), Errno> {
     call(libc::SYS_seccomp, [mode, 0, program, 0]).map(drop)
 }
 
-/// One of the calls above, that only read what their arguments point to.
+/// Makes a system call that only reads the memory behind its arguments.
 fn call(number: c_long, [a, b, c, d]: [c_long; 4]) -> Result<c_long, Errno> {
-    // SAFETY: a plain system call; whoever calls this holds what the arguments point to, in the form that the kernel
-    // wants, and the kernel only reads it. The error number is the thread's own.
+    // SAFETY: each caller keeps that memory alive and in the kernel's layout, and the kernel only reads it. `errno` is
+    // thread-local.
     unsafe {
         match libc::syscall(number, a, b, c, d) {
             -1 => Err(Errno::from_raw_os_error(*libc::__errno_location())),

@@ -1,7 +1,7 @@
-//! Files of a process' own, in place of the machine's: put together, furnished, and entered.
+//! Mounts a container's root file system, adds its mounts and devices, and calls `pivot_root`.
 //!
-//! Done by the child in its own mount namespace, by system calls only. Whoever made the files is not trusted: their
-//! links are followed within them alone, and nothing of them is a device or runs as its owner.
+//! The child does this in its own mount namespace, with system calls only. The image is not trusted: its symlinks
+//! resolve inside the root, and it is mounted `nodev` and, under `no_new_privs`, `nosuid`.
 
 use std::ffi::{CStr, CString, NulError};
 use std::fs;
@@ -25,21 +25,21 @@ use crate::resolve::openat2;
 use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
 use crate::{descriptors, spawn, stack};
 
-/// The folder of a root in which its files are.
+/// The subdirectory that becomes `/`.
 const FILES: &CStr = c"root";
-/// What is in the place of a file that is hidden.
+/// Mounted over a masked file.
 const NOTHING: &CStr = c"/dev/null";
-/// Devices that every process may use wherever it is, by their numbers: `null`, `zero`, `full`, `random`, `urandom` and
-/// `tty`. Source: the kernel's `devices.txt`.
+/// The major and minor numbers of OCI's default devices: `null`, `zero`, `full`, `random`, `urandom` and `tty`. Source:
+/// the kernel's `devices.txt`.
 const COMMON: [(u32, u32); 6] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0)];
 
-/// One, ready for the kernel.
+/// A [`protocol::Root`], converted to system call arguments.
 #[derive(Debug)]
 pub(crate) struct Root {
     folder: CString,
     /// The overlay's options with and without `volatile` (Linux 5.10); none if the layers were copied.
     options: Option<[CString; 2]>,
-    /// Its layers, if they are seen as one already.
+    /// The overlay, if it was mounted in advance.
     stack: Option<OwnedFd>,
     /// Whether its files are mounted `nosuid`, which disables file capabilities.
     is_nosuid: bool,
@@ -63,7 +63,7 @@ enum What {
         source: CString,
         is_folder: bool,
         read_only: bool,
-        /// If it is one of those that are common, at its usual place.
+        /// Set for a default device at its usual path.
         device: Option<Dev>,
     },
     System {
@@ -84,7 +84,7 @@ enum What {
     PidNamespace,
 }
 
-/// A path in a root, with all that is on the way to it: each path from the root, and its last name.
+/// A path inside the root. For each component, it holds the path up to that component, and its name.
 #[derive(Debug)]
 struct Target(Vec<(CString, CString)>);
 
@@ -102,13 +102,12 @@ impl Target {
         Ok(Target(steps))
     }
 
-    /// Finds it, if it is there.
     fn find(&self, root: &OwnedFd) -> Result<OwnedFd, Errno> {
         let whole = self.0.last().ok_or(Errno::INVAL)?;
         open(root, &whole.0)
     }
 
-    /// Finds it, or makes what is missing of it.
+    /// Opens the path, and creates its missing components.
     fn make(&self, root: &OwnedFd, is_folder: bool, owner: (Uid, Gid)) -> Result<OwnedFd, Errno> {
         match self.0.last().map(|(whole, _)| open(root, whole)) {
             Some(Err(Errno::NOENT)) | None => {}
@@ -128,7 +127,7 @@ impl Target {
         Ok(folder)
     }
 
-    /// Makes a device, where nothing is and devices are some.
+    /// Creates a character device. Fails if the path exists or its mount is `nodev`.
     fn make_device(&self, root: &OwnedFd, device: Dev) -> Result<(), Errno> {
         let (folder, name) = self.parent(root)?;
         let flags = rustix::fs::fstatvfs(&folder)?.f_flag;
@@ -163,7 +162,7 @@ impl Target {
         )
     }
 
-    /// The folder that it is in, and its name there.
+    /// Opens the parent directory, and returns it with the last component.
     fn parent(&self, root: &OwnedFd) -> Result<(OwnedFd, &CStr), Errno> {
         let (last, before) = self.0.split_last().ok_or(Errno::INVAL)?;
         let folder = match before.last() {
@@ -174,13 +173,13 @@ impl Target {
     }
 }
 
-/// Opens a path of a root, whose links lead nowhere else.
+/// Opens a path whose symlinks resolve inside `root`.
 fn open(root: &OwnedFd, path: &CStr) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
     openat2(root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT)
 }
 
-/// Makes a folder or an empty file. A link that leads nowhere makes room for it.
+/// Creates a directory or an empty file. It replaces a dangling symlink.
 fn make(
     folder: &OwnedFd,
     name: &CStr,
@@ -213,8 +212,8 @@ impl Root {
     /// # Errors
     /// A path has a NUL byte.
     pub fn new(root: &protocol::Root, confinement: &Confinement) -> Result<Root, NulError> {
-        // Without `volatile` the kernel would sync the whole disk when the process has ended, and have that wait;
-        // what it changed is gone then anyway.
+        // Without `volatile`, the unmount syncs the whole disk and delays the task's exit, for changes that are
+        // discarded anyway.
         let options = format!(
             "lowerdir={},upperdir=changes,workdir=work",
             stack::lower(root.layers)
@@ -238,19 +237,19 @@ impl Root {
         })
     }
 
-    /// With layers that were put together ahead, if there are such.
+    /// Uses an overlay that was mounted in advance, if its options fit.
     pub fn stacked(self, stack: Option<OwnedFd>) -> Root {
         // Those are always mounted `nosuid` and `volatile`.
         let stack = stack.filter(|_| self.is_nosuid && !self.is_kept);
         Root { stack, ..self }
     }
 
-    /// Puts it together and makes it the root of this process, which must have a mount namespace of its own.
+    /// Mounts the root and pivots into it. The process must have its own mount namespace.
     pub fn enter(&self) -> Result<(), Errno> {
-        // What the machine takes away goes here, too; nothing that is mounted here is seen there.
+        // Slave propagation: the host's unmounts reach this namespace, and no mount propagates back.
         let private = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
         rustix::mount::mount_change(c"/", private)?;
-        // Others than the keeper's user are to find what is made here.
+        // The task's user must be able to read the mount points.
         let umask = rustix::process::umask(Mode::from_raw_mode(0o022));
         let folder = find(&self.folder)?;
         rustix::process::fchdir(&folder)?;
@@ -258,7 +257,7 @@ impl Root {
         if let Some(stack) = &self.stack {
             rustix::mount::move_mount(stack, c"", &folder, FILES, from_descriptor)?;
         } else if let Some([volatile, durable]) = &self.options {
-            // Many paths are too long for one option, so that they are names in this folder.
+            // The layers have relative paths, because absolute ones could exceed the length of an option.
             let mut flags = MountFlags::NODEV;
             flags.set(MountFlags::NOSUID, self.is_nosuid);
             let mount = |options: &CStr| {
@@ -276,7 +275,7 @@ impl Root {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::openat(&folder, FILES, flags, Mode::empty())?;
         (self.parts.iter()).try_for_each(|part| part.set_up(&root, self.owner))?;
-        // The old root comes to lie over the new one, and is taken off. Source: pivot_root(2).
+        // This stacks the old root on the new one, and then detaches it. Source: pivot_root(2).
         rustix::process::fchdir(&root)?;
         rustix::process::pivot_root(c".", c".")?;
         rustix::mount::unmount(c".", UnmountFlags::DETACH)?;
@@ -306,7 +305,7 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
             is_folder,
             read_only,
         } => {
-            // In a folder of the machine it would stay when the process has ended.
+            // At another path, the node could land in a host directory and outlive the task.
             let is_usual = !read_only && source.strip_prefix('/') == Some(target.as_str());
             let what = What::Bind {
                 source: text(source)?,
@@ -361,7 +360,7 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
     Ok(Ready { target, what })
 }
 
-/// The number of a common device at this path of the machine.
+/// The device number of a host path, if it is a default device.
 fn common(path: &str) -> Option<Dev> {
     let found = fs::metadata(path).ok()?;
     let number = found.rdev();
@@ -378,12 +377,12 @@ impl Ready {
                 read_only,
                 device,
             } => {
-                // One of its own takes less time than a mount, and nobody changes the machine's by it.
+                // `mknod` is faster than a mount, and keeps the host's node out of the container.
                 let made = device.map(|device| self.target.make_device(root, device));
                 if made.is_some_and(|made| made.is_ok()) {
                     return Ok(());
                 }
-                // Whoever writes to a device does not change the file, and that is the machine's.
+                // A read-only mount allows writes to a device, and protects the host's node.
                 let is_fixed = *read_only || device.is_some();
                 let tree = rustix::mount::open_tree(find(source)?, c"", CLONE)?;
                 let attributes = NO_OWNERS | if is_fixed { READ_ONLY } else { 0 };
@@ -413,7 +412,7 @@ impl Ready {
             What::Folder(mode) => match self.target.find(root) {
                 Err(Errno::NOENT) => {
                     let made = self.target.make(root, true, owner)?;
-                    // By a name the last `..` of a path could be above the root.
+                    // Uses the descriptor, because a final `..` in a name could lead above the root.
                     rustix::fs::chmodat(&made, c".", *mode, AtFlags::empty())
                 }
                 found => found.map(drop),
@@ -437,7 +436,8 @@ impl Ready {
         }
     }
 
-    /// Covers the target with a read-only mount. Not every kernel has all that is covered as a rule.
+    /// Covers the target with a read-only mount. A missing target is skipped: kernels differ in their `/proc` and
+    /// `/sys`.
     fn cover(
         &self,
         root: &OwnedFd,

@@ -4,10 +4,10 @@ use std::ffi::{CString, NulError};
 
 use crate::protocol::Spec;
 
-/// Where programs are looked for if the task's environment has no PATH.
+/// Used if the task's environment has no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
-/// Where the program may be, in the order in which it is tried.
+/// The paths to try with `execve`, in order.
 pub(crate) fn programs(spec: &Spec) -> Result<Vec<CString>, NulError> {
     if spec.program.contains('/') {
         return Ok(vec![CString::new(spec.program.as_str())?]);

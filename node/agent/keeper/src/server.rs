@@ -1,4 +1,4 @@
-//! The keeper's loop: one thread that waits for clients, for the end of children, and for its own.
+//! The keeper's event loop: one thread that polls clients, signals, task output and timers.
 
 use std::fs::File;
 use std::io;
@@ -28,7 +28,7 @@ use crate::table::{NotRunning, Table};
 use crate::termination::Termination;
 use crate::{KeeperError, Options, complain};
 
-/// The name of the journal in the keeper's folder.
+/// The name of the journal in the keeper's directory.
 const JOURNAL: &str = "journal";
 
 /// A running keeper.
@@ -37,25 +37,25 @@ pub(crate) struct Server {
     table: Table,
     signals: OwnedFd,
     listener: OwnedFd,
-    /// Whether the end of standard input is the end of the keeper.
+    /// Whether the keeper shuts down when standard input closes.
     lifeline: bool,
     clients: Vec<Client>,
     ending: Option<Ending>,
-    /// Since when nobody needs it.
+    /// Since when it has had neither clients nor running tasks.
     idle_since: Option<Instant>,
     home: Home,
 }
 
-/// How far the keeper is with its own end.
+/// The phase of a shutdown.
 #[derive(Clone, Copy, Debug)]
 enum Ending {
-    /// TERM was sent; KILL follows then.
+    /// TERM was sent. KILL follows at this time.
     Asked(Instant),
-    /// KILL was sent to everything; the keeper leaves then at the latest.
+    /// KILL was sent. The keeper exits at this time at the latest.
     Forced(Instant),
 }
 
-/// What the loop woke up for.
+/// The result of one `poll`.
 #[derive(Debug, Default)]
 struct Ready {
     signals: bool,
@@ -83,7 +83,7 @@ impl Server {
         Ok(Server::of(options, home, signals, table, listener))
     }
 
-    /// The keeper that this process was as another program. Its clients have to come again.
+    /// Resumes after an in-place upgrade. Clients must reconnect.
     pub fn resume(options: &Options, state: State) -> Result<Server, KeeperError> {
         let failed =
             |error: io::Error| KeeperError::Environment("resuming from the previous keeper", error);
@@ -120,7 +120,7 @@ impl Server {
         }
     }
 
-    /// Runs until the keeper is to end and nothing of its tasks is left.
+    /// Runs until a shutdown has completed, or the keeper has been idle for [`limits::IDLE`].
     pub fn run(&mut self) -> io::Result<()> {
         loop {
             let ready = self.wait()?;
@@ -264,7 +264,7 @@ impl Server {
         }
     }
 
-    /// Tells all who subscribed.
+    /// Sends an event to all subscribers.
     fn tell(&mut self, task: &Task, account: Option<&Account>) {
         for client in self.clients.iter_mut().filter(|c| c.subscribed) {
             let body = match account.filter(|_| client.wants_accounts) {
@@ -277,7 +277,7 @@ impl Server {
 
     fn accept(&mut self) {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        // A client that is gone again, or that finds no descriptor free, comes again or does not.
+        // If the client has gone or no descriptor is free, retrying is up to the client.
         if let Ok(socket) = rustix::net::accept_with(&self.listener, flags)
             && self.clients.len() < limits::CLIENTS
         {
@@ -390,7 +390,7 @@ impl Server {
         }
     }
 
-    /// Goes on as another program. There is an answer only if it does not.
+    /// Executes another binary. Returns only on failure.
     fn upgrade(&mut self, program: &str) -> Body {
         if self.ending.is_some() {
             return Body::Ending;
@@ -405,7 +405,7 @@ impl Server {
         Body::Refused(why.to_string())
     }
 
-    /// Begins the end, or brings it nearer.
+    /// Begins the shutdown, or shortens its grace period.
     fn end(&mut self, grace: Duration) {
         let until = Instant::now() + grace;
         match &mut self.ending {
@@ -418,13 +418,12 @@ impl Server {
         }
     }
 
-    /// Whether nobody commands it and nobody ever will. An agent that is connected commands it without
-    /// the folder, too.
+    /// Whether no agent is connected and none can connect. An existing connection works without the directory.
     fn is_abandoned(&self) -> bool {
         self.ending.is_none() && self.clients.is_empty() && self.home.is_lost()
     }
 
-    /// Takes note of whether anybody needs it; true once nobody did for long.
+    /// Updates the idle timer, and returns whether it has expired.
     fn is_idle_for_long(&mut self) -> bool {
         if !self.clients.is_empty() || self.table.is_running() {
             self.idle_since = None;
@@ -434,7 +433,7 @@ impl Server {
         since.elapsed() >= limits::IDLE
     }
 
-    /// Drives the end on; true once nothing is left to wait for.
+    /// Advances a shutdown in progress. Returns true when the keeper can exit.
     fn has_ended(&mut self) -> bool {
         let Some(ending) = self.ending else {
             return false;
@@ -450,14 +449,14 @@ impl Server {
         }
     }
 
-    /// KILL to everything that tasks started, their orphans too; true if nothing is left.
+    /// Sends KILL to all tasks and their orphans. Returns true if no process is left.
     fn force(&mut self) -> bool {
         self.table.kill_all();
         self.reap();
         let orphans = process::living_children(std::process::id());
         for &number in &orphans {
             if let Some(pid) = process::pid(number) {
-                // It is our child, so its number is its own until we reap it.
+                // A child's pid cannot be reused until it is reaped.
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
         }
@@ -465,15 +464,15 @@ impl Server {
     }
 }
 
-/// Makes this process one that can be the parent of tasks; gives what is readable when a signal waits.
+/// Prepares this process to be the parent and subreaper of tasks. Returns its signalfd.
 fn settle() -> Result<OwnedFd, KeeperError> {
     if let Err(error) = spawn::keep_inherited_descriptors() {
-        // What the agent starts it with is close-on-exec anyway.
+        // Not fatal: the agent's descriptors are close-on-exec already.
         complain(format_args!(
             "inherited descriptors stay open in tasks: {error}"
         ));
     }
-    // A session of its own, unless it leads one already: no terminal's signals reach the tasks.
+    // A new session keeps terminal signals from the tasks. The call fails if the keeper already leads one.
     let _ = rustix::process::setsid();
     rustix::process::umask(Mode::from_raw_mode(0o077));
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))
@@ -489,7 +488,7 @@ fn signal_of(number: u8) -> Option<Signal> {
     Signal::from_named_raw(i32::from(number))
 }
 
-/// Whether nobody holds the other end of standard input; what they say over it means nothing.
+/// Whether standard input is closed. Any data on it is discarded.
 fn lifeline_is_cut() -> bool {
     let mut ignored = [0; 64];
     matches!(
@@ -499,8 +498,7 @@ fn lifeline_is_cut() -> bool {
 }
 
 fn listen(dir: &Path) -> rustix::io::Result<OwnedFd> {
-    // A socket's name has 107 bytes at most, a folder's path may have more: it is named by way of a
-    // descriptor of the folder.
+    // A socket path has at most 107 bytes, so it goes through a descriptor of the directory.
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let folder = rustix::fs::open(dir, flags, Mode::empty())?;
     let name = crate::socket_path(&folder);

@@ -1,11 +1,9 @@
-//! The one place with unsafe code: starting a process, the signals that tell of its end, and another program in the
-//! keeper's own process.
+//! Clones a child, sets it up, and executes the task's program.
 //!
-//! A child is started by `clone(CLONE_VM | CLONE_VFORK)`: it borrows the keeper's memory on a stack of
-//! its own, and the keeper stands still until it has executed its program or given up. So a start
-//! costs the same however large the keeper is, and the child can say why it gave up by writing into
-//! the memory that both see. Between the two calls the child makes system calls only: everything it
-//! needs is prepared before, nothing is allocated, locked or freed.
+//! The child is created with `clone(CLONE_VM | CLONE_VFORK)`: it shares the keeper's memory on its own stack, and the
+//! keeper is suspended until it calls `exec` or exits. The cost of a start is therefore independent of the keeper's
+//! size, and the child can report an error through memory. The child makes system calls only. Their arguments are
+//! prepared in advance, and it never allocates, locks or frees.
 
 #![expect(
     unsafe_code,
@@ -43,17 +41,17 @@ use crate::tag::Tag;
 use crate::terminal::Terminal;
 use crate::{limits, open_files};
 
-/// What a shell-less script is given to, as `execvp` does it.
+/// Runs a script without a shebang, as in `execvp`.
 const SHELL: &CStr = c"/bin/sh";
 
-/// Why no process runs.
+/// The step at which a start failed, and its error.
 #[derive(Debug)]
 pub(crate) struct SpawnError {
     pub step: Step,
     pub error: io::Error,
 }
 
-/// The strings of a spec, as the kernel wants them.
+/// A launch request, converted to system call arguments.
 #[derive(Debug)]
 pub(crate) struct Prepared {
     programs: Vec<CString>,
@@ -65,11 +63,11 @@ pub(crate) struct Prepared {
     /// Absent if cgroups or a PID namespace contain the task.
     tag: Option<Tag>,
     limits: Vec<Limit>,
-    /// Source, target, kind and options of each; none without namespaces.
+    /// The source, target, type, options and flags of each mount. `None` without private namespaces.
     private: Option<Vec<([CString; 4], u32)>>,
     fixtures: Fixtures,
     no_network: bool,
-    /// Where it has no network but its own loopback; a new one without it.
+    /// Spare namespaces for `no_network`. Without them, `clone` creates new ones.
     space: Option<Spaces>,
     root: Option<Root>,
     network: Option<Network>,
@@ -144,7 +142,7 @@ impl Prepared {
         Ok(self)
     }
 
-    /// Has a process without a network enter these spaces, in which nobody is; and one with a root these layers.
+    /// Adds the namespaces and the overlay that were created in advance.
     pub fn entering(mut self, space: Option<Spaces>, stack: Option<OwnedFd>) -> Prepared {
         self.root = self.root.map(|root| root.stacked(stack));
         self.space = space.map(|Spaces { network, ipc }| Spaces {
@@ -154,7 +152,7 @@ impl Prepared {
         self
     }
 
-    /// Those that are made with its process, as flags of `clone`.
+    /// The `CLONE_NEW*` flags of the process.
     fn namespaces(&self) -> c_int {
         let mut namespaces = self.private.as_ref().map_or(0, |_| NAMESPACES);
         if !self.fixtures.is_empty() || self.root.is_some() {
@@ -190,15 +188,14 @@ fn mount(mount: &Mount) -> Result<([CString; 4], u32), NulError> {
 struct Child<'a> {
     programs: Vec<*const c_char>,
     arguments: Vec<*const c_char>,
-    /// The arguments for a program without a format of its own: the shell, the program (the second
-    /// slot, filled by the child), and its arguments without its name.
+    /// The arguments after `ENOEXEC`: the shell, a slot in which the child puts the program, and `argv[1..]`.
     script: Vec<*const c_char>,
     environment: Vec<*const c_char>,
     directory: *const c_char,
     descriptors: [c_int; 3],
-    /// Writing a zero to one of them enters a control group.
+    /// Writing `0` to one of these files joins its cgroup.
     groups: Vec<c_int>,
-    /// Those that the keeper handles or ignores.
+    /// The signals that the keeper handles or ignores.
     signals: &'static [c_int],
     rights: &'a Rights,
     umask: libc::mode_t,
@@ -213,7 +210,7 @@ struct Child<'a> {
     network: Option<&'a Network>,
     ipc: Option<&'a OwnedFd>,
     terminal: Option<&'a Terminal>,
-    /// The [`process::ticks`] of its first step.
+    /// When the child began to run, in [`process::ticks`].
     began: u64,
     failed_step: AtomicI32,
     failed_error: AtomicI32,
@@ -225,12 +222,13 @@ fn pointers(strings: &[CString]) -> Vec<*const c_char> {
     pointers
 }
 
-/// Starts a process in a session and group of its own. `input`, `output` and `errors` become its
-/// first three descriptors; everything else that the keeper has open is close-on-exec. It enters the
-/// control groups of `groups` before all else. Says, too, when it started, in [`process::ticks`].
+/// Starts a process in a new session, and returns its pid and its start time in [`process::ticks`].
+///
+/// It first joins the cgroups in `groups`. `input`, `output` and `errors` become its standard streams. The keeper's
+/// other descriptors are close-on-exec.
 ///
 /// # Errors
-/// [`SpawnError`]; there is then no process, and nothing to reap.
+/// A step failed. No child is left to reap.
 pub(crate) fn spawn(
     prepared: &Prepared,
     input: &OwnedFd,
@@ -275,7 +273,7 @@ pub(crate) fn spawn(
         "the keeper's own first three descriptors are open"
     );
     let before = process::ticks();
-    // SAFETY: it is what `child_main` takes.
+    // SAFETY: `child_main` takes a `Child`.
     let pid = unsafe { clone_child(child_main, &mut child, prepared.namespaces()) };
     let pid = pid.map_err(|error| SpawnError {
         step: Step::Clone,
@@ -285,14 +283,14 @@ pub(crate) fn spawn(
         0 => return Ok((pid, process::started(pid, before..=child.began))),
         number => Step::of(number).expect("the child names a step"),
     };
-    // It has called `_exit`; only its record is left.
+    // The child has called `_exit`.
     let reaped = waitpid(Some(pid), WaitOptions::empty());
     assert!(reaped.is_ok(), "a child that gave up can be reaped");
     let error = io::Error::from_raw_os_error(child.failed_error.load(Ordering::Relaxed));
     Err(SpawnError { step, error })
 }
 
-/// What a task has for itself if it is to see nothing of the others.
+/// The namespaces of [`Confinement::private`].
 const NAMESPACES: c_int =
     libc::CLONE_NEWPID | libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS;
 
@@ -304,12 +302,12 @@ fn limit(limit: &Limit) -> (u32, libc::rlimit) {
     (limit.resource, values)
 }
 
-/// The signals that do not what they do by default in this process. It changes none after its start.
+/// The signals whose disposition is not the default. The keeper changes none after its start.
 fn changed_signals() -> &'static [c_int] {
     static CHANGED: OnceLock<Vec<c_int>> = OnceLock::new();
     let is_changed = |signal: &c_int| {
         let mut action = MaybeUninit::<libc::sigaction>::zeroed();
-        // SAFETY: the call only writes the record, which is valid before that, too: all zeroes are the default.
+        // SAFETY: the call only writes the struct. If it fails, all zeroes are valid and mean `SIG_DFL`.
         unsafe {
             libc::sigaction(*signal, ptr::null(), action.as_mut_ptr());
             action.assume_init().sa_sigaction != libc::SIG_DFL
@@ -318,16 +316,16 @@ fn changed_signals() -> &'static [c_int] {
     CHANGED.get_or_init(|| (1..=64).filter(is_changed).collect())
 }
 
-/// Starts a child that borrows this process' memory, and waits until it has executed a program or ended.
+/// Clones a child that shares this process' memory, and waits until it calls `exec` or exits.
 ///
 /// # Safety
-/// `main` takes a `T`, and makes system calls only.
+/// `main` must take a `T`, and make system calls only.
 unsafe fn clone_child<T>(
     main: extern "C" fn(*mut c_void) -> c_int,
     argument: &mut T,
     flags: c_int,
 ) -> io::Result<Pid> {
-    // 16 bytes is the alignment that every ABI of ours wants of a stack. Nobody reads of it what he did not write.
+    // Every supported ABI aligns its stack to 16 bytes. A stack needs no initialization.
     let length = limits::CHILD_STACK_BYTES / size_of::<u128>();
     let mut stack = Vec::<u128>::with_capacity(length);
     let mut all = MaybeUninit::<libc::sigset_t>::uninit();
@@ -356,21 +354,21 @@ unsafe fn clone_child<T>(
     Ok(Pid::from_raw(pid).expect("a child has a number above 0"))
 }
 
-/// What the child does. It runs on memory that belongs to the stopped parent: system calls only.
+/// The child's entry point. It runs in the suspended parent's memory, so it makes system calls only.
 extern "C" fn child_main(argument: *mut c_void) -> c_int {
-    // SAFETY: `argument` is the `Child` that the stopped parent holds; nobody else uses it now.
+    // SAFETY: `argument` is the parent's `Child`, and the parent is suspended.
     let child = unsafe { &mut *argument.cast::<Child<'_>>() };
     child.began = process::ticks();
     child.tag.into_iter().for_each(Tag::apply);
-    // SAFETY: all pointers in `child` are to strings and arrays that the stopped parent holds, arrays
-    // end with a null; each call is a plain system call, or a wrapper around one that takes no lock.
+    // SAFETY: all pointers in `child` lead to strings and null-terminated arrays that the suspended parent owns. Each
+    // call is a system call, or a wrapper that takes no lock.
     unsafe {
         for &group in &child.groups {
             if libc::write(group, c"0".as_ptr().cast::<c_void>(), 1) != 1 {
                 give_up(child, Step::Group);
             }
         }
-        // What is mounted for it may show the network that it is in.
+        // This precedes the mounts, because sysfs shows the network namespace in which it was mounted.
         if let Err(error) = join_namespaces(child) {
             give_up_by(child, Step::Network, error);
         }
@@ -395,7 +393,7 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
                 give_up(child, Step::Output);
             }
         }
-        // Whatever comes before finds the machine's files, and what follows those of its image.
+        // Earlier steps resolve paths on the host, and later ones in the image.
         if let Some(root) = child.root
             && let Err(error) = root.enter()
         {
@@ -453,7 +451,7 @@ pub fn unshare_cgroups() -> Result<(), Errno> {
     unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWCGROUP) }
 }
 
-/// Mounts one of them. The user of a task owns its sandbox by now, and may have put links into it.
+/// A bind mount follows no symlinks, because the task's user already owns the sandbox and may have put some there.
 fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) -> Result<(), Errno> {
     let (source, target) = (source.as_c_str(), target.as_c_str());
     let flags = MountFlags::from_bits_retain(*flags);
@@ -463,11 +461,10 @@ fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) ->
     }
 }
 
-/// Has a new network namespace answer itself.
+/// Brings up `lo` in a new network namespace.
 fn raise_loopback() -> Result<(), Errno> {
     let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
-    // SAFETY: the record is all zeroes before its name and flags are set, which is valid for it, and the kernel only
-    // reads it. The error number is the thread's own.
+    // SAFETY: all zeroes are a valid `ifreq`, and the kernel only reads it. `errno` is thread-local.
     unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         request.ifr_name[0] = b'l' as c_char;
@@ -480,20 +477,20 @@ fn raise_loopback() -> Result<(), Errno> {
     }
 }
 
-/// Namespaces in which nobody is. Each is there as long as its descriptor, or somebody in it.
+/// Creates a network and an IPC namespace. Each exists while a descriptor or a process refers to it.
 pub(crate) fn spaces() -> io::Result<Spaces> {
     let mut made: Result<Spaces, Errno> = Err(Errno::CANCELED);
-    // What the child opens is open here then.
+    // With `CLONE_FILES`, the child opens descriptors for the keeper.
     let flags = libc::CLONE_FILES | libc::CLONE_NEWNET | libc::CLONE_NEWIPC;
-    // SAFETY: it is what `spaces_main` takes.
+    // SAFETY: `spaces_main` takes this type.
     let pid = unsafe { clone_child(spaces_main, &mut made, flags) }?;
     waitpid(Some(pid), WaitOptions::empty())?;
     made.map_err(io::Error::from)
 }
 
-/// What the child does for that: system calls only, too.
+/// The entry point of that child. It makes system calls only.
 extern "C" fn spaces_main(argument: *mut c_void) -> c_int {
-    // SAFETY: `argument` is the result that the stopped parent holds; nobody else uses it now.
+    // SAFETY: `argument` is the parent's result, and the parent is suspended.
     let made = unsafe { &mut *argument.cast::<Result<Spaces, Errno>>() };
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
     let open = |path: &CStr| rustix::fs::openat(CWD, path, flags, Mode::empty());
@@ -506,11 +503,11 @@ extern "C" fn spaces_main(argument: *mut c_void) -> c_int {
     0
 }
 
-/// A user namespace whose users and groups are, outside of it, those from this one on. It is there as long as its
-/// descriptor, or somebody in it.
+/// Creates a user namespace whose id 0 is the host's id `first`. It exists while a descriptor or a process refers to
+/// it.
 pub(crate) fn user_space(first: u32) -> io::Result<OwnedFd> {
-    // SAFETY: as a fork, so that the child shares nothing with this process; it makes two plain system calls, which
-    // take no lock, until it is killed.
+    // SAFETY: like `fork`, this shares no memory. Until it is killed, the child makes two system calls that take no
+    // lock.
     let pid = unsafe {
         let (flags, none) = (
             c_long::from(libc::CLONE_NEWUSER | libc::SIGCHLD),
@@ -536,13 +533,13 @@ pub(crate) fn user_space(first: u32) -> io::Result<OwnedFd> {
         .iter()
         .try_for_each(|name| std::fs::write(about(name), &map))
         .and_then(|()| std::fs::File::open(about("ns/user")));
-    // It is our child, and its number its own until it is reaped.
+    // A child's pid cannot be reused until it is reaped.
     rustix::process::kill_process(pid, Signal::KILL)?;
     waitpid(Some(pid), WaitOptions::empty())?;
     made.map(OwnedFd::from)
 }
 
-/// Tries all places of the program; returns if none can be executed, with the error that says most.
+/// Tries each candidate path, like `execvp`. If it returns, `errno` has the most informative error.
 ///
 /// # Safety
 /// For the child only.
@@ -569,29 +566,29 @@ unsafe fn execute(child: &mut Child<'_>) {
         }
     }
     if denied {
-        // SAFETY: the thread's own error number.
+        // SAFETY: `errno` is thread-local.
         unsafe { *libc::__errno_location() = libc::EACCES };
     }
 }
 
-/// The same for an error that is known already.
+/// Like [`give_up`], for an error that is not in `errno`.
 ///
 /// # Safety
 /// For the child only.
 unsafe fn give_up_by(child: &Child<'_>, step: Step, error: Errno) -> ! {
-    // SAFETY: the thread's own error number.
+    // SAFETY: `errno` is thread-local.
     unsafe {
         *libc::__errno_location() = error.raw_os_error();
         give_up(child, step)
     }
 }
 
-/// Says at which step and why, and ends the child.
+/// Reports the step and `errno` to the parent, and exits.
 ///
 /// # Safety
 /// For the child only.
 unsafe fn give_up(child: &Child<'_>, step: Step) -> ! {
-    // SAFETY: the thread's own error number, and a call that does not return.
+    // SAFETY: `errno` is thread-local, and `_exit` runs no handlers.
     unsafe {
         let error = *libc::__errno_location();
         child.failed_error.store(error, Ordering::Relaxed);
@@ -600,11 +597,9 @@ unsafe fn give_up(child: &Child<'_>, step: Step) -> ! {
     }
 }
 
-/// Makes close-on-exec whatever this process was given open, the first three descriptors apart: no
-/// task is to hold what its keeper's parent forgot to close.
+/// Sets close-on-exec on all descriptors above 2, so that none leaks from the keeper's parent to a task.
 pub(crate) fn keep_inherited_descriptors() -> io::Result<()> {
-    // SAFETY: a plain system call that changes flags only; nobody relies on a descriptor being
-    // inherited by a program that this process executes.
+    // SAFETY: the call changes only flags, and no program that the keeper executes needs these descriptors.
     let result = unsafe {
         libc::syscall(
             libc::SYS_close_range,
@@ -630,8 +625,7 @@ pub(crate) fn keep_inherited_descriptors() -> io::Result<()> {
     Ok(())
 }
 
-/// Runs another program in this process, which keeps its children and what it has open. Returns only if it does not,
-/// and then nothing has changed.
+/// Executes a program in this process, which keeps its children. Returns only on failure, with the process unchanged.
 pub(crate) fn exec(program: &CStr, arguments: &[CString], environment: &[CString]) -> io::Error {
     let (arguments, environment) = (pointers(arguments), pointers(environment));
     // SAFETY: all strings and both arrays, which end with a null, live until the call has returned; the kernel only
@@ -640,10 +634,10 @@ pub(crate) fn exec(program: &CStr, arguments: &[CString], environment: &[CString
     io::Error::last_os_error()
 }
 
-/// What the program before this one left open for it, by its number. No further program gets it.
+/// Takes ownership of a descriptor that an in-place upgrade has passed on, and sets close-on-exec.
 pub(crate) fn inherited(number: c_int) -> io::Result<OwnedFd> {
-    // SAFETY: the first call changes a flag only, and fails if nothing is open there. What is open was left for the one
-    // who asks for it, and belongs to nobody else.
+    // SAFETY: `fcntl` changes only a flag, and fails if the descriptor is closed. An open one was left for the caller,
+    // and has no other owner.
     unsafe {
         if libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) < 0 {
             return Err(io::Error::last_os_error());
@@ -668,11 +662,10 @@ pub(crate) fn kill_on_hangup(end: &OwnedFd, group: u32) -> io::Result<()> {
     Ok(())
 }
 
-/// The signals that the keeper takes as events: the end of a child, and the wish that it ends. Two
-/// more, a closed terminal and Ctrl-C, are taken too and mean nothing to it.
+/// The signals that the keeper reads as events. It discards HUP and INT, which come from a terminal.
 const EVENTS: [c_int; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGHUP, libc::SIGINT];
 
-/// A descriptor that is readable when a signal waits.
+/// Blocks [`EVENTS`], and returns a signalfd for them.
 pub(crate) fn signals() -> io::Result<OwnedFd> {
     block(&EVENTS)
 }
@@ -687,8 +680,7 @@ pub fn defer_term() -> io::Result<OwnedFd> {
 
 fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
     let mut set = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: the set is written by `sigemptyset` before it is used, and a descriptor that the kernel
-    // has just given out belongs to nobody else.
+    // SAFETY: `sigemptyset` initializes the set, and the new descriptor has no other owner.
     unsafe {
         libc::sigemptyset(set.as_mut_ptr());
         for &signal in signals {
@@ -706,9 +698,9 @@ fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
     }
 }
 
-/// Whether one of these bytes, read from [`signals`], asks the keeper to end.
+/// Whether the records read from [`signals`] include TERM.
 pub(crate) fn asks_to_end(bytes: &[u8]) -> bool {
-    // The number is the first field of each record, four bytes in the machine's own order.
+    // Each record starts with `ssi_signo`, in native byte order.
     bytes
         .chunks_exact(size_of::<libc::signalfd_siginfo>())
         .filter_map(|record| record.first_chunk::<4>())
@@ -723,13 +715,13 @@ pub(crate) fn signal(number: u8) -> Option<Signal> {
         .then(|| unsafe { Signal::from_raw_unchecked(number.into()) })
 }
 
-/// A child that has ended and is not reaped: its number stays its own until it is.
+/// Finds a child that has exited, without reaping it. Its pid cannot be reused until then.
 pub(crate) fn ended_child() -> Option<Pid> {
     loop {
         let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
         let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-        // SAFETY: the record is all zeroes before the call, which is valid for it, and the call fills it
-        // in for a child, so that its process number and its status may be read.
+        // SAFETY: all zeroes are a valid `siginfo_t`. `waitid` fills in the variant for a child, which has a pid and a
+        // status.
         let (pid, code, status) = unsafe {
             if libc::waitid(libc::P_ALL, 0, info.as_mut_ptr(), options) < 0 {
                 return None;
@@ -741,20 +733,20 @@ pub(crate) fn ended_child() -> Option<Pid> {
             return Pid::from_raw(pid);
         }
         if !go_untraced(pid, status) {
-            // It was killed meanwhile, of which the kernel tells next.
+            // It was killed meanwhile, so another SIGCHLD follows.
             return None;
         }
     }
 }
 
-/// What a child has used that has ended and is not reaped.
+/// The resource usage of a child that has exited and is not reaped yet.
 pub(crate) fn spent(child: Pid) -> Option<Spent> {
     let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
     let mut used = MaybeUninit::<libc::rusage>::zeroed();
     let options = c_long::from(libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
     let (by, child) = (libc::P_PID as c_long, child.as_raw_nonzero().get());
-    // SAFETY: both records are all zeroes before the call, which is valid for them, and it only writes to them. The
-    // wrapper of the C library leaves the last one out.
+    // SAFETY: all zeroes are valid for both structs, and the call only writes to them. The libc wrapper lacks the last
+    // argument.
     let used = unsafe {
         let (info, to) = (info.as_mut_ptr(), used.as_mut_ptr());
         if libc::syscall(libc::SYS_waitid, by, c_long::from(child), info, options, to) < 0 {
@@ -775,10 +767,10 @@ pub(crate) fn spent(child: Pid) -> Option<Spent> {
     })
 }
 
-/// Has a child go on that made the keeper its tracer (`PTRACE_TRACEME`) and stands still for a signal, as if it had not.
-/// The kernel tells of such a one whatever it is asked for.
+/// Detaches from a stopped child that has called `PTRACE_TRACEME`, and delivers its signal. `waitid` reports such a
+/// stop whatever its options.
 fn go_untraced(pid: libc::pid_t, signal: c_int) -> bool {
-    // Nobody but a tracer expects the one that comes with a new program.
+    // Only a tracer expects the SIGTRAP that follows `exec`.
     let signal = if signal == libc::SIGTRAP { 0 } else { signal };
     // SAFETY: the call reads and writes no memory of this process. It fails if the child was killed meanwhile.
     unsafe {

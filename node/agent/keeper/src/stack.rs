@@ -1,9 +1,8 @@
-//! The layers of a root, seen as one before there is a process for them: the kernel makes and removes several files to
-//! find out what the disk can do, which is a good part of a start.
+//! Mounts the overlay of the next container in advance. Overlayfs probes the disk's features by creating and removing
+//! files, which is a large part of a start.
 //!
-//! What lives here: one such file system, which is mounted nowhere and goes with its descriptor. Its folder may have
-//! any name by the time that a process comes, so it is known by the inodes that it holds. What deliberately does not:
-//! what else is in a root; `root` puts that together.
+//! The mount is detached, and lasts as long as its descriptor. Its directory may be renamed before the start, so it is
+//! identified by inodes. `rootfs` sets up the rest of the root.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -19,43 +18,43 @@ use rustix::process::fchdir;
 use crate::limits;
 use crate::resolve::openat2;
 
-/// The folder of a root with what its process changes.
+/// The overlay's upper directory.
 const CHANGES: &str = "changes";
-/// The kernel's own beside it. It takes none twice, and `work` is for a process that stacks the layers itself.
+/// A volatile work directory cannot be used twice, and `work` is for a child that mounts the overlay itself.
 const WORK: &str = "work/ahead";
 const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
-/// The names of so many layers in the folder of a root, as the kernel takes them.
+/// The `lowerdir` option for this number of layers, relative to the root's directory.
 pub(crate) fn lower(layers: u32) -> String {
     let names: Vec<String> = (0..layers).map(|layer| layer.to_string()).collect();
     names.join(":")
 }
 
-/// The stack for the next process, as far as there is one.
+/// At most one overlay that is requested, and one that is mounted.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
-    /// For which folder one is to be made, and of how many layers.
+    /// The directory and the number of layers.
     wanted: Option<(String, u32)>,
     made: Option<Stack>,
-    /// When one is made; or when the one that is there goes.
+    /// When the requested overlay is mounted, or the unused one dropped.
     next: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Stack {
-    /// Device and inode of the changes, and of each layer. No other folder gets one of them while it is there.
+    /// The device and inode of the upper directory and of each layer. The mount prevents their reuse.
     inodes: Vec<(u64, u64)>,
     mount: OwnedFd,
 }
 
 impl Ahead {
-    /// Has one made once nobody has asked for one for a moment, in place of any other.
+    /// Schedules a mount after [`limits::SPARE_AFTER`], in place of any earlier one.
     pub fn want(&mut self, folder: String, layers: u32) {
         self.wanted = Some((folder, layers));
         self.next = Some(Instant::now() + limits::SPARE_AFTER);
     }
 
-    /// The one of this folder, if that has the same layers still; for one process alone.
+    /// Takes the overlay if it belongs to this directory and its layers are unchanged.
     pub fn take(&mut self, folder: &str, layers: u32) -> Option<OwnedFd> {
         let made = self.made.as_ref()?;
         let folder = find(folder).ok()?;
@@ -63,17 +62,17 @@ impl Ahead {
         if made.inodes.first() != found.first() {
             return None;
         }
-        // It goes in any case: the kernel may refuse a second one with the same changes.
+        // A stale overlay is dropped: the kernel may refuse a second mount with the same upper directory.
         let made = self.made.take()?;
         (made.inodes == found).then_some(made.mount)
     }
 
-    /// Makes one, or lets the one go that nobody took.
+    /// Drops the unused overlay and mounts the requested one, if that is due.
     pub fn tidy(&mut self) {
         if self.next.is_none_or(|next| Instant::now() < next) {
             return;
         }
-        // Without it the next process makes its own, and says why if it cannot.
+        // After a failure, the next task mounts its own and reports any error.
         self.made = None;
         self.made = (self.wanted.take()).and_then(|(folder, layers)| make(&folder, layers).ok());
         self.next = (self.made.as_ref()).map(|_| Instant::now() + limits::SPARE_FOR);
@@ -90,7 +89,7 @@ fn find(folder: &str) -> io::Result<OwnedFd> {
     Ok(openat2(CWD, folder, FOLDER, Mode::empty(), no_links)?)
 }
 
-/// The changes of a root, and each of its layers.
+/// Opens the upper directory and each layer.
 fn parts(folder: &OwnedFd, layers: u32) -> io::Result<Vec<OwnedFd>> {
     let names = [CHANGES.to_owned()].into_iter();
     let names = names.chain((0..layers).map(|layer| layer.to_string()));
@@ -108,7 +107,7 @@ fn make(folder: &str, layers: u32) -> io::Result<Stack> {
     let folder = find(folder)?;
     let before = parts(&folder, layers)?;
     mkdirat(&folder, WORK, Mode::RWXU)?;
-    // Whole paths are too long for one option. No other thread sees where this one is meanwhile.
+    // Absolute paths could exceed the length of an option. The keeper has one thread, so it can change directory.
     let home = openat(CWD, ".", FOLDER, Mode::empty())?;
     fchdir(&folder)?;
     let mount = stack(layers);
@@ -121,7 +120,7 @@ fn make(folder: &str, layers: u32) -> io::Result<Stack> {
     }
 }
 
-/// Of the root in whose folder this process is; as `root` does it.
+/// Mounts the root in the working directory, with the same options as `rootfs`.
 fn stack(layers: u32) -> io::Result<OwnedFd> {
     let system = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     for (option, value) in [
@@ -174,7 +173,7 @@ mod tests {
         let mount = ahead.take(&path("task"), 1).unwrap();
         rustix::fs::statat(&mount, "file", rustix::fs::AtFlags::empty()).unwrap();
         assert!(ahead.take(&path("task"), 1).is_none(), "it is taken");
-        // Its changes were emptied for another task.
+        // The upper directory was recreated for another task.
         let mut ahead = made("b");
         fs::remove_dir(path("b/changes")).unwrap();
         fs::create_dir(path("b/changes")).unwrap();

@@ -780,7 +780,7 @@ mod tests {
 
     impl Drop for Sleeper {
         fn drop(&mut self) {
-            // It may have been ended by the test.
+            // The test may have killed it already.
             let (_, _) = (self.0.kill(), self.0.wait());
         }
     }

@@ -40,7 +40,7 @@ enum Leader {
     Exited(End, Option<Spent>),
 }
 
-/// What the table does next for a terminating task.
+/// What the caller must do next for a terminating task.
 #[derive(Debug)]
 pub(crate) enum Progress {
     Wait,

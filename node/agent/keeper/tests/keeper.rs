@@ -55,12 +55,12 @@ fn a_task_gets_what_its_spec_says() {
     assert_eq!(lines[4], lines[5], "the leader of its own group");
     assert_eq!(lines[6].split(' ').next(), Some("A"));
     assert!(lines[6].contains("SHOAL_TASK_KEY"), "{}", lines[6]);
-    // total, 0, 1, 2 and the folder that `ls` itself reads.
+    // The total line, 0, 1, 2 and the directory that `ls` reads.
     assert!(lines[6].trim_end().ends_with('5'), "{}", lines[6]);
     for line in &lines[7..9] {
         let (_, mask) = line.split_once('\t').unwrap();
         let mask = u64::from_str_radix(mask, 16).unwrap();
-        // The C library keeps signals 32 and 33 for itself and lets nobody change them.
+        // Libc reserves signals 32 and 33.
         assert_eq!(mask & !0x1_8000_0000, 0, "{line}");
     }
 }
@@ -89,7 +89,7 @@ fn tasks_survive_their_client() {
     assert!(matches!(listed[0].state, State::Running { .. }));
     gate.open();
     assert_eq!(ended(&mut client, "t"), End::Code(7));
-    // And the end waits for a client that was not there.
+    // A client that connects later still sees the exit.
     drop(client);
     let mut client = keeper.subscribe();
     let listed = keeper.list(&mut client);
@@ -117,7 +117,7 @@ fn one_key_runs_once() {
     ));
     let mark = keeper.dir().join("mark");
     assert_eq!(fs::read_to_string(&mark).unwrap(), "x\n");
-    // Forgotten, the key is free.
+    // A forgotten key can be reused.
     let forget = Request::Forget { key: "t".into() };
     assert_eq!(client.ask(&forget).unwrap(), Body::Done);
     assert!(keeper.list(&mut client).is_empty());
@@ -315,7 +315,7 @@ fn shutdown_ends_everything() {
     keeper.wait();
     assert!(!alive(orphan));
     assert_eq!(fs::read_to_string(&polite.stdout).unwrap(), "bye\n");
-    // What ended then is known to the next keeper.
+    // The next keeper reads these exits from the journal.
     let keeper = keeper.again();
     let mut client = keeper.subscribe();
     let ends: Vec<_> = keeper
@@ -351,7 +351,7 @@ fn its_life_hangs_on_a_line() {
     assert!(!alive(task));
 }
 
-/// Starts a task that ignores TERM, and leaves it alone.
+/// Starts a task that ignores TERM, and disconnects.
 fn left_alone(keeper: &Keeper) -> u32 {
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
@@ -374,7 +374,7 @@ fn a_keeper_whose_folder_was_removed_ends_its_tasks() {
 fn a_keeper_makes_room_for_the_one_in_its_place() {
     let mut keeper = Keeper::start();
     let task = left_alone(&keeper);
-    // Moved, it may be found where it is; nothing ends before another has its place.
+    // A renamed directory stays usable. Tasks stop only after another one has replaced it.
     let moved = keeper.home().with_extension("moved");
     fs::rename(keeper.home(), &moved).unwrap();
     let mut client = shoal_keeper::Blocking::connect(&moved, Duration::from_secs(30)).unwrap();
@@ -466,13 +466,13 @@ fn a_keeper_goes_on_as_another_program() {
             keeper.spawn(&mut client, &key, &shell(&keeper, "read x < gate; exit 5"));
         }
         let descriptors = keeper.descriptors();
-        // These end before, while and after the other program takes over.
+        // These exit before, during and after the upgrade.
         (0..ENDING).for_each(|_| gate.open());
         let program = env!("CARGO_BIN_EXE_shoal-keeper");
         assert_eq!(keeper.upgrade(&mut client, program), None);
         client = keeper.subscribe();
         assert!(keeper.environment().contains("SHOAL_KEEPER_STATE="));
-        // What it was given by mistake at its start is closed.
+        // The upgrade closes descriptors that leaked into the keeper at its start.
         assert!(keeper.descriptors() <= descriptors);
         let mut second = keeper.command().spawn().unwrap();
         assert!(!second.wait().unwrap().success(), "it holds its folder");
@@ -569,7 +569,7 @@ fn a_task_runs_as_its_user() {
     );
 }
 
-/// False if this machine does not allow it.
+/// Returns false if the host cannot create a network namespace.
 fn start_without_network(
     client: &mut shoal_keeper::Blocking,
     key: &str,
@@ -602,7 +602,7 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
     let mut seen = vec![fs::read_link("/proc/self/ns/net").unwrap()];
     let begin = std::time::Instant::now();
     for key in ["first", "next"] {
-        // The kernel gives the number of a network to another one as soon as nobody is in it.
+        // The task keeps running, because the kernel reuses the inode number of an empty namespace.
         let script = "readlink /proc/self/ns/net; grep -om1 127.0.0.1 /proc/net/fib_trie; \
                       echo > said; exec sleep 1000";
         let gate = keeper.gate("said");
@@ -612,7 +612,7 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
         if !start_without_network(&mut client, key, &spec, held) {
             return;
         }
-        // On a slow machine the one that was made for it may have gone.
+        // On a slow host the spare namespace may have expired.
         let is_late = begin.elapsed() >= shoal_keeper::limits::SPARE_FOR;
         keeper.until("there is a network for the next", || {
             !keeper.networks().is_empty()
@@ -623,7 +623,7 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
         assert_eq!(loopback, "127.0.0.1\n");
         let network = std::path::PathBuf::from(network);
         assert!(!seen.contains(&network), "{network:?} is in {seen:?}");
-        // The first one finds none.
+        // The first task finds no spare namespace.
         let is_made = made == [network.clone()];
         assert!(made.is_empty() || is_made || is_late, "{made:?}");
         assert!(!keeper.networks().contains(&network));

@@ -1,4 +1,4 @@
-//! A keeper for one test: started, talked to, and gone with the test.
+//! Runs a keeper for the duration of one test.
 
 use std::fs;
 use std::io::{Read as _, Write as _};
@@ -36,7 +36,7 @@ impl Keeper {
         Keeper::of(root, process)
     }
 
-    /// A keeper that ends when what is given back is dropped.
+    /// Starts a keeper that shuts down when the returned pipe is dropped.
     pub fn start_on_a_line() -> (Keeper, std::process::ChildStdin) {
         let root = root();
         let mut command = command(root.path());
@@ -63,7 +63,7 @@ impl Keeper {
         keeper
     }
 
-    /// Another keeper for the same folder.
+    /// Starts another keeper in the same directory.
     pub fn again(mut self) -> Keeper {
         let root = self.root.take().unwrap();
         let process = command(root.path()).spawn().unwrap();
@@ -129,7 +129,7 @@ impl Keeper {
         client.ask(&Request::Signal { key, signal }).unwrap()
     }
 
-    /// Has the keeper go on as this program; gives what it says if it does not.
+    /// Upgrades the keeper in place. Returns a response only on failure.
     pub fn upgrade(&self, client: &mut Blocking, program: &str) -> Option<Body> {
         let program = program.into();
         client.ask(&Request::Upgrade { program }).ok()
@@ -151,8 +151,7 @@ impl Keeper {
         assert!(status.success());
     }
 
-    /// As its unit does: the kernel is to end others when the machine has no memory left. False if this
-    /// process may not say so.
+    /// Lowers the keeper's `oom_score_adj`, as its systemd unit does. Returns false if that is not permitted.
     pub fn spare(&self) -> bool {
         let file = format!("/proc/{}/oom_score_adj", self.process.id());
         fs::write(file, "-500").is_ok()
@@ -180,7 +179,7 @@ impl Keeper {
             .count()
     }
 
-    /// The networks that it has open.
+    /// The network namespaces that the keeper has open.
     pub fn networks(&self) -> Vec<PathBuf> {
         let open = fs::read_dir(format!("/proc/{}/fd", self.process.id())).unwrap();
         let open = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
@@ -188,7 +187,7 @@ impl Keeper {
             .collect()
     }
 
-    /// Living or not reaped.
+    /// Includes zombies.
     pub fn children(&self) -> usize {
         let own = self.process.id().to_string();
         fs::read_dir("/proc")
@@ -210,7 +209,7 @@ impl Keeper {
         let _ = socket.read_to_end(&mut rest);
     }
 
-    /// The answer to a first request.
+    /// Sends a request without a hello.
     pub fn raw(&self, request: &Request) -> Body {
         let mut socket = self.socket();
         socket.write_all(&frame(request).unwrap()).unwrap();
@@ -233,7 +232,7 @@ impl Keeper {
         socket
     }
 
-    /// Looks again and again, and between two looks waits for the keeper's death.
+    /// Polls a condition until the timeout. The pause between checks is a `poll` of the keeper's pidfd.
     pub fn until(&self, what: &str, condition: impl Fn() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !condition() {
@@ -260,12 +259,12 @@ impl Drop for Keeper {
 }
 
 impl Gate {
-    /// Lets who reads go on.
+    /// Unblocks one reader.
     pub fn open(&self) {
         rustix::io::write(&self.file, b"go\n").unwrap();
     }
 
-    /// Waits for who writes.
+    /// Waits for a writer.
     pub fn wait(&self) {
         let mut file = [PollFd::new(&self.file, PollFlags::IN)];
         let patience = Timespec::try_from(PATIENCE).unwrap();
@@ -277,7 +276,7 @@ impl Gate {
 }
 
 fn root() -> tempfile::TempDir {
-    // Longer than a socket's name may be, and open to the other user of one test.
+    // The path is too long for `sun_path`. One test needs access as another user.
     let root = tempfile::Builder::new()
         .prefix(&"long-".repeat(30))
         .permissions(fs::Permissions::from_mode(0o755))
@@ -328,7 +327,7 @@ pub fn ended(client: &mut Blocking, key: &str) -> End {
     }
 }
 
-/// Whether a process runs; one that only waits to be reaped does not.
+/// Whether a process exists and is not a zombie.
 pub fn alive(pid: u32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| {
         let state = stat
