@@ -31,7 +31,7 @@ impl Accountant {
     pub fn account(&self, spent: Spent, groups: &[PathBuf]) -> Account {
         let read = |file: &String| {
             let mut groups = groups.iter();
-            let text = groups.find_map(|group| process::short(&group.join(file)))?;
+            let text = groups.find_map(|group| process::read_small(&group.join(file)))?;
             Some((file.clone(), text))
         };
         let files = self.files.iter().filter_map(read).collect();

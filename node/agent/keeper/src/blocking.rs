@@ -18,15 +18,15 @@ pub struct Blocking {
 }
 
 impl Blocking {
-    /// Connects to the keeper in `dir` and sends the hello. Every read and write fails after `patience`.
+    /// Connects to the keeper in `dir` and sends the hello. Every read and write fails after `timeout`.
     ///
     /// # Errors
     /// No keeper is listening, or its response is not a hello.
-    pub fn connect(dir: &Path, patience: Duration) -> io::Result<Blocking> {
-        let folder = std::fs::File::open(dir)?;
-        let socket = UnixStream::connect(crate::socket_path(&folder))?;
-        socket.set_read_timeout(Some(patience))?;
-        socket.set_write_timeout(Some(patience))?;
+    pub fn connect(dir: &Path, timeout: Duration) -> io::Result<Blocking> {
+        let directory = std::fs::File::open(dir)?;
+        let socket = UnixStream::connect(crate::socket_path(&directory))?;
+        socket.set_read_timeout(Some(timeout))?;
+        socket.set_write_timeout(Some(timeout))?;
         let mut client = Blocking {
             socket,
             frames: Frames::default(),

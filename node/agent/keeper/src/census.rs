@@ -155,7 +155,7 @@ fn running(pid: u32, stat: Stat) -> Option<Member> {
 ///
 /// The kernel discards such a signal, so a program behind `sh -c` would never receive it.
 pub fn terminate_behind_init(init: u32) {
-    if !process::takes(init, Signal::TERM) {
+    if !process::accepts_signal(init, Signal::TERM) {
         for member in Listing::read(&BTreeMap::new()).with_descendants(vec![init]) {
             member.signal(Signal::TERM);
         }

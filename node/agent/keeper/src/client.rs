@@ -6,11 +6,11 @@ use rustix::fd::OwnedFd;
 use rustix::io::Errno;
 
 use crate::protocol::{Answer, Body, Frames, Request, frame};
-use crate::{complain, limits};
+use crate::{limits, log_line};
 
 /// A non-blocking connection.
 #[derive(Debug)]
-pub(crate) struct Client {
+pub(crate) struct Connection {
     socket: OwnedFd,
     frames: Frames,
     out: Vec<u8>,
@@ -21,9 +21,9 @@ pub(crate) struct Client {
     broken: bool,
 }
 
-impl Client {
-    pub fn new(socket: OwnedFd) -> Client {
-        Client {
+impl Connection {
+    pub fn new(socket: OwnedFd) -> Connection {
+        Connection {
             socket,
             frames: Frames::default(),
             out: Vec::new(),
@@ -71,25 +71,25 @@ impl Client {
             }
             Ok(None) => None,
             Err(error) => {
-                complain(format_args!("disconnected a client: {error}"));
+                log_line(format_args!("disconnected a client: {error}"));
                 self.broken = true;
                 None
             }
         }
     }
 
-    /// Queues a message for the next [`Client::flush`].
-    pub fn say(&mut self, request: u64, body: Body) {
+    /// Queues a message for the next [`Connection::flush`].
+    pub fn send(&mut self, request: u64, body: Body) {
         match frame(&Answer { request, body }) {
             Ok(bytes) if self.out.len() + bytes.len() <= limits::CLIENT_BACKLOG_BYTES => {
                 self.out.extend(bytes);
             }
             Ok(_) => {
-                complain("disconnected a client that is not reading responses");
+                log_line("disconnected a client that is not reading responses");
                 self.broken = true;
             }
             Err(error) => {
-                complain(format_args!("disconnected a client: {error}"));
+                log_line(format_args!("disconnected a client: {error}"));
                 self.broken = true;
             }
         }

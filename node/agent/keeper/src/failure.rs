@@ -14,12 +14,12 @@ pub(crate) fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Fai
             Failure::Setup(format!(
                 "{}: open_tree, move_mount or fsopen is not available; these system calls need Linux 5.2 and no \
                  seccomp filter that blocks them",
-                error.step.what()
+                error.step.message()
             ))
         }
         Step::Root if cause.raw_os_error() == Some(libc::ELOOP) => Failure::Setup(format!(
             "{}: /proc, /sys, /dev or the path of a mount is a symbolic link that cannot be followed",
-            error.step.what()
+            error.step.message()
         )),
         Step::Exec => {
             let text = format!("cannot execute '{}': {cause}", spec.program.escape_debug());
@@ -46,7 +46,7 @@ pub(crate) fn describe(spec: &Spec, error: &SpawnError, errors: &OwnedFd) -> Fai
         | Step::Sysctl
         | Step::Capabilities
         | Step::Privileges
-        | Step::Places
-        | Step::Filter => Failure::Setup(format!("{}: {cause}", error.step.what())),
+        | Step::Landlock
+        | Step::Seccomp => Failure::Setup(format!("{}: {cause}", error.step.message())),
     }
 }

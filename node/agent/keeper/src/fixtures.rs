@@ -15,14 +15,14 @@ use rustix::mount::{
 use crate::protocol::Fixture;
 use crate::remount::{self, attach_restricted};
 use crate::resolve::openat2;
-use crate::rights::{NO_OWNERS, READ_ONLY, Step};
+use crate::rights::{NOSUID, READ_ONLY, Step};
 
 /// The fixtures of one process, converted to system call arguments.
 #[derive(Debug, Default)]
-pub(crate) struct Fixtures(Vec<Ready>);
+pub(crate) struct Fixtures(Vec<PreparedFixture>);
 
 #[derive(Debug)]
-enum Ready {
+enum PreparedFixture {
     Bind {
         source: CString,
         target: CString,
@@ -50,25 +50,25 @@ impl Fixtures {
     pub fn new(fixtures: &[Fixture]) -> Result<Fixtures, NulError> {
         let text = |text: &String| CString::new(text.as_str());
         let file = |path, bytes: &[u8], owner: Option<(u32, u32)>, mode: u32| {
-            text(path).map(|path| Ready::File {
+            text(path).map(|path| PreparedFixture::File {
                 path,
                 bytes: bytes.to_vec(),
                 owner: owner.map(|(uid, gid)| (Uid::from_raw(uid), Gid::from_raw(gid))),
                 mode: Mode::from_raw_mode(mode & 0o777),
             })
         };
-        let ready = fixtures.iter().map(|fixture| {
+        let prepared = fixtures.iter().map(|fixture| {
             Ok(match fixture {
                 Fixture::Bind {
                     source,
                     target,
                     read_only,
-                } => Ready::Bind {
+                } => PreparedFixture::Bind {
                     source: text(source)?,
                     target: text(target)?,
                     read_only: *read_only,
                 },
-                Fixture::Memory { target, options } => Ready::Memory {
+                Fixture::Memory { target, options } => PreparedFixture::Memory {
                     target: text(target)?,
                     options: options
                         .iter()
@@ -82,13 +82,13 @@ impl Fixtures {
                     owner,
                     mode,
                 } => file(path, bytes, *owner, *mode)?,
-                Fixture::Sysctl { name, value } => Ready::Sysctl {
+                Fixture::Sysctl { name, value } => PreparedFixture::Sysctl {
                     path: text(&format!("/proc/sys/{}", name.replace('.', "/")))?,
                     value: value.clone(),
                 },
             })
         });
-        ready.collect::<Result<_, _>>().map(Fixtures)
+        prepared.collect::<Result<_, _>>().map(Fixtures)
     }
 
     /// Whether the process needs no mount namespace for them.
@@ -106,18 +106,20 @@ impl Fixtures {
         rustix::mount::mount_change(c"/", private).map_err(|error| (Step::Fixture, error))?;
         self.0.iter().try_for_each(|one| {
             let step = match one {
-                Ready::Sysctl { .. } => Step::Sysctl,
-                Ready::Bind { .. } | Ready::Memory { .. } | Ready::File { .. } => Step::Fixture,
+                PreparedFixture::Sysctl { .. } => Step::Sysctl,
+                PreparedFixture::Bind { .. }
+                | PreparedFixture::Memory { .. }
+                | PreparedFixture::File { .. } => Step::Fixture,
             };
             one.set_up().map_err(|error| (step, error))
         })
     }
 }
 
-impl Ready {
+impl PreparedFixture {
     fn set_up(&self) -> Result<(), Errno> {
         match self {
-            Ready::Bind {
+            PreparedFixture::Bind {
                 source,
                 target,
                 read_only,
@@ -127,10 +129,10 @@ impl Ready {
                     | OpenTreeFlags::AT_EMPTY_PATH
                     | OpenTreeFlags::AT_RECURSIVE;
                 let tree = rustix::mount::open_tree(find(source)?, c"", flags)?;
-                let attributes = NO_OWNERS | if *read_only { READ_ONLY } else { 0 };
+                let attributes = NOSUID | if *read_only { READ_ONLY } else { 0 };
                 attach_restricted(&tree, &find(target)?, attributes)
             }
-            Ready::Memory { target, options } => {
+            PreparedFixture::Memory { target, options } => {
                 let system = rustix::mount::fsopen(c"tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
                 for (name, value) in options {
                     let (name, value) = (name.as_c_str(), value.as_c_str());
@@ -141,12 +143,12 @@ impl Ready {
                 let mount = rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, plain)?;
                 attach(&mount, target)
             }
-            Ready::Sysctl { path, value } => {
+            PreparedFixture::Sysctl { path, value } => {
                 let flags = OFlags::WRONLY | OFlags::CLOEXEC;
                 let file = openat2(CWD, path.as_c_str(), flags, Mode::empty(), NO_LINKS)?;
                 rustix::io::write(&file, value.as_bytes()).map(drop)
             }
-            Ready::File {
+            PreparedFixture::File {
                 path,
                 bytes,
                 owner,

@@ -15,9 +15,9 @@ use crate::protocol::{
 /// Reads a journal twice: unchanged, and with its checksums corrected.
 pub fn journal(input: &[u8]) -> bool {
     let raw = one_journal(input);
-    let mut sealed = input.to_vec();
+    let mut corrected = input.to_vec();
     let mut at = MAGIC.len();
-    while let Some(record) = sealed.get_mut(at..)
+    while let Some(record) = corrected.get_mut(at..)
         && record.len() >= 8
     {
         let length = u32::from_le_bytes(record[..4].try_into().expect("four bytes")) as usize;
@@ -28,7 +28,7 @@ pub fn journal(input: &[u8]) -> bool {
         record[4..8].copy_from_slice(&sum);
         at += 8 + length;
     }
-    one_journal(&sealed) || raw
+    one_journal(&corrected) || raw
 }
 
 fn one_journal(bytes: &[u8]) -> bool {
@@ -36,13 +36,13 @@ fn one_journal(bytes: &[u8]) -> bool {
         return false;
     }
     let (records, end) = read_records(bytes);
-    assert!(end <= bytes.len(), "a journal ends within itself");
+    assert!(end <= bytes.len(), "the records end inside the file");
     let mut written = MAGIC.to_vec();
     records
         .iter()
         .for_each(|record| written.extend(encode(record)));
     let (again, _) = read_records(&written);
-    assert_eq!(again, records, "a record is read as it was written");
+    assert_eq!(again, records, "records round-trip");
     !records.is_empty()
 }
 
@@ -83,21 +83,21 @@ pub fn journals() -> Vec<Vec<u8>> {
 
 /// Decodes a stream as requests and as responses.
 pub fn socket(input: &[u8]) -> bool {
-    let asked = one_side::<Request>(input);
-    one_side::<Answer>(input) || asked
+    let requests = one_side::<Request>(input);
+    one_side::<Answer>(input) || requests
 }
 
 fn one_side<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(input: &[u8]) -> bool {
     let whole = messages::<T>(&[input]);
     let pieces: Vec<&[u8]> = input.chunks(7).collect();
-    assert_eq!(messages::<T>(&pieces), whole, "cuts carry no meaning");
+    assert_eq!(messages::<T>(&pieces), whole, "chunking has no effect");
     for message in &whole {
-        let written = frame(message).expect("what fitted fits");
+        let written = frame(message).expect("a decoded message fits in a frame");
         let again = messages::<T>(&[&written]);
         assert_eq!(
             again[..],
             std::slice::from_ref(message)[..],
-            "it is read as it was written"
+            "messages round-trip"
         );
     }
     !whole.is_empty()
@@ -239,7 +239,7 @@ fn spec() -> Spec {
 pub fn sockets() -> Vec<Vec<u8>> {
     let key = || "task-1".to_owned();
     let spec = spec();
-    let asked = [
+    let requests = [
         Request::Hello { version: 1 },
         Request::Spawn {
             key: key(),
@@ -272,7 +272,7 @@ pub fn sockets() -> Vec<Vec<u8>> {
         },
     ];
     let task = |state| Task { key: key(), state };
-    let told = [
+    let responses = [
         Body::Hello {
             version: 1,
             pid: 7,
@@ -291,10 +291,10 @@ pub fn sockets() -> Vec<Vec<u8>> {
         ]),
         Body::Refused("no".to_owned()),
     ];
-    let told = told.map(|body| Answer { request: 1, body });
+    let responses = responses.map(|body| Answer { request: 1, body });
     vec![
-        asked.iter().flat_map(framed).collect(),
-        told.iter().flat_map(framed).collect(),
+        requests.iter().flat_map(framed).collect(),
+        responses.iter().flat_map(framed).collect(),
     ]
 }
 

@@ -22,7 +22,7 @@ use rustix::fs::{
 use rustix::io::dup;
 use serde::{Deserialize, Serialize};
 
-use crate::home::Home;
+use crate::home::DirectoryLock;
 use crate::journal::Record;
 use crate::lease::Inherited;
 use crate::relay::Sources;
@@ -68,22 +68,22 @@ pub(crate) struct State {
 
 /// Why this binary was started.
 #[derive(Debug)]
-pub(crate) enum Beginning {
+pub(crate) enum Startup {
     /// As a new process, which recovers from the journal.
     New,
     /// By an in-place upgrade.
-    Again(State),
+    Upgraded(State),
     /// As the trial run of an upgrade, which it has confirmed.
-    Asked,
+    Trial,
 }
 
-impl Beginning {
+impl Startup {
     /// # Errors
     /// This binary cannot read the state that was passed to it.
-    pub fn find() -> io::Result<Beginning> {
+    pub fn find() -> io::Result<Startup> {
         let number = env::var(VARIABLE).ok();
         let Some(number) = number.and_then(|text| text.parse::<i32>().ok()) else {
-            return Ok(Beginning::New);
+            return Ok(Startup::New);
         };
         let mut memory = File::from(spawn::inherited(number)?);
         let mut bytes = Vec::new();
@@ -92,15 +92,15 @@ impl Beginning {
         memory.read_to_end(&mut bytes)?;
         let state = State::decode(&bytes)?;
         if state.pid == std::process::id() {
-            return Ok(Beginning::Again(state));
+            return Ok(Startup::Upgraded(state));
         }
-        fcntl_add_seals(&memory, SIGN)?;
-        Ok(Beginning::Asked)
+        fcntl_add_seals(&memory, CONFIRMATION)?;
+        Ok(Startup::Trial)
     }
 }
 
 /// The seal with which a trial run confirms that it can resume from the state.
-const SIGN: SealFlags = SealFlags::WRITE;
+const CONFIRMATION: SealFlags = SealFlags::WRITE;
 
 impl State {
     fn encode(&self) -> Vec<u8> {
@@ -139,7 +139,7 @@ impl State {
     }
 
     /// Writes the state to a memfd that stays open across `exec`.
-    fn leave(&self) -> io::Result<File> {
+    fn to_memfd(&self) -> io::Result<File> {
         let flags = MemfdFlags::ALLOW_SEALING;
         // Some hosts refuse an executable memfd, and older kernels lack the flag.
         let memory = memfd_create(c"keeper", flags | MemfdFlags::NOEXEC_SEAL)
@@ -154,9 +154,9 @@ impl State {
 ///
 /// # Errors
 /// The binary is missing, fails the trial run, or cannot be executed.
-pub(crate) fn go_on_as(
+pub(crate) fn upgrade(
     path: &str,
-    home: &Home,
+    directory: &DirectoryLock,
     listener: &OwnedFd,
     table: &Table,
 ) -> io::Result<Infallible> {
@@ -165,7 +165,11 @@ pub(crate) fn go_on_as(
     // Pins the file, in case the path is replaced after the trial run.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // Duplicates are not close-on-exec, and are closed if this function returns. They share the lock.
-    let (lock, journal, listener) = (dup(home.lock())?, dup(table.journal())?, dup(listener)?);
+    let (lock, journal, listener) = (
+        dup(directory.lock())?,
+        dup(table.journal())?,
+        dup(listener)?,
+    );
     let (_sources, relays) = table.relays.duplicate()?;
     let (_pipes, leases) = table.leases.duplicate()?;
     let state = State {
@@ -179,54 +183,58 @@ pub(crate) fn go_on_as(
         relays,
         leases,
     };
-    let memory = state.leave()?;
+    let memory = state.to_memfd()?;
     let number = memory.as_raw_fd().to_string();
     // No lease is enforced during the trial, nor while the program loads again.
-    let patience = table
+    let timeout = table
         .leases
         .remaining()
         .map_or(limits::TRIAL, |it| limits::TRIAL.min(it / 2));
-    ask(&program, &number, patience)?;
-    if !fcntl_get_seals(&memory)?.contains(SIGN) {
+    trial_run(&program, &number, timeout)?;
+    if !fcntl_get_seals(&memory)?.contains(CONFIRMATION) {
         return Err(io::Error::other(
             "the program cannot resume from this keeper's state",
         ));
     }
-    let words = env::args_os().map(text).collect::<io::Result<Vec<_>>>()?;
+    let arguments = env::args_os()
+        .map(c_string)
+        .collect::<io::Result<Vec<_>>>()?;
     let own = env::vars_os().filter(|(name, _)| name != VARIABLE);
     let variables = own
         .chain([(VARIABLE.into(), number.into())])
         .map(|(mut variable, value)| {
             variable.push("=");
             variable.push(value);
-            text(variable)
+            c_string(variable)
         })
         .collect::<io::Result<Vec<_>>>()?;
-    let program = text(program.into())?;
+    let program = c_string(program.into())?;
     open_files::restore();
-    let error = spawn::exec(&program, &words, &variables);
+    let error = spawn::exec(&program, &arguments, &variables);
     open_files::raise();
     Err(error)
 }
 
-fn text(text: OsString) -> io::Result<CString> {
+fn c_string(text: OsString) -> io::Result<CString> {
     Ok(CString::new(text.into_vec())?)
 }
 
 /// Runs the new binary as a child with the keeper's arguments and state, and waits for its exit.
-fn ask(program: &str, number: &str, patience: Duration) -> io::Result<()> {
-    let mut words = env::args_os();
+fn trial_run(program: &str, number: &str, timeout: Duration) -> io::Result<()> {
+    let mut arguments = env::args_os();
     let mut command = Command::new(program);
-    command.arg0(words.next().unwrap_or_default()).args(words);
+    command
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments);
     command.env(VARIABLE, number).stdin(Stdio::null());
-    let mut asked = command.spawn()?;
-    let until = Instant::now() + patience;
-    while matches!(asked.try_wait(), Ok(None)) && Instant::now() < until {
+    let mut child = command.spawn()?;
+    let until = Instant::now() + timeout;
+    while matches!(child.try_wait(), Ok(None)) && Instant::now() < until {
         std::thread::sleep(limits::TRIAL_PAUSE);
     }
     // This has no effect if it has exited.
-    let _ended = asked.kill();
-    asked.wait()?;
+    let _ended = child.kill();
+    child.wait()?;
     Ok(())
 }
 
@@ -264,26 +272,26 @@ mod tests {
     }
 
     #[test]
-    fn a_state_is_read_as_it_was_left() {
-        let mut memory = state().leave().unwrap();
+    fn the_state_round_trips_through_a_memfd() {
+        let mut memory = state().to_memfd().unwrap();
         let mut bytes = Vec::new();
         memory.rewind().unwrap();
         memory.read_to_end(&mut bytes).unwrap();
         assert_eq!(State::decode(&bytes).unwrap(), state());
-        assert!(!fcntl_get_seals(&memory).unwrap().contains(SIGN));
-        fcntl_add_seals(&memory, SIGN).unwrap();
-        assert!(fcntl_get_seals(&memory).unwrap().contains(SIGN));
+        assert!(!fcntl_get_seals(&memory).unwrap().contains(CONFIRMATION));
+        fcntl_add_seals(&memory, CONFIRMATION).unwrap();
+        assert!(fcntl_get_seals(&memory).unwrap().contains(CONFIRMATION));
     }
 
     /// A keeper of this version must be able to upgrade to any later binary.
     #[test]
-    fn the_form_of_a_version_stays() {
+    fn the_encoding_is_stable() {
         let known = b"shoalks1\x07\x06\x08\x0a\x01\x10\x04runs\x02";
         assert!(state().encode().starts_with(known));
     }
 
     #[test]
-    fn what_is_no_whole_state_of_this_version_is_refused() {
+    fn a_truncated_state_or_another_version_is_refused() {
         let whole = state().encode();
         for length in 0..whole.len() {
             assert!(State::decode(&whole[..length]).is_err(), "{length} bytes");

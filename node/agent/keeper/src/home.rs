@@ -12,27 +12,27 @@ const LOCK: &str = "keeper.lock";
 
 /// An exclusive `flock`, held until the keeper exits.
 #[derive(Debug)]
-pub(crate) struct Home {
+pub(crate) struct DirectoryLock {
     lock_path: PathBuf,
     lock: OwnedFd,
 }
 
-impl Home {
+impl DirectoryLock {
     /// Fails if another keeper holds the lock.
-    pub fn take(dir: &Path) -> Result<Home, KeeperError> {
+    pub fn take(dir: &Path) -> Result<DirectoryLock, KeeperError> {
         let lock_path = dir.join(LOCK);
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::CLOEXEC;
         let lock = rustix::fs::open(&lock_path, flags, Mode::from_raw_mode(0o600))
             .map_err(|error| KeeperError::Environment("opening the lock", error.into()))?;
         match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Home { lock_path, lock }),
+            Ok(()) => Ok(DirectoryLock { lock_path, lock }),
             Err(_) => Err(KeeperError::AlreadyRuns(dir.to_owned())),
         }
     }
 
     /// Uses the lock that an in-place upgrade has passed on.
-    pub fn held(dir: &Path, lock: OwnedFd) -> Home {
-        Home {
+    pub fn inherited(dir: &Path, lock: OwnedFd) -> DirectoryLock {
+        DirectoryLock {
             lock_path: dir.join(LOCK),
             lock,
         }

@@ -105,7 +105,7 @@ impl Journal {
     }
 
     /// Uses the file that an in-place upgrade has passed on.
-    pub fn held(path: &Path, file: File) -> io::Result<Journal> {
+    pub fn inherited(path: &Path, file: File) -> io::Result<Journal> {
         let length = file.metadata()?.len();
         Ok(Journal {
             path: path.to_owned(),
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_appended_is_read_again() {
+    fn records_round_trip() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("journal");
         let (mut journal, empty) = Journal::open(&path).unwrap();

@@ -14,7 +14,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::protocol::{Deadlines, State};
 use crate::table::Table;
-use crate::{complain, limits, spawn};
+use crate::{limits, log_line, spawn};
 
 /// What an in-place upgrade passes on: each task's deadlines, and the descriptors of its pipe.
 pub(crate) type Inherited = BTreeMap<String, (Deadlines, Vec<i32>)>;
@@ -103,7 +103,7 @@ pub(crate) fn enforce(table: &mut Table) {
             match tie(pid) {
                 Ok(pipe) => lease.pipe = pipe,
                 Err(error) => {
-                    complain(format_args!(
+                    log_line(format_args!(
                         "cannot enforce the lease of task {key}: {error}"
                     ));
                     lease.deadlines = Deadlines::default();

@@ -5,7 +5,7 @@
 //! runs, when it stops and what an exit means. The keeper knows no sandboxes, frameworks or masters, and has one thread
 //! and no async runtime. It stays simple because its restart loses the exit codes of running tasks.
 
-// `eprintln!` panics if the write fails. Use `complain`.
+// `eprintln!` panics if the write fails. Use `log_line`.
 #![warn(clippy::print_stderr)]
 
 mod account;
@@ -63,7 +63,7 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use handover::Beginning;
+use handover::Startup;
 use server::Server;
 
 pub use blocking::Blocking;
@@ -134,12 +134,12 @@ impl Options {
 /// # Errors
 /// The keeper cannot start, or `poll` fails.
 pub fn run(options: &Options) -> Result<(), KeeperError> {
-    let beginning = Beginning::find()
+    let startup = Startup::find()
         .map_err(|error| KeeperError::Environment("reading the previous keeper's state", error))?;
-    let mut server = match beginning {
-        Beginning::New => Server::start(options)?,
-        Beginning::Again(state) => Server::resume(options, state)?,
-        Beginning::Asked => return Ok(()),
+    let mut server = match startup {
+        Startup::New => Server::start(options)?,
+        Startup::Upgraded(state) => Server::resume(options, state)?,
+        Startup::Trial => return Ok(()),
     };
     server
         .run()
@@ -147,12 +147,12 @@ pub fn run(options: &Options) -> Result<(), KeeperError> {
 }
 
 /// Logs a line to standard error. Write errors are ignored, so that the keeper survives a full disk.
-pub fn complain(line: impl fmt::Display) {
+pub fn log_line(line: impl fmt::Display) {
     let _lost = writeln!(io::stderr(), "{line}");
 }
 
 /// A path to the socket that fits in `sun_path`. It is valid while the directory stays open.
-pub fn socket_path(folder: &impl AsFd) -> String {
-    let number = folder.as_fd().as_raw_fd();
+pub fn socket_path(directory: &impl AsFd) -> String {
+    let number = directory.as_fd().as_raw_fd();
     format!("/proc/self/fd/{number}/{}", protocol::SOCKET)
 }

@@ -24,7 +24,7 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 pub const ORPHANED_GRACE: Duration = Duration::from_secs(1);
 /// How often a keeper without a client checks that its directory exists. Ours: even with the grace period, the tasks
 /// stop before an agent with an empty directory can replace the old agent.
-pub const HOME_LOOK: Duration = Duration::from_secs(1);
+pub const DIRECTORY_CHECK: Duration = Duration::from_secs(1);
 /// How long the keeper waits for the last process after it has sent SIGKILL to all. Ours.
 pub const SHUTDOWN_LAST: Duration = Duration::from_secs(5);
 /// How often a terminating task is checked for remaining processes once its first process has exited. Ours: only their
@@ -95,13 +95,13 @@ pub const ACCOUNT_FILES: usize = 32;
 /// Processes of one cgroup that are signalled in one batch. Ours: each costs a descriptor.
 pub const SIGNALLED_AT_ONCE: usize = 256;
 /// Attempts to create a cgroup while its parent is being removed concurrently. Ours.
-pub const GROUP_TRIES: u32 = 16;
+pub const CGROUP_TRIES: u32 = 16;
 /// The first pause before the removal of a cgroup is retried. It doubles. Ours: its last process is about to exit.
-pub const GROUP_LOOK_MIN: Duration = Duration::from_millis(1);
+pub const CGROUP_RETRY_MIN: Duration = Duration::from_millis(1);
 /// The longest pause before the removal of a cgroup is retried. Ours.
-pub const GROUP_LOOK_MAX: Duration = Duration::from_secs(1);
+pub const CGROUP_RETRY_MAX: Duration = Duration::from_secs(1);
 /// Ended tasks whose cgroups are kept for reuse. More: their cgroups are removed. Ours.
-pub const SPARE_GROUPS: usize = 64;
+pub const SPARE_CGROUPS: usize = 64;
 /// How long spare cgroups are kept after the last one was added, and how long an unused prepared network namespace or
 /// layer mount is kept. Ours.
 pub const SPARE_FOR: Duration = Duration::from_secs(1);
@@ -115,6 +115,6 @@ pub const SPARE_AFTER: Duration = Duration::from_millis(20);
 const _: () = assert!(SPEC_BYTES < FRAME_BYTES);
 const _: () = assert!(FRAME_BYTES <= CLIENT_BACKLOG_BYTES);
 /// Attempts to identify a process whose program the kernel is still loading. Ours.
-pub const BECOMING_TRIES: u32 = 50;
+pub const EXEC_TRIES: u32 = 50;
 /// The pause between those attempts. Ours.
-pub const BECOMING_PAUSE: Duration = Duration::from_millis(2);
+pub const EXEC_PAUSE: Duration = Duration::from_millis(2);

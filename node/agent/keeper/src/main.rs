@@ -8,7 +8,7 @@ fn main() -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            shoal_keeper::complain(format_args!("shoal-keeper: {error}"));
+            shoal_keeper::log_line(format_args!("shoal-keeper: {error}"));
             ExitCode::FAILURE
         }
     }

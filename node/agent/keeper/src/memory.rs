@@ -58,7 +58,7 @@ pub(crate) struct Host {
 impl Host {
     /// The host of the task with this cgroup.
     pub fn around(cgroup: &Path) -> Option<Host> {
-        let text = process::short(Path::new("/proc/meminfo"))?;
+        let text = process::read_small(Path::new("/proc/meminfo"))?;
         let bytes = |name| field(&text, name).map(|kibibytes| kibibytes * 1024);
         let mut host = Host {
             total: bytes("MemTotal:")? + bytes("SwapTotal:")?,
@@ -81,7 +81,7 @@ impl Host {
     /// Whether memory is exhausted and processes mostly wait for it. `pressure` is a PSI file, which may be absent.
     pub fn is_thrashing(self, pressure: &Path) -> bool {
         let stalled = || {
-            let text = process::short(pressure)?;
+            let text = process::read_small(pressure)?;
             let (_, average) = text.split_once("full avg10=")?;
             average.split_once('.')?.0.parse::<u64>().ok()
         };
@@ -141,7 +141,7 @@ pub(crate) fn used(cgroup: &Path) -> u64 {
 
 /// The resident size of a process.
 pub(crate) fn resident(pid: u32) -> Option<u64> {
-    let text = process::short(Path::new(&format!("/proc/{pid}/statm")))?;
+    let text = process::read_small(Path::new(&format!("/proc/{pid}/statm")))?;
     let pages: u64 = text.split(' ').nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }
@@ -155,7 +155,7 @@ pub(crate) fn field(text: &str, prefix: &str) -> Option<u64> {
 fn amount(cgroup: &Path, files: [&str; 2]) -> Option<u64> {
     let text = files
         .iter()
-        .find_map(|file| process::short(&cgroup.join(file)))?;
+        .find_map(|file| process::read_small(&cgroup.join(file)))?;
     text.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED)
 }
 

@@ -15,7 +15,7 @@ use crate::{limits, spawn};
 /// A namespace that the agent has created.
 #[derive(Debug)]
 pub(crate) struct Network {
-    space: CString,
+    namespace: CString,
     hostname: CString,
 }
 
@@ -24,7 +24,7 @@ impl Network {
     /// A string has a NUL byte.
     pub fn new(sent: &OwnNetwork) -> Result<Network, NulError> {
         Ok(Network {
-            space: CString::new(sent.space.as_str())?,
+            namespace: CString::new(sent.space.as_str())?,
             hostname: CString::new(sent.hostname.as_str())?,
         })
     }
@@ -32,23 +32,23 @@ impl Network {
     /// Joins it and sets the hostname, with system calls only. The process must have its own UTS namespace.
     pub fn enter(&self) -> Result<(), Errno> {
         let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-        let space = openat(CWD, self.space.as_c_str(), flags, Mode::empty())?;
+        let namespace = openat(CWD, self.namespace.as_c_str(), flags, Mode::empty())?;
         let kind = Some(LinkNameSpaceType::Network);
-        move_into_link_name_space(space.as_fd(), kind)?;
+        move_into_link_name_space(namespace.as_fd(), kind)?;
         rustix::system::sethostname(self.hostname.as_bytes())
     }
 }
 
 /// Namespaces without processes.
 #[derive(Debug)]
-pub(crate) struct Spaces {
+pub(crate) struct Namespaces {
     /// Has only a loopback interface, which is up.
     pub network: OwnedFd,
     /// `None` for a task that shares the host's IPC namespace.
     pub ipc: Option<OwnedFd>,
 }
 
-impl Spaces {
+impl Namespaces {
     /// Joins them, with system calls only.
     pub fn enter(&self) -> Result<(), Errno> {
         move_into_link_name_space(self.network.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -60,37 +60,37 @@ impl Spaces {
 /// Namespaces for the next task without a network. Creating them is a large part of such a start, so the keeper does it
 /// in advance, during a pause between starts.
 #[derive(Debug, Default)]
-pub(crate) struct Spare {
-    space: Option<Spaces>,
+pub(crate) struct SpareNamespaces {
+    namespaces: Option<Namespaces>,
     /// When the namespaces are created or, if they exist, dropped.
-    next: Option<Instant>,
+    due: Option<Instant>,
 }
 
-impl Spare {
+impl SpareNamespaces {
     /// Takes the namespaces for one task, and schedules their replacement.
-    pub fn take(&mut self) -> Option<Spaces> {
-        self.next = Some(Instant::now() + limits::SPARE_AFTER);
-        self.space.take()
+    pub fn take(&mut self) -> Option<Namespaces> {
+        self.due = Some(Instant::now() + limits::SPARE_AFTER);
+        self.namespaces.take()
     }
 
     /// Creates the namespaces, or drops unused ones, if that is due.
-    pub fn tidy(&mut self) {
-        if self.next.is_none_or(|next| Instant::now() < next) {
+    pub fn tick(&mut self) {
+        if self.due.is_none_or(|due| Instant::now() < due) {
             return;
         }
-        self.next = None;
-        if self.space.take().is_some() {
+        self.due = None;
+        if self.namespaces.take().is_some() {
             return;
         }
         // After a failure, the next task creates its own and reports any error.
-        if let Ok(space) = spawn::spaces() {
-            self.space = Some(space);
-            self.next = Some(Instant::now() + limits::SPARE_FOR);
+        if let Ok(namespaces) = spawn::create_namespaces() {
+            self.namespaces = Some(namespaces);
+            self.due = Some(Instant::now() + limits::SPARE_FOR);
         }
     }
 
-    /// When [`Spare::tidy`] has something to do.
-    pub fn next(&self) -> Option<Instant> {
-        self.next
+    /// When [`SpareNamespaces::tick`] has something to do.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.due
     }
 }

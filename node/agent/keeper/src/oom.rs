@@ -88,7 +88,7 @@ pub(crate) fn set_scores(processes: &BTreeSet<u32>, score: u64) {
     for pid in processes {
         let file = PathBuf::from(format!("/proc/{pid}/oom_score_adj"));
         let kept = ["1000", "-1000", score.as_str()];
-        if process::short(&file).is_some_and(|old| !kept.contains(&old.trim())) {
+        if process::read_small(&file).is_some_and(|old| !kept.contains(&old.trim())) {
             let _exited = groups::write(&file, &score);
         }
     }
@@ -137,7 +137,7 @@ pub(crate) fn has_hit_task(cgroup: &Path, exit: Option<Exit>) -> bool {
 
 /// The number of OOM kills in a memory cgroup of either version.
 fn kills(cgroup: &Path) -> Option<u64> {
-    let read = |name| process::short(&cgroup.join(name));
+    let read = |name| process::read_small(&cgroup.join(name));
     let events = read("memory.events").or_else(|| read("memory.oom_control"))?;
     memory::field(&events, "oom_kill ")
 }

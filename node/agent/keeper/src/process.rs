@@ -18,7 +18,7 @@ use crate::limits;
 /// The environment variable with a task's key. Recovery uses it to find a process whose start is not in the journal.
 pub(crate) const MARKER: &str = "SHOAL_TASK_KEY";
 /// Reads of the signal masks of a process that is forking, one millisecond apart.
-const LOOKS: usize = 50;
+const MASK_READS: usize = 50;
 const NANOS: u64 = 1_000_000_000;
 
 /// Identifies one boot of the host.
@@ -53,7 +53,7 @@ pub(crate) struct Stat {
 
 /// Returns `None` if the process does not exist.
 pub(crate) fn stat(pid: u32) -> Option<Stat> {
-    parse_stat(&short(Path::new(&format!("/proc/{pid}/stat")))?)
+    parse_stat(&read_small(Path::new(&format!("/proc/{pid}/stat")))?)
 }
 
 /// The current time in the unit of [`Stat::started`].
@@ -73,7 +73,7 @@ pub(crate) fn started(child: Pid, within: RangeInclusive<u64>) -> u64 {
 }
 
 /// Reads up to 2,048 bytes of a kernel file, which returns them in one call.
-pub(crate) fn short(path: &Path) -> Option<String> {
+pub(crate) fn read_small(path: &Path) -> Option<String> {
     let mut bytes = [0; 2048];
     let length = File::open(path).ok()?.read(&mut bytes).ok()?;
     Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
@@ -98,14 +98,14 @@ fn parse_stat(text: &str) -> Option<Stat> {
 }
 
 /// Whether a signal has its usual effect. The kernel discards all but KILL for a namespace's PID 1 that has no handler.
-pub(crate) fn takes(pid: u32, signal: Signal) -> bool {
+pub(crate) fn accepts_signal(pid: u32, signal: Signal) -> bool {
     if signal == Signal::KILL {
         return true;
     }
-    for _ in 0..LOOKS {
+    for _ in 0..MASK_READS {
         let text = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-        if let Some(takes) = status_takes(&text, signal.as_raw()) {
-            return takes;
+        if let Some(accepts_signal) = status_accepts(&text, signal.as_raw()) {
+            return accepts_signal;
         }
         thread::sleep(Duration::from_millis(1));
     }
@@ -118,9 +118,9 @@ pub(crate) fn waits_for_signals(pid: u32) -> bool {
     call.starts_with(&format!("{} ", libc::SYS_rt_sigtimedwait))
 }
 
-/// Like [`takes`], but returns `None` if the status is ambiguous. A process that waits for a blocked signal sleeps. One
+/// Like [`accepts_signal`], but returns `None` if the status is ambiguous. A process that waits for a blocked signal sleeps. One
 /// that is forking also blocks signals briefly, but does not sleep.
-fn status_takes(status: &str, signal: i32) -> Option<bool> {
+fn status_accepts(status: &str, signal: i32) -> Option<bool> {
     let field = |name: &str| {
         let mut lines = status.lines();
         lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
@@ -130,8 +130,8 @@ fn status_takes(status: &str, signal: i32) -> Option<bool> {
         mask.is_some_and(|mask| mask >> (signal - 1) & 1 == 1)
     };
     let numbers: Vec<&str> = field("NSpid").unwrap_or("").split_whitespace().collect();
-    let is_first = numbers.len() > 1 && numbers.last() == Some(&"1");
-    if !is_first || has("SigCgt") || has("SigIgn") {
+    let is_pid_1 = numbers.len() > 1 && numbers.last() == Some(&"1");
+    if !is_pid_1 || has("SigCgt") || has("SigIgn") {
         return Some(true);
     }
     let sleeps = field("State").is_some_and(|state| state.trim_start().starts_with('S'));
@@ -141,18 +141,18 @@ fn status_takes(status: &str, signal: i32) -> Option<bool> {
     }
 }
 
-fn spared(pid: &str) -> String {
+fn oom_score_path(pid: &str) -> String {
     format!("/proc/{pid}/oom_score_adj")
 }
 
 /// Resets a negative `oom_score_adj` that a child has inherited. A task must not be safer than the host's other
 /// processes.
-pub(crate) fn do_not_spare(child: u32) {
-    static OWN: LazyLock<Option<File>> = LazyLock::new(|| File::open(spared("self")).ok());
+pub(crate) fn reset_oom_score(child: u32) {
+    static OWN: LazyLock<Option<File>> = LazyLock::new(|| File::open(oom_score_path("self")).ok());
     let mut sign = [0];
     let is_read = |own: &File| own.read_exact_at(&mut sign, 0).is_ok();
     if OWN.as_ref().is_some_and(is_read) && sign == *b"-" {
-        let _ended = fs::write(spared(&child.to_string()), "0");
+        let _ended = fs::write(oom_score_path(&child.to_string()), "0");
     }
 }
 
@@ -183,13 +183,13 @@ pub(crate) fn living_children(parent: u32) -> Vec<u32> {
 ///
 /// A child gets the marker only with `exec`. Before that it looks like the previous keeper. During `exec` it briefly
 /// has no environment, although its parent has resumed. The scan repeats while such a process exists.
-pub(crate) fn marked(key: &str) -> Option<(u32, Stat)> {
+pub(crate) fn find_by_marker(key: &str) -> Option<(u32, Stat)> {
     let mark = format!("{MARKER}={key}");
-    for _ in 0..limits::BECOMING_TRIES {
-        let mut becoming = false;
+    for _ in 0..limits::EXEC_TRIES {
+        let mut is_loading = false;
         for pid in all() {
             match program(pid) {
-                Program::With(environment) => {
+                Program::Loaded(environment) => {
                     let Some(stat) = stat(pid).filter(|s| s.group == pid && !s.zombie) else {
                         continue;
                     };
@@ -198,14 +198,14 @@ pub(crate) fn marked(key: &str) -> Option<(u32, Stat)> {
                         return Some((pid, stat));
                     }
                 }
-                Program::Becoming => becoming = true,
+                Program::Loading => is_loading = true,
                 Program::None => {}
             }
         }
-        if !becoming {
+        if !is_loading {
             return None;
         }
-        std::thread::sleep(limits::BECOMING_PAUSE);
+        std::thread::sleep(limits::EXEC_PAUSE);
     }
     None
 }
@@ -214,9 +214,9 @@ pub(crate) fn marked(key: &str) -> Option<(u32, Stat)> {
 #[derive(Debug)]
 enum Program {
     /// The environment of a loaded program, as zero or more NUL-terminated variables.
-    With(Vec<u8>),
+    Loaded(Vec<u8>),
     /// A keeper of this directory has cloned it, or the kernel is loading its program.
-    Becoming,
+    Loading,
     /// It has exited, is a kernel thread, or cannot be inspected.
     None,
 }
@@ -231,13 +231,13 @@ fn program(pid: u32) -> Program {
     if arguments.is_empty() {
         // Kernel threads have neither arguments nor an executable.
         match fs::read_link(format!("/proc/{pid}/exe")) {
-            Ok(_) => Program::Becoming,
+            Ok(_) => Program::Loading,
             Err(_) => Program::None,
         }
     } else if pid != std::process::id() && is_keeper() {
-        Program::Becoming
+        Program::Loading
     } else {
-        read("environ").map_or(Program::None, Program::With)
+        read("environ").map_or(Program::None, Program::Loaded)
     }
 }
 
@@ -251,12 +251,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_says_when_a_child_started_as_the_kernel_does() {
+    fn the_computed_start_time_matches_procfs() {
         for _ in 0..200 {
             let before = ticks();
             let mut child = std::process::Command::new("true").spawn().unwrap();
-            let told = started(Pid::from_child(&child), before..=ticks());
-            assert_eq!(Some(told), stat(child.id()).map(|stat| stat.started));
+            let computed = started(Pid::from_child(&child), before..=ticks());
+            assert_eq!(Some(computed), stat(child.id()).map(|stat| stat.started));
             child.wait().unwrap();
         }
     }
@@ -278,37 +278,40 @@ mod tests {
     }
 
     #[test]
-    fn the_first_process_of_a_namespace_takes_what_it_expects() {
+    fn pid_1_receives_only_signals_that_it_handles() {
         let status = |numbers: &str, state: &str, blocked: &str, caught: &str| {
             let masks = format!("SigBlk:\t{blocked}\nSigIgn:\t0\nSigCgt:\t{caught}");
             format!("Name:\tx\nState:\t{state}\nNSpid:\t{numbers}\n{masks}\n")
         };
         let asleep = "S (sleeping)";
         let term = "0000000000004000";
-        assert_eq!(status_takes(&status("7", asleep, "0", "0"), 15), Some(true));
         assert_eq!(
-            status_takes(&status("7\t2", asleep, "0", "0"), 15),
+            status_accepts(&status("7", asleep, "0", "0"), 15),
             Some(true)
         );
         assert_eq!(
-            status_takes(&status("7\t1", asleep, "0", "0"), 15),
+            status_accepts(&status("7\t2", asleep, "0", "0"), 15),
+            Some(true)
+        );
+        assert_eq!(
+            status_accepts(&status("7\t1", asleep, "0", "0"), 15),
             Some(false)
         );
         assert_eq!(
-            status_takes(&status("7\t1", asleep, "0", term), 15),
+            status_accepts(&status("7\t1", asleep, "0", term), 15),
             Some(true)
         );
         assert_eq!(
-            status_takes(&status("7\t1", asleep, "0", term), 1),
+            status_accepts(&status("7\t1", asleep, "0", term), 1),
             Some(false)
         );
         // A process blocks the signal while it waits for it, and while it forks.
         assert_eq!(
-            status_takes(&status("7\t1", asleep, term, "0"), 15),
+            status_accepts(&status("7\t1", asleep, term, "0"), 15),
             Some(true)
         );
         assert_eq!(
-            status_takes(&status("7\t1", "D (disk sleep)", term, "0"), 15),
+            status_accepts(&status("7\t1", "D (disk sleep)", term, "0"), 15),
             None
         );
     }

@@ -10,7 +10,7 @@ use rustix::mount::{MountPropagationFlags, OpenTreeFlags, mount_change, open_tre
 
 use crate::fixtures::find;
 use crate::remount::{attach, remount};
-use crate::rights::{READ_ONLY, set_mount, unshare_mounts};
+use crate::rights::{READ_ONLY, mount_setattr, unshare_mounts};
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 
@@ -23,7 +23,7 @@ const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags:
 /// The mount failed. Such a caller cannot mount a container's root file system either.
 pub fn read_only(program: &Path) -> io::Result<OwnedFd> {
     let file = open_tree(CWD, program, CLONE)?;
-    match set_mount(&file, READ_ONLY) {
+    match mount_setattr(&file, READ_ONLY) {
         Ok(()) => Ok(file),
         Err(Errno::NOSYS | Errno::PERM) => by_remount(file),
         Err(error) => Err(error.into()),
@@ -55,8 +55,8 @@ mod tests {
 
     #[test]
     fn a_program_is_written_by_its_own_path_only() {
-        let folder = tempfile::tempdir().unwrap();
-        let program = folder.path().join("program");
+        let directory = tempfile::tempdir().unwrap();
+        let program = directory.path().join("program");
         fs::write(&program, "as it was").unwrap();
         let file = match read_only(&program) {
             Ok(file) => file,
@@ -73,9 +73,9 @@ mod tests {
         let remounted = by_remount(open_tree(CWD, &program, CLONE).unwrap()).unwrap();
         let write = |path: &Path| OpenOptions::new().write(true).open(path);
         for file in [file, remounted] {
-            let way = format!("/proc/self/fd/{}", file.as_raw_fd());
-            assert_eq!(fs::read_to_string(&way).unwrap(), "as it was");
-            let refused = write(Path::new(&way)).unwrap_err();
+            let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+            assert_eq!(fs::read_to_string(&path).unwrap(), "as it was");
+            let refused = write(Path::new(&path)).unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::ReadOnlyFilesystem);
         }
         assert!(write(&program).is_ok());

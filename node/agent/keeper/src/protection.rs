@@ -26,14 +26,14 @@ impl Protection {
     }
 
     /// Updates the parents if that is due at `now`.
-    pub fn tidy(&mut self, now: Instant, parents: &BTreeSet<PathBuf>) {
+    pub fn tick(&mut self, now: Instant, parents: &BTreeSet<PathBuf>) {
         if self.due.take_if(|due| *due <= now).is_some() {
             parents.iter().for_each(|parent| protect_children(parent));
         }
     }
 
-    /// When [`Protection::tidy`] has something to do.
-    pub fn next(&self) -> Option<Instant> {
+    /// When [`Protection::tick`] has something to do.
+    pub fn next_deadline(&self) -> Option<Instant> {
         self.due
     }
 }
@@ -46,7 +46,7 @@ pub fn protect_children(parent: &Path) {
         return;
     }
     let children = fs::read_dir(parent).into_iter().flatten().flatten();
-    let lows = children.filter_map(|child| process::short(&child.path().join(LOW)));
+    let lows = children.filter_map(|child| process::read_small(&child.path().join(LOW)));
     let lows = lows.filter_map(|low| low.trim().parse().ok());
     let sum = lows.fold(0, u64::saturating_add);
     // Another keeper may have removed the empty parent.

@@ -684,7 +684,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_are_cut_wherever_they_arrive() {
+    fn frames_are_decoded_from_any_chunking() {
         let requests = [
             Request::Hello { version: 1 },
             Request::Signal {

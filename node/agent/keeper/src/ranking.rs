@@ -79,14 +79,14 @@ impl Ranking {
         self.tasks.remove(key)?.evicted_with
     }
 
-    /// When [`Ranking::tidy`] has something to do. The timer stops while no task is burstable.
-    pub fn next(&self) -> Option<Instant> {
+    /// When [`Ranking::tick`] has something to do. The timer stops while no task is burstable.
+    pub fn next_deadline(&self) -> Option<Instant> {
         self.new.values().map(|(at, _)| *at).chain(self.due).min()
     }
 
     /// Updates the scores if that is due. Returns a task to kill if memory is exhausted: the kernel can evict and
     /// reread the code of all programs for minutes before it kills one.
-    pub fn tidy(&mut self, now: Instant) -> Option<String> {
+    pub fn tick(&mut self, now: Instant) -> Option<String> {
         let ready = Vec::from_iter(self.new.extract_if(.., |_, (at, _)| *at <= now));
         for (key, (_, cgroups)) in ready {
             self.add(&key, &cgroups);
@@ -98,7 +98,7 @@ impl Ranking {
             .find(|task| task.budget.is_burstable())?;
         self.due = Some(now + limits::MEMORY_CHECK);
         let host = Host::around(&burstable.cgroup)?;
-        let room = Headroom::parse(&process::short(Path::new("/proc/meminfo"))?)?;
+        let room = Headroom::parse(&process::read_small(Path::new("/proc/meminfo"))?)?;
         self.due = Some(now + room.lasts());
         // A small excess is not the cause, and its kill would not help.
         if room.left == 0
@@ -224,11 +224,11 @@ mod tests {
         for key in ["short", "long"] {
             ranking.schedule(key, &[cgroup.path().to_owned()], now);
         }
-        ranking.tidy(now);
+        ranking.tick(now);
         assert!(ranking.tasks.is_empty());
         ranking.remove("short");
-        assert_eq!(ranking.next(), Some(now + limits::FIRST_RANKING));
-        ranking.tidy(now + limits::FIRST_RANKING);
+        assert_eq!(ranking.next_deadline(), Some(now + limits::FIRST_RANKING));
+        ranking.tick(now + limits::FIRST_RANKING);
         assert_eq!(Vec::from_iter(ranking.tasks.keys()), ["long"]);
     }
 
@@ -265,7 +265,7 @@ mod tests {
             assert_eq!(ranking.remove(key), Some(used));
         }
         assert_eq!((ranking.evict(0), ranking.remove("db")), (None, None));
-        let due = ranking.next().unwrap();
-        assert_eq!((ranking.tidy(due), ranking.next()), (None, None));
+        let due = ranking.next_deadline().unwrap();
+        assert_eq!((ranking.tick(due), ranking.next_deadline()), (None, None));
     }
 }

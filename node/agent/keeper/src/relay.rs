@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use crate::log_file::LogFile;
 use crate::protocol::{Output, Runtime, Spec};
 use crate::terminal::Terminal;
-use crate::{complain, limits, open_files, spawn};
+use crate::{limits, log_line, open_files, spawn};
 
 /// The descriptors of each relay by its number, as a keeper hands them over.
 pub(crate) type Sources = BTreeMap<u64, Vec<i32>>;
@@ -65,7 +65,7 @@ impl Relays {
         let numbers = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
         for number in numbers.collect::<Vec<u64>>() {
             if let Err(error) = relays.resume(number, inherited.get(&number)) {
-                complain(format_args!("cannot resume output relay {number}: {error}"));
+                log_line(format_args!("cannot resume output relay {number}: {error}"));
                 relays.remove_files(number);
             }
         }
@@ -125,7 +125,7 @@ impl Relays {
     pub fn attach(&mut self, key: &str, terminal: &Terminal) {
         let ends = terminal.receive().map_err(io::Error::from);
         if let Err(error) = ends.and_then(|ends| self.watch(self.numbers[key], ends)) {
-            complain(format_args!(
+            log_line(format_args!(
                 "cannot read the terminal of task {key}: {error}"
             ));
         }
@@ -241,7 +241,7 @@ impl Relay {
         log.copy(source).unwrap_or_else(|error| {
             if !std::mem::replace(&mut self.has_failed, true) {
                 let key = &self.manifest.key;
-                complain(format_args!("output of task {key} is lost: {error}"));
+                log_line(format_args!("output of task {key} is lost: {error}"));
             }
             true
         })

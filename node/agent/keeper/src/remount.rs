@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, mount_remount, move_mount};
 
 use crate::resolve::{PATH_BYTES, walk};
-use crate::rights::set_mount;
+use crate::rights::mount_setattr;
 
 /// Read-only, nosuid, nodev and noexec have the same bits in `statvfs`, `mount` and `mount_setattr`.
 const COMMON_FLAGS: u64 = 0xf;
@@ -33,7 +33,7 @@ pub(crate) fn attach_restricted(
     target: &OwnedFd,
     attributes: u64,
 ) -> Result<(), Errno> {
-    match set_mount(tree, attributes) {
+    match mount_setattr(tree, attributes) {
         Ok(()) => attach(tree, target),
         // Older container runtimes answer an unknown system call with EPERM.
         Err(Errno::NOSYS | Errno::PERM) => {

@@ -5,7 +5,7 @@
 
 #![expect(
     unsafe_code,
-    reason = "Landlock and filters of system calls have no safe interface that allocates nothing"
+    reason = "Landlock and seccomp have no safe interface that allocates nothing"
 )]
 
 use std::ffi::{CString, NulError};
@@ -35,8 +35,8 @@ pub(crate) enum Step {
     User,
     Capabilities,
     Privileges,
-    Places,
-    Filter,
+    Landlock,
+    Seccomp,
     Exec,
     Root,
     Sysctl,
@@ -55,8 +55,8 @@ impl Step {
         Step::User,
         Step::Capabilities,
         Step::Privileges,
-        Step::Places,
-        Step::Filter,
+        Step::Landlock,
+        Step::Seccomp,
         Step::Exec,
         Step::Root,
         Step::Sysctl,
@@ -67,7 +67,7 @@ impl Step {
     }
 
     /// The error message for this step.
-    pub fn what(self) -> &'static str {
+    pub fn message(self) -> &'static str {
         match self {
             Step::Clone => "cannot create the process",
             Step::Group => "cannot enter the task's cgroups",
@@ -81,8 +81,8 @@ impl Step {
             Step::User => "cannot switch to the task's user",
             Step::Capabilities => "cannot set the task's capabilities",
             Step::Privileges => "cannot restrict the task's privileges",
-            Step::Places => "cannot restrict the paths that the task may write",
-            Step::Filter => "cannot install the seccomp filter",
+            Step::Landlock => "cannot restrict the paths that the task may write",
+            Step::Seccomp => "cannot install the seccomp filter",
             Step::Exec => "cannot execute the program",
             Step::Root => "cannot assemble the root file system from the image",
         }
@@ -91,25 +91,25 @@ impl Step {
 
 /// A task's privileges, converted to system call arguments.
 #[derive(Debug)]
-pub(crate) struct Rights {
+pub(crate) struct Privileges {
     /// The user namespace to join first. The ids in `user` are relative to it.
-    users: Option<OwnedFd>,
+    user_namespace: Option<OwnedFd>,
     user: Option<(Uid, Gid, Vec<Gid>)>,
     capabilities: Option<Capabilities>,
-    places: Option<Vec<(CString, u64)>>,
+    writable: Option<Vec<(CString, u64)>>,
     filter: Vec<libc::sock_filter>,
     no_new_privileges: bool,
 }
 
-impl Rights {
+impl Privileges {
     /// # Errors
     /// A path has a NUL byte.
     pub fn new(
         identity: Option<&Identity>,
         no_new_privileges: bool,
         seclusion: &Seclusion,
-        users: Option<OwnedFd>,
-    ) -> Result<Rights, NulError> {
+        user_namespace: Option<OwnedFd>,
+    ) -> Result<Privileges, NulError> {
         // The kernel rejects an id outside the namespace's range.
         let own = |id: u32| id.wrapping_sub(seclusion.users.unwrap_or(0));
         let user = identity.map(|identity| {
@@ -118,16 +118,18 @@ impl Rights {
             (Uid::from_raw(uid), Gid::from_raw(gid), groups.collect())
         });
         let place = |place: &Place| match place {
-            Place::Folder(path) => Ok::<_, NulError>((CString::new(path.as_str())?, IN_FOLDERS)),
-            Place::File(path) => Ok((CString::new(path.as_str())?, TO_FILES)),
+            Place::Folder(path) => {
+                Ok::<_, NulError>((CString::new(path.as_str())?, DIRECTORY_ACCESS))
+            }
+            Place::File(path) => Ok((CString::new(path.as_str())?, FILE_ACCESS)),
         };
-        let places = seclusion.writes.as_ref();
-        Ok(Rights {
-            users,
+        let writable = seclusion.writes.as_ref();
+        Ok(Privileges {
+            user_namespace,
             user,
             capabilities: seclusion.capabilities,
-            places: places
-                .map(|places| places.iter().map(place).collect())
+            writable: writable
+                .map(|writable| writable.iter().map(place).collect())
                 .transpose()?,
             filter: seclusion.filter.iter().map(instruction).collect(),
             // A mount over one of the machine's files could mislead a setuid program. An image has no such program.
@@ -136,31 +138,31 @@ impl Rights {
         })
     }
 
-    /// The descriptor that [`Rights::give_up`] needs.
+    /// The descriptor that [`Privileges::apply`] needs.
     pub fn descriptor(&self) -> Option<c_int> {
-        self.users.as_ref().map(|it| it.as_raw_fd())
+        self.user_namespace.as_ref().map(|it| it.as_raw_fd())
     }
 
     /// Irreversibly restricts the calling thread to these privileges.
-    pub fn give_up(&self) -> Result<(), (Step, Errno)> {
+    pub fn apply(&self) -> Result<(), (Step, Errno)> {
         let failed = |step| move |error| (step, error);
         // The paths are opened as root, because the task's user may be unable to traverse them.
-        let places = self.places.as_deref().map(lock).transpose();
-        let places = places.map_err(failed(Step::Places))?;
-        if let Some(users) = &self.users {
+        let writable = self.writable.as_deref().map(landlock_ruleset).transpose();
+        let writable = writable.map_err(failed(Step::Landlock))?;
+        if let Some(user_namespace) = &self.user_namespace {
             let kind = Some(LinkNameSpaceType::User);
-            rustix::thread::move_into_link_name_space(users.as_fd(), kind)
+            rustix::thread::move_into_link_name_space(user_namespace.as_fd(), kind)
                 .map_err(failed(Step::User))?;
         }
         self.limit_capabilities()
             .map_err(failed(Step::Capabilities))?;
-        let no_new_privileges = self.no_new_privileges || places.is_some();
+        let no_new_privileges = self.no_new_privileges || writable.is_some();
         // Without `no_new_privs`, installing a filter needs SYS_ADMIN.
         if !no_new_privileges && !self.filter.is_empty() {
-            filter(&self.filter).map_err(failed(Step::Filter))?;
+            filter(&self.filter).map_err(failed(Step::Seccomp))?;
         }
         if let Some((uid, gid, groups)) = &self.user {
-            become_user(*uid, *gid, groups).map_err(failed(Step::User))?;
+            switch_user(*uid, *gid, groups).map_err(failed(Step::User))?;
         }
         self.keep_capabilities()
             .map_err(failed(Step::Capabilities))?;
@@ -168,15 +170,15 @@ impl Rights {
         if no_new_privileges {
             rustix::thread::set_no_new_privs(true).map_err(failed(Step::Privileges))?;
         }
-        if let Some(places) = places {
+        if let Some(writable) = writable {
             call(
                 libc::SYS_landlock_restrict_self,
-                [places.as_raw_fd().into(), 0, 0, 0],
+                [writable.as_raw_fd().into(), 0, 0, 0],
             )
-            .map_err(failed(Step::Places))?;
+            .map_err(failed(Step::Landlock))?;
         }
         if no_new_privileges && !self.filter.is_empty() {
-            filter(&self.filter).map_err(failed(Step::Filter))?;
+            filter(&self.filter).map_err(failed(Step::Seccomp))?;
         }
         Ok(())
     }
@@ -244,7 +246,7 @@ impl Rights {
     }
 }
 
-/// Restricts this process, which must have one thread, to a task's privileges. `users` is the task's user namespace, if
+/// Restricts this process, which must have one thread, to a task's privileges. `user_namespace` is the task's user namespace, if
 /// it has one.
 ///
 /// # Errors
@@ -253,18 +255,18 @@ pub fn give_up(
     identity: Option<&Identity>,
     no_new_privileges: bool,
     seclusion: &Seclusion,
-    users: Option<OwnedFd>,
+    user_namespace: Option<OwnedFd>,
 ) -> Result<(), (&'static str, io::Error)> {
-    if seclusion.users.is_some() != users.is_some() {
+    if seclusion.users.is_some() != user_namespace.is_some() {
         // In the wrong namespace, the ids would mean another user.
         let why = "the task's user does not belong to the user namespace";
         return Err((why, io::ErrorKind::NotFound.into()));
     }
-    let rights = Rights::new(identity, no_new_privileges, seclusion, users)
+    let privileges = Privileges::new(identity, no_new_privileges, seclusion, user_namespace)
         .map_err(|error| ("a path has a NUL byte", error.into()))?;
-    rights
-        .give_up()
-        .map_err(|(step, error)| (step.what(), error.into()))
+    privileges
+        .apply()
+        .map_err(|(step, error)| (step.message(), error.into()))
 }
 
 /// The kernel's Landlock ABI version, or `None` if Landlock is disabled.
@@ -276,21 +278,21 @@ pub fn landlock() -> Option<u32> {
 
 /// Uses the per-thread system calls. The libc wrappers change all threads that libc knows, which in a cloned child are
 /// those of its parent.
-fn become_user(uid: Uid, gid: Gid, groups: &[Gid]) -> Result<(), Errno> {
+fn switch_user(uid: Uid, gid: Gid, groups: &[Gid]) -> Result<(), Errno> {
     rustix::thread::set_thread_groups(groups)?;
     rustix::thread::set_thread_res_gid(gid, gid, gid)?;
     rustix::thread::set_thread_res_uid(uid, uid, uid)
 }
 
-/// The rights to write and truncate a file. Source of these constants: `linux/landlock.h`.
-const TO_FILES: u64 = 1 << 1 | 1 << 14;
-/// The same, and the rights to create, move and remove everything but devices.
-const IN_FOLDERS: u64 =
-    TO_FILES | 1 << 4 | 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 13;
-/// The rights to create character and block devices.
+/// The privileges to write and truncate a file. Source of these constants: `linux/landlock.h`.
+const FILE_ACCESS: u64 = 1 << 1 | 1 << 14;
+/// The same, and the privileges to create, move and remove everything but devices.
+const DIRECTORY_ACCESS: u64 =
+    FILE_ACCESS | 1 << 4 | 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 13;
+/// The privileges to create character and block devices.
 const DEVICES: u64 = 1 << 6 | 1 << 11;
 /// `LANDLOCK_RULE_PATH_BENEATH`.
-const BELOW: c_long = 1;
+const PATH_BENEATH: c_long = 1;
 
 #[repr(C, packed)]
 struct Rule {
@@ -299,18 +301,18 @@ struct Rule {
 }
 
 /// Builds a ruleset that allows writes only to these paths.
-fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
-    let handled: u64 = IN_FOLDERS | DEVICES;
-    let about = [
+fn landlock_ruleset(writable: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
+    let handled: u64 = DIRECTORY_ACCESS | DEVICES;
+    let arguments = [
         ptr::from_ref(&handled) as c_long,
         size_of::<u64>() as c_long,
         0,
         0,
     ];
-    let number = call(libc::SYS_landlock_create_ruleset, about)?;
+    let number = call(libc::SYS_landlock_create_ruleset, arguments)?;
     // SAFETY: the kernel has just created the descriptor, so it has no other owner.
     let rules = unsafe { OwnedFd::from_raw_fd(number as c_int) };
-    for (path, allowed) in places {
+    for (path, allowed) in writable {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
         let place = rustix::fs::openat(CWD, path.as_c_str(), flags, Mode::empty())?;
         let rule = Rule {
@@ -320,7 +322,7 @@ fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
         let rule = ptr::from_ref(&rule) as c_long;
         call(
             libc::SYS_landlock_add_rule,
-            [rules.as_raw_fd().into(), BELOW, rule, 0],
+            [rules.as_raw_fd().into(), PATH_BENEATH, rule, 0],
         )?;
     }
     Ok(rules)
@@ -328,11 +330,11 @@ fn lock(places: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
 
 /// `MOUNT_ATTR_RDONLY`. Source of these constants: `linux/mount.h`.
 pub(crate) const READ_ONLY: u64 = 1;
-pub(crate) const NO_OWNERS: u64 = 2;
-pub(crate) const NO_DEVICES: u64 = 4;
+pub(crate) const NOSUID: u64 = 2;
+pub(crate) const NODEV: u64 = 4;
 
 /// Adds attributes to a mount and to all mounts below it. Needs Linux 5.12.
-pub(crate) fn set_mount(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
+pub(crate) fn mount_setattr(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
     // `struct mount_attr`: `attr_set`, `attr_clr`, `propagation` and `userns_fd`.
     let change: [u64; 4] = [attributes, 0, 0, 0];
     let below = c_long::from(libc::AT_EMPTY_PATH | libc::AT_RECURSIVE);

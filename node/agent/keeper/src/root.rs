@@ -22,43 +22,43 @@ use crate::fixtures::find;
 use crate::protocol::{self, Confinement, Part};
 use crate::remount::{attach, attach_restricted, remount};
 use crate::resolve::openat2;
-use crate::rights::{NO_DEVICES, NO_OWNERS, READ_ONLY};
+use crate::rights::{NODEV, NOSUID, READ_ONLY};
 use crate::{descriptors, spawn, stack};
 
 /// The subdirectory that becomes `/`.
-const FILES: &CStr = c"root";
+const ROOTFS: &CStr = c"root";
 /// Mounted over a masked file.
-const NOTHING: &CStr = c"/dev/null";
+const DEV_NULL: &CStr = c"/dev/null";
 /// The major and minor numbers of OCI's default devices: `null`, `zero`, `full`, `random`, `urandom` and `tty`. Source:
 /// the kernel's `devices.txt`.
-const COMMON: [(u32, u32); 6] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0)];
+const DEFAULT_DEVICES: [(u32, u32); 6] = [(1, 3), (1, 5), (1, 7), (1, 8), (1, 9), (5, 0)];
 
 /// A [`protocol::Root`], converted to system call arguments.
 #[derive(Debug)]
 pub(crate) struct Root {
-    folder: CString,
+    directory: CString,
     /// The overlay's options with and without `volatile` (Linux 5.10); none if the layers were copied.
     options: Option<[CString; 2]>,
     /// The overlay, if it was mounted in advance.
-    stack: Option<OwnedFd>,
+    overlay: Option<OwnedFd>,
     /// Whether its files are mounted `nosuid`, which disables file capabilities.
     is_nosuid: bool,
     /// Whether its changes must survive a power cut.
     is_kept: bool,
     owner: (Uid, Gid),
-    parts: Vec<Ready>,
+    parts: Vec<PreparedPart>,
     /// See [`descriptors::bound`].
     pub descriptor_bound: Option<i32>,
 }
 
 #[derive(Debug)]
-struct Ready {
+struct PreparedPart {
     target: Target,
-    what: What,
+    action: Action,
 }
 
 #[derive(Debug)]
-enum What {
+enum Action {
     Bind {
         source: CString,
         is_folder: bool,
@@ -72,9 +72,9 @@ enum What {
         flags: MountAttrFlags,
     },
     Link(CString),
-    Folder(Mode),
-    Fixed,
-    Hidden,
+    Directory(Mode),
+    ReadOnlyPath,
+    MaskedPath,
     Cgroup(CString),
     Device(u32, Dev, (Uid, Gid)),
     Hostname(String),
@@ -90,14 +90,14 @@ struct Target(Vec<(CString, CString)>);
 
 impl Target {
     fn new(path: &str) -> Result<Target, NulError> {
-        let mut way = String::new();
+        let mut prefix = String::new();
         let mut steps = Vec::new();
         for name in path.split('/').filter(|name| !matches!(*name, "" | ".")) {
-            if !way.is_empty() {
-                way.push('/');
+            if !prefix.is_empty() {
+                prefix.push('/');
             }
-            way.push_str(name);
-            steps.push((CString::new(way.as_str())?, CString::new(name)?));
+            prefix.push_str(name);
+            steps.push((CString::new(prefix.as_str())?, CString::new(name)?));
         }
         Ok(Target(steps))
     }
@@ -108,35 +108,35 @@ impl Target {
     }
 
     /// Opens the path, and creates its missing components.
-    fn make(&self, root: &OwnedFd, is_folder: bool, owner: (Uid, Gid)) -> Result<OwnedFd, Errno> {
+    fn create(&self, root: &OwnedFd, is_folder: bool, owner: (Uid, Gid)) -> Result<OwnedFd, Errno> {
         match self.0.last().map(|(whole, _)| open(root, whole)) {
             Some(Err(Errno::NOENT)) | None => {}
             Some(found) => return found,
         }
-        let mut folder = open(root, c".")?;
-        for (at, (way, name)) in self.0.iter().enumerate() {
+        let mut directory = open(root, c".")?;
+        for (at, (prefix, name)) in self.0.iter().enumerate() {
             let is_folder = is_folder || at + 1 < self.0.len();
-            folder = match open(root, way) {
+            directory = match open(root, prefix) {
                 Err(Errno::NOENT) => {
-                    make(&folder, name, is_folder, owner)?;
-                    open(root, way)?
+                    create(&directory, name, is_folder, owner)?;
+                    open(root, prefix)?
                 }
                 found => found?,
             };
         }
-        Ok(folder)
+        Ok(directory)
     }
 
     /// Creates a character device. Fails if the path exists or its mount is `nodev`.
-    fn make_device(&self, root: &OwnedFd, device: Dev) -> Result<(), Errno> {
-        let (folder, name) = self.parent(root)?;
-        let flags = rustix::fs::fstatvfs(&folder)?.f_flag;
+    fn create_device(&self, root: &OwnedFd, device: Dev) -> Result<(), Errno> {
+        let (directory, name) = self.parent(root)?;
+        let flags = rustix::fs::fstatvfs(&directory)?.f_flag;
         if flags.contains(StatVfsMountFlags::NODEV) {
             return Err(Errno::PERM);
         }
         let umask = rustix::process::umask(Mode::empty());
         let (kind, mode) = (FileType::CharacterDevice, Mode::from_raw_mode(0o666));
-        let made = rustix::fs::mknodat(folder, name, kind, mode, device);
+        let made = rustix::fs::mknodat(directory, name, kind, mode, device);
         rustix::process::umask(umask);
         made
     }
@@ -148,13 +148,13 @@ impl Target {
         number: Dev,
         (uid, gid): (Uid, Gid),
     ) -> Result<(), Errno> {
-        let (folder, name) = self.parent(root)?;
+        let (directory, name) = self.parent(root)?;
         let (kind, mode) = (FileType::from_raw_mode(mode), Mode::from_raw_mode(mode));
-        rustix::fs::unlinkat(&folder, name, AtFlags::empty())?;
-        rustix::fs::mknodat(&folder, name, kind, mode, number)?;
-        rustix::fs::chmodat(&folder, name, mode, AtFlags::empty())?;
+        rustix::fs::unlinkat(&directory, name, AtFlags::empty())?;
+        rustix::fs::mknodat(&directory, name, kind, mode, number)?;
+        rustix::fs::chmodat(&directory, name, mode, AtFlags::empty())?;
         rustix::fs::chownat(
-            &folder,
+            &directory,
             name,
             Some(uid),
             Some(gid),
@@ -165,11 +165,11 @@ impl Target {
     /// Opens the parent directory, and returns it with the last component.
     fn parent(&self, root: &OwnedFd) -> Result<(OwnedFd, &CStr), Errno> {
         let (last, before) = self.0.split_last().ok_or(Errno::INVAL)?;
-        let folder = match before.last() {
-            Some((way, _)) => open(root, way)?,
+        let directory = match before.last() {
+            Some((prefix, _)) => open(root, prefix)?,
             None => open(root, c".")?,
         };
-        Ok((folder, last.1.as_c_str()))
+        Ok((directory, last.1.as_c_str()))
     }
 }
 
@@ -180,32 +180,32 @@ fn open(root: &OwnedFd, path: &CStr) -> Result<OwnedFd, Errno> {
 }
 
 /// Creates a directory or an empty file. It replaces a dangling symlink.
-fn make(
-    folder: &OwnedFd,
+fn create(
+    directory: &OwnedFd,
     name: &CStr,
     is_folder: bool,
     (uid, gid): (Uid, Gid),
 ) -> Result<(), Errno> {
     let new = || match is_folder {
-        true => rustix::fs::mkdirat(folder, name, Mode::from_raw_mode(0o755)),
+        true => rustix::fs::mkdirat(directory, name, Mode::from_raw_mode(0o755)),
         false => {
             let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-            rustix::fs::openat(folder, name, flags, Mode::from_raw_mode(0o644)).map(drop)
+            rustix::fs::openat(directory, name, flags, Mode::from_raw_mode(0o644)).map(drop)
         }
     };
     // On an export, nothing is deleted, and the server chooses the owner.
-    if rustix::fs::fstatfs(folder)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
+    if rustix::fs::fstatfs(directory)?.f_type == rustix::fs::NFS_SUPER_MAGIC {
         return new();
     }
     match new() {
         Err(Errno::EXIST) => {
-            rustix::fs::unlinkat(folder, name, AtFlags::empty())?;
+            rustix::fs::unlinkat(directory, name, AtFlags::empty())?;
             new()?;
         }
         made => made?,
     }
     let flags = AtFlags::SYMLINK_NOFOLLOW;
-    rustix::fs::chownat(folder, name, Some(uid), Some(gid), flags)
+    rustix::fs::chownat(directory, name, Some(uid), Some(gid), flags)
 }
 
 impl Root {
@@ -221,7 +221,7 @@ impl Root {
         let is_kept = Path::new(&root.folder).join(protocol::KEPT_ROOT).exists();
         Ok(Root {
             is_kept,
-            folder: CString::new(root.folder.as_str())?,
+            directory: CString::new(root.folder.as_str())?,
             options: match root.layers {
                 0 => None,
                 _ => Some([
@@ -229,19 +229,19 @@ impl Root {
                     CString::new(options)?,
                 ]),
             },
-            stack: None,
+            overlay: None,
             descriptor_bound: descriptors::bound(),
             is_nosuid: confinement.no_new_privileges,
             owner: (Uid::from_raw(root.owner), Gid::from_raw(root.owner)),
-            parts: root.parts.iter().map(ready).collect::<Result<_, _>>()?,
+            parts: root.parts.iter().map(prepare).collect::<Result<_, _>>()?,
         })
     }
 
     /// Uses an overlay that was mounted in advance, if its options fit.
-    pub fn stacked(self, stack: Option<OwnedFd>) -> Root {
+    pub fn with_overlay(self, overlay: Option<OwnedFd>) -> Root {
         // Those are always mounted `nosuid` and `volatile`.
-        let stack = stack.filter(|_| self.is_nosuid && !self.is_kept);
-        Root { stack, ..self }
+        let overlay = overlay.filter(|_| self.is_nosuid && !self.is_kept);
+        Root { overlay, ..self }
     }
 
     /// Mounts the root and pivots into it. The process must have its own mount namespace.
@@ -251,29 +251,29 @@ impl Root {
         rustix::mount::mount_change(c"/", private)?;
         // The task's user must be able to read the mount points.
         let umask = rustix::process::umask(Mode::from_raw_mode(0o022));
-        let folder = find(&self.folder)?;
-        rustix::process::fchdir(&folder)?;
+        let directory = find(&self.directory)?;
+        rustix::process::fchdir(&directory)?;
         let from_descriptor = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
-        if let Some(stack) = &self.stack {
-            rustix::mount::move_mount(stack, c"", &folder, FILES, from_descriptor)?;
+        if let Some(overlay) = &self.overlay {
+            rustix::mount::move_mount(overlay, c"", &directory, ROOTFS, from_descriptor)?;
         } else if let Some([volatile, durable]) = &self.options {
             // The layers have relative paths, because absolute ones could exceed the length of an option.
             let mut flags = MountFlags::NODEV;
             flags.set(MountFlags::NOSUID, self.is_nosuid);
             let mount = |options: &CStr| {
-                rustix::mount::mount(c"overlay", FILES, c"overlay", flags, options)
+                rustix::mount::mount(c"overlay", ROOTFS, c"overlay", flags, options)
             };
             match mount(if self.is_kept { durable } else { volatile }) {
                 Err(Errno::INVAL) => mount(durable)?,
                 mounted => mounted?,
             }
         } else {
-            let files = rustix::mount::open_tree(&folder, FILES, CLONE)?;
-            let nosuid = if self.is_nosuid { NO_OWNERS } else { 0 };
-            attach_restricted(&files, &open(&folder, FILES)?, nosuid | NO_DEVICES)?;
+            let files = rustix::mount::open_tree(&directory, ROOTFS, CLONE)?;
+            let nosuid = if self.is_nosuid { NOSUID } else { 0 };
+            attach_restricted(&files, &open(&directory, ROOTFS)?, nosuid | NODEV)?;
         }
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let root = rustix::fs::openat(&folder, FILES, flags, Mode::empty())?;
+        let root = rustix::fs::openat(&directory, ROOTFS, flags, Mode::empty())?;
         (self.parts.iter()).try_for_each(|part| part.set_up(&root, self.owner))?;
         // This stacks the old root on the new one, and then detaches it. Source: pivot_root(2).
         rustix::process::fchdir(&root)?;
@@ -282,7 +282,7 @@ impl Root {
         if self
             .parts
             .iter()
-            .any(|it| matches!(it.what, What::Confined))
+            .any(|it| matches!(it.action, Action::Confined))
         {
             descriptors::reopen_null()?;
         }
@@ -296,9 +296,9 @@ const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE
     .union(OpenTreeFlags::AT_EMPTY_PATH)
     .union(OpenTreeFlags::AT_RECURSIVE);
 
-fn ready(part: &Part) -> Result<Ready, NulError> {
+fn prepare(part: &Part) -> Result<PreparedPart, NulError> {
     let text = |text: &String| CString::new(text.as_str());
-    let (target, what) = match part {
+    let (target, action) = match part {
         Part::Bind {
             source,
             target,
@@ -307,13 +307,13 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
         } => {
             // At another path, the node could land in a host directory and outlive the task.
             let is_usual = !read_only && source.strip_prefix('/') == Some(target.as_str());
-            let what = What::Bind {
+            let action = Action::Bind {
                 source: text(source)?,
                 is_folder: *is_folder,
                 read_only: *read_only,
-                device: is_usual.then(|| common(source)).flatten(),
+                device: is_usual.then(|| default_device(source)).flatten(),
             };
-            (target, what)
+            (target, action)
         }
         Part::System {
             kind,
@@ -324,17 +324,17 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
             let options = options.iter();
             let options =
                 options.map(|(name, value)| Ok::<_, NulError>((text(name)?, text(value)?)));
-            let what = What::System {
+            let action = Action::System {
                 kind: text(kind)?,
                 options: options.collect::<Result<_, _>>()?,
                 flags: MountAttrFlags::from_bits_retain(*flags),
             };
-            (target, what)
+            (target, action)
         }
-        Part::Link { path, to } => (path, What::Link(text(to)?)),
-        Part::Folder { path, mode } => (path, What::Folder(Mode::from_raw_mode(*mode))),
-        Part::Fixed { path } => (path, What::Fixed),
-        Part::Hidden { path } => (path, What::Hidden),
+        Part::Link { path, to } => (path, Action::Link(text(to)?)),
+        Part::Folder { path, mode } => (path, Action::Directory(Mode::from_raw_mode(*mode))),
+        Part::Fixed { path } => (path, Action::ReadOnlyPath),
+        Part::Hidden { path } => (path, Action::MaskedPath),
         Part::Device {
             path,
             mode,
@@ -342,95 +342,99 @@ fn ready(part: &Part) -> Result<Ready, NulError> {
             owner,
         } => {
             let owner = (Uid::from_raw(owner.0), Gid::from_raw(owner.1));
-            (path, What::Device(*mode, *number, owner))
+            (path, Action::Device(*mode, *number, owner))
         }
-        Part::Confined { .. } => (&String::new(), What::Confined),
-        Part::PidNamespace(_) => (&String::new(), What::PidNamespace),
-        Part::Hostname(name) => (&String::new(), What::Hostname(name.clone())),
+        Part::Confined { .. } => (&String::new(), Action::Confined),
+        Part::PidNamespace(_) => (&String::new(), Action::PidNamespace),
+        Part::Hostname(name) => (&String::new(), Action::Hostname(name.clone())),
         Part::ReadOnly { except } => {
             let except: Result<_, _> = except.iter().map(|path| Target::new(path)).collect();
-            (&String::new(), What::ReadOnly(except?))
+            (&String::new(), Action::ReadOnly(except?))
         }
         Part::Cgroup { source } => (
             &protocol::CGROUP_MOUNT.to_owned(),
-            What::Cgroup(text(source)?),
+            Action::Cgroup(text(source)?),
         ),
     };
     let target = Target::new(target)?;
-    Ok(Ready { target, what })
+    Ok(PreparedPart { target, action })
 }
 
 /// The device number of a host path, if it is a default device.
-fn common(path: &str) -> Option<Dev> {
+fn default_device(path: &str) -> Option<Dev> {
     let found = fs::metadata(path).ok()?;
     let number = found.rdev();
-    let is_common = COMMON.contains(&(major(number), minor(number)));
-    (found.file_type().is_char_device() && is_common).then_some(number)
+    let is_default = DEFAULT_DEVICES.contains(&(major(number), minor(number)));
+    (found.file_type().is_char_device() && is_default).then_some(number)
 }
 
-impl Ready {
+impl PreparedPart {
     fn set_up(&self, root: &OwnedFd, owner: (Uid, Gid)) -> Result<(), Errno> {
-        match &self.what {
-            What::Bind {
+        match &self.action {
+            Action::Bind {
                 source,
                 is_folder,
                 read_only,
                 device,
             } => {
                 // `mknod` is faster than a mount, and keeps the host's node out of the container.
-                let made = device.map(|device| self.target.make_device(root, device));
+                let made = device.map(|device| self.target.create_device(root, device));
                 if made.is_some_and(|made| made.is_ok()) {
                     return Ok(());
                 }
                 // A read-only mount allows writes to a device, and protects the host's node.
-                let is_fixed = *read_only || device.is_some();
+                let is_read_only = *read_only || device.is_some();
                 let tree = rustix::mount::open_tree(find(source)?, c"", CLONE)?;
-                let attributes = NO_OWNERS | if is_fixed { READ_ONLY } else { 0 };
-                let target = self.target.make(root, *is_folder, owner)?;
+                let attributes = NOSUID | if is_read_only { READ_ONLY } else { 0 };
+                let target = self.target.create(root, *is_folder, owner)?;
                 attach_restricted(&tree, &target, attributes)
             }
-            What::System {
+            Action::System {
                 kind,
                 options,
                 flags,
             } => {
-                let mount = system(kind, options, *flags)?;
-                let target = self.target.make(root, true, owner)?;
+                let mount = new_mount(kind, options, *flags)?;
+                let target = self.target.create(root, true, owner)?;
                 inherit_mode(kind, options, &mount, &target)?;
                 attach(&mount, &target)
             }
-            What::Cgroup(source) => {
+            Action::Cgroup(source) => {
                 spawn::unshare_cgroups()?;
                 self.cover(root, |_| {
                     rustix::mount::open_tree(find(source)?, c"", CLONE)
                 })
             }
-            What::Link(to) => {
-                let (folder, name) = self.target.parent(root)?;
-                rustix::fs::symlinkat(to.as_c_str(), folder, name)
+            Action::Link(to) => {
+                let (directory, name) = self.target.parent(root)?;
+                rustix::fs::symlinkat(to.as_c_str(), directory, name)
             }
-            What::Folder(mode) => match self.target.find(root) {
+            Action::Directory(mode) => match self.target.find(root) {
                 Err(Errno::NOENT) => {
-                    let made = self.target.make(root, true, owner)?;
+                    let made = self.target.create(root, true, owner)?;
                     // Uses the descriptor, because a final `..` in a name could lead above the root.
                     rustix::fs::chmodat(&made, c".", *mode, AtFlags::empty())
                 }
                 found => found.map(drop),
             },
-            What::Device(mode, number, user) => {
-                self.target.make(root, false, owner)?;
+            Action::Device(mode, number, user) => {
+                self.target.create(root, false, owner)?;
                 self.target.replace_with_device(root, *mode, *number, *user)
             }
-            What::Confined => refuse_linked_mount_points(root),
-            What::PidNamespace => Ok(()),
-            What::Hostname(name) => rustix::system::sethostname(name.as_bytes()),
-            What::ReadOnly(except) => make_read_only(root, except),
-            What::Fixed => self.cover(root, |there| rustix::mount::open_tree(there, c"", CLONE)),
-            What::Hidden => self.cover(root, |there| {
-                let kind = FileType::from_raw_mode(rustix::fs::fstat(there)?.st_mode);
+            Action::Confined => refuse_linked_mount_points(root),
+            Action::PidNamespace => Ok(()),
+            Action::Hostname(name) => rustix::system::sethostname(name.as_bytes()),
+            Action::ReadOnly(except) => make_read_only(root, except),
+            Action::ReadOnlyPath => {
+                self.cover(root, |target| rustix::mount::open_tree(target, c"", CLONE))
+            }
+            Action::MaskedPath => self.cover(root, |target| {
+                let kind = FileType::from_raw_mode(rustix::fs::fstat(target)?.st_mode);
                 match kind {
-                    FileType::Directory => system(c"tmpfs", &[], MountAttrFlags::MOUNT_ATTR_RDONLY),
-                    _ => rustix::mount::open_tree(find(NOTHING)?, c"", CLONE),
+                    FileType::Directory => {
+                        new_mount(c"tmpfs", &[], MountAttrFlags::MOUNT_ATTR_RDONLY)
+                    }
+                    _ => rustix::mount::open_tree(find(DEV_NULL)?, c"", CLONE),
                 }
             }),
         }
@@ -446,7 +450,7 @@ impl Ready {
         match self.target.find(root) {
             Err(Errno::NOENT) => Ok(()),
             Err(error) => Err(error),
-            Ok(there) => attach_restricted(&by(&there)?, &there, READ_ONLY),
+            Ok(target) => attach_restricted(&by(&target)?, &target, READ_ONLY),
         }
     }
 }
@@ -470,7 +474,7 @@ fn make_read_only(root: &OwnedFd, except: &[Target]) -> Result<(), Errno> {
             // A mount above it hides it.
             Err(Errno::NOENT) => {}
             Err(error) => return Err(error),
-            Ok(there) => attach(&rustix::mount::open_tree(&there, c"", CLONE)?, &there)?,
+            Ok(target) => attach(&rustix::mount::open_tree(&target, c"", CLONE)?, &target)?,
         }
     }
     remount(root, READ_ONLY)
@@ -490,7 +494,7 @@ fn inherit_mode(
     rustix::fs::chmodat(mount, c".", mode, AtFlags::empty())
 }
 
-fn system(
+fn new_mount(
     kind: &CStr,
     options: &[(CString, CString)],
     flags: MountAttrFlags,

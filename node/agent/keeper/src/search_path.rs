@@ -19,9 +19,9 @@ pub(crate) fn programs(spec: &Spec) -> Result<Vec<CString>, NulError> {
         .find(|(name, _)| name == "PATH")
         .map_or(DEFAULT_PATH, |(_, value)| value);
     path.split(':')
-        .map(|folder| {
-            let folder = if folder.is_empty() { "." } else { folder };
-            CString::new(format!("{folder}/{}", spec.program))
+        .map(|directory| {
+            let directory = if directory.is_empty() { "." } else { directory };
+            CString::new(format!("{directory}/{}", spec.program))
         })
         .collect()
 }

@@ -12,9 +12,9 @@ use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use rustix::process::Signal;
 
 use crate::account::Accountant;
-use crate::client::Client;
+use crate::client::Connection;
 use crate::handover::{self, State};
-use crate::home::Home;
+use crate::home::DirectoryLock;
 use crate::journal::Journal;
 use crate::lease::{self, Leases};
 use crate::limits;
@@ -26,7 +26,7 @@ use crate::relay::{Relays, Sources};
 use crate::spawn;
 use crate::table::{NotRunning, Table};
 use crate::termination::Termination;
-use crate::{KeeperError, Options, complain};
+use crate::{KeeperError, Options, log_line};
 
 /// The name of the journal in the keeper's directory.
 const JOURNAL: &str = "journal";
@@ -39,18 +39,18 @@ pub(crate) struct Server {
     listener: OwnedFd,
     /// Whether the keeper shuts down when standard input closes.
     lifeline: bool,
-    clients: Vec<Client>,
-    ending: Option<Ending>,
+    clients: Vec<Connection>,
+    shutdown: Option<Shutdown>,
     /// Since when it has had neither clients nor running tasks.
     idle_since: Option<Instant>,
-    home: Home,
+    directory: DirectoryLock,
 }
 
 /// The phase of a shutdown.
 #[derive(Clone, Copy, Debug)]
-enum Ending {
+enum Shutdown {
     /// TERM was sent. KILL follows at this time.
-    Asked(Instant),
+    Graceful(Instant),
     /// KILL was sent. The keeper exits at this time at the latest.
     Forced(Instant),
 }
@@ -70,8 +70,8 @@ impl Server {
     pub fn start(options: &Options) -> Result<Server, KeeperError> {
         let environment =
             |what: &'static str| move |error: io::Error| KeeperError::Environment(what, error);
-        let home = Home::take(&options.dir)?;
-        let signals = settle()?;
+        let directory = DirectoryLock::take(&options.dir)?;
+        let signals = become_subreaper()?;
         let (journal, records) = Journal::open(&options.dir.join(JOURNAL))
             .map_err(environment("opening the journal"))?;
         let relays = Relays::recover(&options.dir, &Sources::new())
@@ -80,7 +80,7 @@ impl Server {
             Table::recover(journal, records, relays).map_err(environment("reading the journal"))?;
         let listener = listen(&options.dir)
             .map_err(|error| KeeperError::Environment("listening", error.into()))?;
-        Ok(Server::of(options, home, signals, table, listener))
+        Ok(Server::of(options, directory, signals, table, listener))
     }
 
     /// Resumes after an in-place upgrade. Clients must reconnect.
@@ -88,22 +88,22 @@ impl Server {
         let failed =
             |error: io::Error| KeeperError::Environment("resuming from the previous keeper", error);
         let inherited = |number: i32| spawn::inherited(number).map_err(failed);
-        let home = Home::held(&options.dir, inherited(state.lock)?);
-        let signals = settle()?;
+        let directory = DirectoryLock::inherited(&options.dir, inherited(state.lock)?);
+        let signals = become_subreaper()?;
         let journal = File::from(inherited(state.journal)?);
-        let journal = Journal::held(&options.dir.join(JOURNAL), journal).map_err(failed)?;
+        let journal = Journal::inherited(&options.dir.join(JOURNAL), journal).map_err(failed)?;
         let relays = Relays::recover(&options.dir, &state.relays).map_err(failed)?;
         let (children, terminations) = (state.children, state.terminations);
         let table = Table::resume(journal, state.records, children, terminations, relays);
         let mut table = table.map_err(failed)?;
         table.leases = Leases::resume(state.leases).map_err(failed)?;
         let listener = inherited(state.listener)?;
-        Ok(Server::of(options, home, signals, table, listener))
+        Ok(Server::of(options, directory, signals, table, listener))
     }
 
     fn of(
         options: &Options,
-        home: Home,
+        directory: DirectoryLock,
         signals: OwnedFd,
         table: Table,
         listener: OwnedFd,
@@ -114,9 +114,9 @@ impl Server {
             listener,
             lifeline: options.lifeline,
             clients: Vec::new(),
-            ending: None,
+            shutdown: None,
             idle_since: None,
-            home,
+            directory,
         }
     }
 
@@ -130,14 +130,14 @@ impl Server {
             if ready.output {
                 self.table.relays.pump();
             }
-            if ready.lifeline && lifeline_is_cut() {
+            if ready.lifeline && is_stdin_closed() {
                 self.lifeline = false;
-                complain("standard input was closed: stopping all tasks");
-                self.end(limits::ORPHANED_GRACE);
+                log_line("standard input was closed: stopping all tasks");
+                self.shut_down(limits::ORPHANED_GRACE);
             }
             for key in ready.adopted {
                 if let Some(task) = self.table.adopted_ended(&key) {
-                    self.tell(&task, None);
+                    self.publish(&task, None);
                 }
             }
             if ready.listener {
@@ -151,7 +151,7 @@ impl Server {
             }
             lease::enforce(&mut self.table);
             for (task, account) in self.table.advance_terminations() {
-                self.tell(&task, account.as_ref());
+                self.publish(&task, account.as_ref());
             }
             for client in &mut self.clients {
                 client.flush();
@@ -160,15 +160,15 @@ impl Server {
             if !self.clients.iter().any(|client| client.wants_accounts) {
                 self.table.accountant = None;
             }
-            self.table.groups.tidy();
-            self.table.spare.tidy();
-            self.table.ahead.tidy();
+            self.table.groups.tick();
+            self.table.spare.tick();
+            self.table.ahead.tick();
             if self.is_abandoned() {
-                complain("the agent's directory was removed or replaced: stopping all tasks");
-                self.end(limits::ORPHANED_GRACE);
+                log_line("the agent's directory was removed or replaced: stopping all tasks");
+                self.shut_down(limits::ORPHANED_GRACE);
             }
-            if self.has_ended() || self.is_idle_for_long() {
-                self.table.groups.leave();
+            if self.advance_shutdown() || self.has_idled_out() {
+                self.table.groups.shut_down();
                 return Ok(());
             }
         }
@@ -225,17 +225,21 @@ impl Server {
 
     fn timeout(&self) -> Option<Timespec> {
         let idle_until = self.idle_since.map(|since| since + limits::IDLE);
-        let until = match self.ending {
-            Some(Ending::Asked(until) | Ending::Forced(until)) => Some(until),
+        let until = match self.shutdown {
+            Some(Shutdown::Graceful(until) | Shutdown::Forced(until)) => Some(until),
             None if self.clients.is_empty() => {
-                let look = Instant::now() + limits::HOME_LOOK;
-                Some(idle_until.map_or(look, |until| until.min(look)))
+                let check = Instant::now() + limits::DIRECTORY_CHECK;
+                Some(idle_until.map_or(check, |until| until.min(check)))
             }
             None => idle_until,
         };
         let table = &self.table;
-        let tidy = [table.groups.next(), table.spare.next(), table.ahead.next()];
-        let until = until.into_iter().chain(tidy.into_iter().flatten()).min();
+        let tick = [
+            table.groups.next_deadline(),
+            table.spare.next_deadline(),
+            table.ahead.next_deadline(),
+        ];
+        let until = until.into_iter().chain(tick.into_iter().flatten()).min();
         let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
         let terminations = table.terminations().values().map(Termination::wait);
         let leases = table.leases.remaining().map(|_| limits::LEASE_CHECK);
@@ -244,34 +248,34 @@ impl Server {
 
     fn take_signals(&mut self) {
         let mut bytes = [0; 4096];
-        let mut end = false;
+        let mut has_term = false;
         while let Ok(length) = rustix::io::read(&self.signals, &mut bytes) {
-            end |= spawn::asks_to_end(&bytes[..length]);
+            has_term |= spawn::contains_term(&bytes[..length]);
             if length < bytes.len() {
                 break;
             }
         }
         // An init system signals the keeper and its tasks together, so these children may have been interrupted.
-        if end {
-            self.end(limits::SHUTDOWN_GRACE);
+        if has_term {
+            self.shut_down(limits::SHUTDOWN_GRACE);
         }
         self.reap();
     }
 
     fn reap(&mut self) {
         for (task, account) in self.table.reap() {
-            self.tell(&task, account.as_ref());
+            self.publish(&task, account.as_ref());
         }
     }
 
     /// Sends an event to all subscribers.
-    fn tell(&mut self, task: &Task, account: Option<&Account>) {
+    fn publish(&mut self, task: &Task, account: Option<&Account>) {
         for client in self.clients.iter_mut().filter(|c| c.subscribed) {
             let body = match account.filter(|_| client.wants_accounts) {
                 Some(account) => Body::Accounted(task.clone(), account.clone()),
                 None => Body::Task(task.clone()),
             };
-            client.say(0, body);
+            client.send(0, body);
         }
     }
 
@@ -281,14 +285,14 @@ impl Server {
         if let Ok(socket) = rustix::net::accept_with(&self.listener, flags)
             && self.clients.len() < limits::CLIENTS
         {
-            self.clients.push(Client::new(socket));
+            self.clients.push(Connection::new(socket));
         }
     }
 
     fn serve(&mut self, at: usize) {
         while let Some((number, request)) = self.clients[at].next() {
             let body = self.answer(at, request);
-            self.clients[at].say(number, body);
+            self.clients[at].send(number, body);
         }
     }
 
@@ -299,7 +303,7 @@ impl Server {
             return Body::Hello {
                 version: version.min(VERSION),
                 pid: std::process::id(),
-                stopping: self.ending.is_some(),
+                stopping: self.shutdown.is_some(),
             };
         }
         if !client.greeted {
@@ -346,7 +350,7 @@ impl Server {
                 false => Body::Refused(format!("task {key} is still running")),
             },
             Request::Shutdown { grace_ms } => {
-                self.end(Duration::from_millis(grace_ms));
+                self.shut_down(Duration::from_millis(grace_ms));
                 Body::Done
             }
             Request::Lease { key, deadlines } => {
@@ -356,7 +360,7 @@ impl Server {
             Request::Upgrade { program } => self.upgrade(&program),
             Request::Account { files } => self.account(at, files),
             Request::Stack { folder, layers } => {
-                self.table.ahead.want(folder, layers);
+                self.table.ahead.request(folder, layers);
                 Body::Done
             }
         }
@@ -381,7 +385,7 @@ impl Server {
         seclusion: &Seclusion,
         runtime: &Runtime,
     ) -> Body {
-        if self.ending.is_some() {
+        if self.shutdown.is_some() {
             return Body::Ending;
         }
         match self.table.spawn(key, spec, confinement, seclusion, runtime) {
@@ -392,39 +396,39 @@ impl Server {
 
     /// Executes another binary. Returns only on failure.
     fn upgrade(&mut self, program: &str) -> Body {
-        if self.ending.is_some() {
+        if self.shutdown.is_some() {
             return Body::Ending;
         }
         for client in &mut self.clients {
             client.flush();
         }
-        let Err(why) = handover::go_on_as(program, &self.home, &self.listener, &self.table);
-        complain(format_args!(
+        let Err(why) = handover::upgrade(program, &self.directory, &self.listener, &self.table);
+        log_line(format_args!(
             "cannot upgrade the keeper to {program}: {why}"
         ));
         Body::Refused(why.to_string())
     }
 
     /// Begins the shutdown, or shortens its grace period.
-    fn end(&mut self, grace: Duration) {
+    fn shut_down(&mut self, grace: Duration) {
         let until = Instant::now() + grace;
-        match &mut self.ending {
-            Some(Ending::Asked(earlier)) => *earlier = until.min(*earlier),
-            Some(Ending::Forced(_)) => {}
+        match &mut self.shutdown {
+            Some(Shutdown::Graceful(earlier)) => *earlier = until.min(*earlier),
+            Some(Shutdown::Forced(_)) => {}
             None => {
                 self.table.terminate_all(grace);
-                self.ending = Some(Ending::Asked(until));
+                self.shutdown = Some(Shutdown::Graceful(until));
             }
         }
     }
 
     /// Whether no agent is connected and none can connect. An existing connection works without the directory.
     fn is_abandoned(&self) -> bool {
-        self.ending.is_none() && self.clients.is_empty() && self.home.is_lost()
+        self.shutdown.is_none() && self.clients.is_empty() && self.directory.is_lost()
     }
 
     /// Updates the idle timer, and returns whether it has expired.
-    fn is_idle_for_long(&mut self) -> bool {
+    fn has_idled_out(&mut self) -> bool {
         if !self.clients.is_empty() || self.table.is_running() {
             self.idle_since = None;
             return false;
@@ -434,23 +438,23 @@ impl Server {
     }
 
     /// Advances a shutdown in progress. Returns true when the keeper can exit.
-    fn has_ended(&mut self) -> bool {
-        let Some(ending) = self.ending else {
+    fn advance_shutdown(&mut self) -> bool {
+        let Some(shutdown) = self.shutdown else {
             return false;
         };
         let now = Instant::now();
-        match ending {
-            Ending::Asked(until) if now < until && self.table.is_running() => false,
-            Ending::Asked(_) => {
-                self.ending = Some(Ending::Forced(now + limits::SHUTDOWN_LAST));
-                self.force()
+        match shutdown {
+            Shutdown::Graceful(until) if now < until && self.table.is_running() => false,
+            Shutdown::Graceful(_) => {
+                self.shutdown = Some(Shutdown::Forced(now + limits::SHUTDOWN_LAST));
+                self.kill_all()
             }
-            Ending::Forced(until) => self.force() || now >= until,
+            Shutdown::Forced(until) => self.kill_all() || now >= until,
         }
     }
 
     /// Sends KILL to all tasks and their orphans. Returns true if no process is left.
-    fn force(&mut self) -> bool {
+    fn kill_all(&mut self) -> bool {
         self.table.kill_all();
         self.reap();
         let orphans = process::living_children(std::process::id());
@@ -465,10 +469,10 @@ impl Server {
 }
 
 /// Prepares this process to be the parent and subreaper of tasks. Returns its signalfd.
-fn settle() -> Result<OwnedFd, KeeperError> {
-    if let Err(error) = spawn::keep_inherited_descriptors() {
+fn become_subreaper() -> Result<OwnedFd, KeeperError> {
+    if let Err(error) = spawn::set_all_cloexec() {
         // Not fatal: the agent's descriptors are close-on-exec already.
-        complain(format_args!(
+        log_line(format_args!(
             "inherited descriptors stay open in tasks: {error}"
         ));
     }
@@ -489,7 +493,7 @@ fn signal_of(number: u8) -> Option<Signal> {
 }
 
 /// Whether standard input is closed. Any data on it is discarded.
-fn lifeline_is_cut() -> bool {
+fn is_stdin_closed() -> bool {
     let mut ignored = [0; 64];
     matches!(
         rustix::io::read(rustix::stdio::stdin(), &mut ignored),
@@ -500,9 +504,9 @@ fn lifeline_is_cut() -> bool {
 fn listen(dir: &Path) -> rustix::io::Result<OwnedFd> {
     // A socket path has at most 107 bytes, so it goes through a descriptor of the directory.
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let folder = rustix::fs::open(dir, flags, Mode::empty())?;
-    let name = crate::socket_path(&folder);
-    match rustix::fs::unlinkat(&folder, SOCKET, rustix::fs::AtFlags::empty()) {
+    let directory = rustix::fs::open(dir, flags, Mode::empty())?;
+    let name = crate::socket_path(&directory);
+    match rustix::fs::unlinkat(&directory, SOCKET, rustix::fs::AtFlags::empty()) {
         Ok(()) | Err(rustix::io::Errno::NOENT) => {}
         Err(error) => return Err(error),
     }

@@ -29,12 +29,12 @@ use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use rustix::thread::move_into_link_name_space;
 
 use crate::fixtures::{self, Fixtures};
-use crate::network::{Network, Spaces};
+use crate::network::{Namespaces, Network};
 use crate::process::{self, MARKER};
 use crate::protocol::{
     Confinement, IpcNamespace, Limit, Mount, Output, Runtime, Seclusion, Spec, Spent,
 };
-use crate::rights::{Rights, Step};
+use crate::rights::{Privileges, Step};
 use crate::root::Root;
 use crate::search_path::programs;
 use crate::tag::Tag;
@@ -58,7 +58,7 @@ pub(crate) struct Prepared {
     arguments: Vec<CString>,
     environment: Vec<CString>,
     directory: CString,
-    rights: Rights,
+    privileges: Privileges,
     umask: u32,
     /// Absent if cgroups or a PID namespace contain the task.
     tag: Option<Tag>,
@@ -68,7 +68,7 @@ pub(crate) struct Prepared {
     fixtures: Fixtures,
     no_network: bool,
     /// Spare namespaces for `no_network`. Without them, `clone` creates new ones.
-    space: Option<Spaces>,
+    spare: Option<Namespaces>,
     root: Option<Root>,
     network: Option<Network>,
     has_new_ipc: bool,
@@ -83,9 +83,9 @@ impl Prepared {
     pub fn new(
         key: &str,
         spec: &Spec,
-        held: &Confinement,
+        confinement: &Confinement,
         seclusion: &Seclusion,
-        users: Option<OwnedFd>,
+        user_namespace: Option<OwnedFd>,
     ) -> Result<Prepared, NulError> {
         let mut environment = Vec::with_capacity(spec.environment.len() + 1);
         for (name, value) in &spec.environment {
@@ -101,26 +101,27 @@ impl Prepared {
             arguments,
             environment,
             directory: CString::new(spec.directory.as_str())?,
-            rights: Rights::new(
+            privileges: Privileges::new(
                 spec.identity.as_ref(),
-                held.no_new_privileges
+                confinement.no_new_privileges
                     || (seclusion.root.is_none() && !seclusion.filter.is_empty()),
                 seclusion,
-                users,
+                user_namespace,
             )?,
             no_network: seclusion.no_network,
-            space: None,
+            spare: None,
             umask: spec.umask,
-            tag: (held.groups.is_empty() && held.private.is_none()).then(|| Tag::of_key(key)),
-            limits: held.limits.clone(),
-            private: held
+            tag: (confinement.groups.is_empty() && confinement.private.is_none())
+                .then(|| Tag::of_key(key)),
+            limits: confinement.limits.clone(),
+            private: confinement
                 .private
                 .as_ref()
                 .map(|mounts| mounts.iter().map(mount).collect())
                 .transpose()?,
             fixtures: Fixtures::new(&seclusion.fixtures)?,
             root: (seclusion.root.as_ref())
-                .map(|root| Root::new(root, held))
+                .map(|root| Root::new(root, confinement))
                 .transpose()?,
             network: seclusion.network.as_ref().map(Network::new).transpose()?,
             has_new_ipc: false,
@@ -143,9 +144,9 @@ impl Prepared {
     }
 
     /// Adds the namespaces and the overlay that were created in advance.
-    pub fn entering(mut self, space: Option<Spaces>, stack: Option<OwnedFd>) -> Prepared {
-        self.root = self.root.map(|root| root.stacked(stack));
-        self.space = space.map(|Spaces { network, ipc }| Spaces {
+    pub fn with_spares(mut self, spare: Option<Namespaces>, overlay: Option<OwnedFd>) -> Prepared {
+        self.root = self.root.map(|root| root.with_overlay(overlay));
+        self.spare = spare.map(|Namespaces { network, ipc }| Namespaces {
             network,
             ipc: ipc.filter(|_| self.private.is_some()),
         });
@@ -158,7 +159,7 @@ impl Prepared {
         if !self.fixtures.is_empty() || self.root.is_some() {
             namespaces |= libc::CLONE_NEWNS;
         }
-        if self.space.is_some() {
+        if self.spare.is_some() {
             namespaces &= !libc::CLONE_NEWIPC;
         } else if self.no_network {
             namespaces |= libc::CLONE_NEWNET;
@@ -197,14 +198,14 @@ struct Child<'a> {
     groups: Vec<c_int>,
     /// The signals that the keeper handles or ignores.
     signals: &'static [c_int],
-    rights: &'a Rights,
+    privileges: &'a Privileges,
     umask: libc::mode_t,
     tag: Option<Tag>,
     limits: Vec<(u32, libc::rlimit)>,
     /// Source, target, kind and options, with flags.
     mounts: &'a [([CString; 4], u32)],
     fixtures: &'a Fixtures,
-    space: Option<&'a Spaces>,
+    spare: Option<&'a Namespaces>,
     raises_loopback: bool,
     root: Option<&'a Root>,
     network: Option<&'a Network>,
@@ -248,7 +249,7 @@ pub(crate) fn spawn(
         descriptors: [input.as_raw_fd(), output.as_raw_fd(), errors.as_raw_fd()],
         groups: groups.iter().map(|group| group.as_raw_fd()).collect(),
         signals: changed_signals(),
-        rights: &prepared.rights,
+        privileges: &prepared.privileges,
         umask: prepared.umask,
         tag: prepared.tag,
         limits: own_limits
@@ -258,7 +259,7 @@ pub(crate) fn spawn(
             .collect(),
         mounts: prepared.private.as_deref().unwrap_or_default(),
         fixtures: &prepared.fixtures,
-        space: prepared.space.as_ref(),
+        spare: prepared.spare.as_ref(),
         raises_loopback: prepared.namespaces() & libc::CLONE_NEWNET != 0,
         root: prepared.root.as_ref(),
         network: prepared.network.as_ref(),
@@ -285,7 +286,7 @@ pub(crate) fn spawn(
     };
     // The child has called `_exit`.
     let reaped = waitpid(Some(pid), WaitOptions::empty());
-    assert!(reaped.is_ok(), "a child that gave up can be reaped");
+    assert!(reaped.is_ok(), "a failed child can be reaped");
     let error = io::Error::from_raw_os_error(child.failed_error.load(Ordering::Relaxed));
     Err(SpawnError { step, error })
 }
@@ -351,7 +352,7 @@ unsafe fn clone_child<T>(
         }
         pid
     };
-    Ok(Pid::from_raw(pid).expect("a child has a number above 0"))
+    Ok(Pid::from_raw(pid).expect("a pid is positive"))
 }
 
 /// The child's entry point. It runs in the suspended parent's memory, so it makes system calls only.
@@ -365,23 +366,23 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
     unsafe {
         for &group in &child.groups {
             if libc::write(group, c"0".as_ptr().cast::<c_void>(), 1) != 1 {
-                give_up(child, Step::Group);
+                fail(child, Step::Group);
             }
         }
         // This precedes the mounts, because sysfs shows the network namespace in which it was mounted.
         if let Err(error) = join_namespaces(child) {
-            give_up_by(child, Step::Network, error);
+            fail_with(child, Step::Network, error);
         }
         if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
-            give_up_by(child, Step::Mount, error);
+            fail_with(child, Step::Mount, error);
         }
         if let Err((step, error)) = child.fixtures.set_up() {
-            give_up_by(child, step, error);
+            fail_with(child, step, error);
         }
         if child.raises_loopback
             && let Err(error) = raise_loopback()
         {
-            give_up_by(child, Step::Network, error);
+            fail_with(child, Step::Network, error);
         }
         libc::setsid();
         for &signal in child.signals {
@@ -390,34 +391,34 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
         libc::umask(child.umask);
         for (target, &descriptor) in child.descriptors.iter().enumerate() {
             if libc::dup2(descriptor, target as c_int) < 0 {
-                give_up(child, Step::Output);
+                fail(child, Step::Output);
             }
         }
         // Earlier steps resolve paths on the host, and later ones in the image.
         if let Some(root) = child.root
             && let Err(error) = root.enter()
         {
-            give_up_by(child, Step::Root, error);
+            fail_with(child, Step::Root, error);
         }
         if let Err(error) = finish_descriptors(child) {
-            give_up_by(child, Step::Output, error);
+            fail_with(child, Step::Output, error);
         }
         if libc::chdir(child.directory) < 0 {
-            give_up(child, Step::Directory);
+            fail(child, Step::Directory);
         }
         for (resource, values) in &child.limits {
             if libc::prlimit(0, *resource as _, values, ptr::null_mut()) < 0 {
-                give_up(child, Step::Limit);
+                fail(child, Step::Limit);
             }
         }
-        if let Err((step, error)) = child.rights.give_up() {
-            give_up_by(child, step, error);
+        if let Err((step, error)) = child.privileges.apply() {
+            fail_with(child, step, error);
         }
         let mut none = MaybeUninit::<libc::sigset_t>::uninit();
         libc::sigemptyset(none.as_mut_ptr());
         libc::sigprocmask(libc::SIG_SETMASK, none.as_ptr(), ptr::null_mut());
         execute(child);
-        give_up(child, Step::Exec)
+        fail(child, Step::Exec)
     }
 }
 
@@ -430,7 +431,7 @@ unsafe fn finish_descriptors(child: &Child<'_>) -> Result<(), Errno> {
     if let Some(root) = child.root {
         let bound = root.descriptor_bound.ok_or(Errno::MFILE)?;
         // SAFETY: the later steps use only the descriptor of the user namespace.
-        unsafe { crate::descriptors::close_others(bound, child.rights.descriptor()) };
+        unsafe { crate::descriptors::close_others(bound, child.privileges.descriptor()) };
     }
     Ok(())
 }
@@ -438,7 +439,7 @@ unsafe fn finish_descriptors(child: &Child<'_>) -> Result<(), Errno> {
 /// Enters the namespaces that exist before the process does.
 fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
     child.network.map_or(Ok(()), Network::enter)?;
-    child.space.map_or(Ok(()), Spaces::enter)?;
+    child.spare.map_or(Ok(()), Namespaces::enter)?;
     (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
 }
 
@@ -478,24 +479,24 @@ fn raise_loopback() -> Result<(), Errno> {
 }
 
 /// Creates a network and an IPC namespace. Each exists while a descriptor or a process refers to it.
-pub(crate) fn spaces() -> io::Result<Spaces> {
-    let mut made: Result<Spaces, Errno> = Err(Errno::CANCELED);
+pub(crate) fn create_namespaces() -> io::Result<Namespaces> {
+    let mut made: Result<Namespaces, Errno> = Err(Errno::CANCELED);
     // With `CLONE_FILES`, the child opens descriptors for the keeper.
     let flags = libc::CLONE_FILES | libc::CLONE_NEWNET | libc::CLONE_NEWIPC;
-    // SAFETY: `spaces_main` takes this type.
-    let pid = unsafe { clone_child(spaces_main, &mut made, flags) }?;
+    // SAFETY: `namespaces_main` takes this type.
+    let pid = unsafe { clone_child(namespaces_main, &mut made, flags) }?;
     waitpid(Some(pid), WaitOptions::empty())?;
     made.map_err(io::Error::from)
 }
 
 /// The entry point of that child. It makes system calls only.
-extern "C" fn spaces_main(argument: *mut c_void) -> c_int {
+extern "C" fn namespaces_main(argument: *mut c_void) -> c_int {
     // SAFETY: `argument` is the parent's result, and the parent is suspended.
-    let made = unsafe { &mut *argument.cast::<Result<Spaces, Errno>>() };
+    let made = unsafe { &mut *argument.cast::<Result<Namespaces, Errno>>() };
     let flags = OFlags::RDONLY | OFlags::CLOEXEC;
     let open = |path: &CStr| rustix::fs::openat(CWD, path, flags, Mode::empty());
     *made = raise_loopback().and_then(|()| {
-        Ok(Spaces {
+        Ok(Namespaces {
             network: open(c"/proc/self/ns/net")?,
             ipc: Some(open(c"/proc/self/ns/ipc")?),
         })
@@ -505,7 +506,7 @@ extern "C" fn spaces_main(argument: *mut c_void) -> c_int {
 
 /// Creates a user namespace whose id 0 is the host's id `first`. It exists while a descriptor or a process refers to
 /// it.
-pub(crate) fn user_space(first: u32) -> io::Result<OwnedFd> {
+pub(crate) fn create_user_namespace(first: u32) -> io::Result<OwnedFd> {
     // SAFETY: like `fork`, this shares no memory. Until it is killed, the child makes two system calls that take no
     // lock.
     let pid = unsafe {
@@ -526,7 +527,7 @@ pub(crate) fn user_space(first: u32) -> io::Result<OwnedFd> {
         return Err(io::Error::last_os_error());
     }
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
-    let pid = pid.expect("a child has a number above 0");
+    let pid = pid.expect("a pid is positive");
     let about = |name: &str| format!("/proc/{}/{name}", pid.as_raw_nonzero());
     let map = format!("0 {first} {}", limits::USERS);
     let made = ["uid_map", "gid_map"]
@@ -571,15 +572,15 @@ unsafe fn execute(child: &mut Child<'_>) {
     }
 }
 
-/// Like [`give_up`], for an error that is not in `errno`.
+/// Like [`fail`], for an error that is not in `errno`.
 ///
 /// # Safety
 /// For the child only.
-unsafe fn give_up_by(child: &Child<'_>, step: Step, error: Errno) -> ! {
+unsafe fn fail_with(child: &Child<'_>, step: Step, error: Errno) -> ! {
     // SAFETY: `errno` is thread-local.
     unsafe {
         *libc::__errno_location() = error.raw_os_error();
-        give_up(child, step)
+        fail(child, step)
     }
 }
 
@@ -587,7 +588,7 @@ unsafe fn give_up_by(child: &Child<'_>, step: Step, error: Errno) -> ! {
 ///
 /// # Safety
 /// For the child only.
-unsafe fn give_up(child: &Child<'_>, step: Step) -> ! {
+unsafe fn fail(child: &Child<'_>, step: Step) -> ! {
     // SAFETY: `errno` is thread-local, and `_exit` runs no handlers.
     unsafe {
         let error = *libc::__errno_location();
@@ -598,7 +599,7 @@ unsafe fn give_up(child: &Child<'_>, step: Step) -> ! {
 }
 
 /// Sets close-on-exec on all descriptors above 2, so that none leaks from the keeper's parent to a task.
-pub(crate) fn keep_inherited_descriptors() -> io::Result<()> {
+pub(crate) fn set_all_cloexec() -> io::Result<()> {
     // SAFETY: the call changes only flags, and no program that the keeper executes needs these descriptors.
     let result = unsafe {
         libc::syscall(
@@ -699,7 +700,7 @@ fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
 }
 
 /// Whether the records read from [`signals`] include TERM.
-pub(crate) fn asks_to_end(bytes: &[u8]) -> bool {
+pub(crate) fn contains_term(bytes: &[u8]) -> bool {
     // Each record starts with `ssi_signo`, in native byte order.
     bytes
         .chunks_exact(size_of::<libc::signalfd_siginfo>())
@@ -716,7 +717,7 @@ pub(crate) fn signal(number: u8) -> Option<Signal> {
 }
 
 /// Finds a child that has exited, without reaping it. Its pid cannot be reused until then.
-pub(crate) fn ended_child() -> Option<Pid> {
+pub(crate) fn exited_child() -> Option<Pid> {
     loop {
         let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
         let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
@@ -732,7 +733,7 @@ pub(crate) fn ended_child() -> Option<Pid> {
         if code != libc::CLD_TRAPPED {
             return Pid::from_raw(pid);
         }
-        if !go_untraced(pid, status) {
+        if !detach_tracee(pid, status) {
             // It was killed meanwhile, so another SIGCHLD follows.
             return None;
         }
@@ -740,7 +741,7 @@ pub(crate) fn ended_child() -> Option<Pid> {
 }
 
 /// The resource usage of a child that has exited and is not reaped yet.
-pub(crate) fn spent(child: Pid) -> Option<Spent> {
+pub(crate) fn rusage(child: Pid) -> Option<Spent> {
     let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
     let mut used = MaybeUninit::<libc::rusage>::zeroed();
     let options = c_long::from(libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
@@ -769,7 +770,7 @@ pub(crate) fn spent(child: Pid) -> Option<Spent> {
 
 /// Detaches from a stopped child that has called `PTRACE_TRACEME`, and delivers its signal. `waitid` reports such a
 /// stop whatever its options.
-fn go_untraced(pid: libc::pid_t, signal: c_int) -> bool {
+fn detach_tracee(pid: libc::pid_t, signal: c_int) -> bool {
     // Only a tracer expects the SIGTRAP that follows `exec`.
     let signal = if signal == libc::SIGTRAP { 0 } else { signal };
     // SAFETY: the call reads and writes no memory of this process. It fails if the child was killed meanwhile.

@@ -19,10 +19,10 @@ use crate::limits;
 use crate::resolve::openat2;
 
 /// The overlay's upper directory.
-const CHANGES: &str = "changes";
+const UPPER: &str = "changes";
 /// A volatile work directory cannot be used twice, and `work` is for a child that mounts the overlay itself.
 const WORK: &str = "work/ahead";
-const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+const DIRECTORY: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
 
 /// The `lowerdir` option for this number of layers, relative to the root's directory.
 pub(crate) fn lower(layers: u32) -> String {
@@ -32,101 +32,102 @@ pub(crate) fn lower(layers: u32) -> String {
 
 /// At most one overlay that is requested, and one that is mounted.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead {
+pub(crate) struct SpareOverlay {
     /// The directory and the number of layers.
-    wanted: Option<(String, u32)>,
-    made: Option<Stack>,
+    requested: Option<(String, u32)>,
+    mounted: Option<Overlay>,
     /// When the requested overlay is mounted, or the unused one dropped.
-    next: Option<Instant>,
+    due: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Stack {
+struct Overlay {
     /// The device and inode of the upper directory and of each layer. The mount prevents their reuse.
     inodes: Vec<(u64, u64)>,
     mount: OwnedFd,
 }
 
-impl Ahead {
+impl SpareOverlay {
     /// Schedules a mount after [`limits::SPARE_AFTER`], in place of any earlier one.
-    pub fn want(&mut self, folder: String, layers: u32) {
-        self.wanted = Some((folder, layers));
-        self.next = Some(Instant::now() + limits::SPARE_AFTER);
+    pub fn request(&mut self, directory: String, layers: u32) {
+        self.requested = Some((directory, layers));
+        self.due = Some(Instant::now() + limits::SPARE_AFTER);
     }
 
     /// Takes the overlay if it belongs to this directory and its layers are unchanged.
-    pub fn take(&mut self, folder: &str, layers: u32) -> Option<OwnedFd> {
-        let made = self.made.as_ref()?;
-        let folder = find(folder).ok()?;
-        let found = inodes(&parts(&folder, layers).ok()?).ok()?;
-        if made.inodes.first() != found.first() {
+    pub fn take(&mut self, directory: &str, layers: u32) -> Option<OwnedFd> {
+        let mounted = self.mounted.as_ref()?;
+        let directory = find(directory).ok()?;
+        let found = inodes(&open_layers(&directory, layers).ok()?).ok()?;
+        if mounted.inodes.first() != found.first() {
             return None;
         }
         // A stale overlay is dropped: the kernel may refuse a second mount with the same upper directory.
-        let made = self.made.take()?;
-        (made.inodes == found).then_some(made.mount)
+        let mounted = self.mounted.take()?;
+        (mounted.inodes == found).then_some(mounted.mount)
     }
 
     /// Drops the unused overlay and mounts the requested one, if that is due.
-    pub fn tidy(&mut self) {
-        if self.next.is_none_or(|next| Instant::now() < next) {
+    pub fn tick(&mut self) {
+        if self.due.is_none_or(|due| Instant::now() < due) {
             return;
         }
         // After a failure, the next task mounts its own and reports any error.
-        self.made = None;
-        self.made = (self.wanted.take()).and_then(|(folder, layers)| make(&folder, layers).ok());
-        self.next = (self.made.as_ref()).map(|_| Instant::now() + limits::SPARE_FOR);
+        self.mounted = None;
+        self.mounted = (self.requested.take())
+            .and_then(|(directory, layers)| prepare(&directory, layers).ok());
+        self.due = (self.mounted.as_ref()).map(|_| Instant::now() + limits::SPARE_FOR);
     }
 
-    /// When [`Ahead::tidy`] has something to do.
-    pub fn next(&self) -> Option<Instant> {
-        self.next
+    /// When [`SpareOverlay::tick`] has something to do.
+    pub fn next_deadline(&self) -> Option<Instant> {
+        self.due
     }
 }
 
-fn find(folder: &str) -> io::Result<OwnedFd> {
+fn find(directory: &str) -> io::Result<OwnedFd> {
     let no_links = ResolveFlags::NO_SYMLINKS;
-    Ok(openat2(CWD, folder, FOLDER, Mode::empty(), no_links)?)
+    Ok(openat2(CWD, directory, DIRECTORY, Mode::empty(), no_links)?)
 }
 
 /// Opens the upper directory and each layer.
-fn parts(folder: &OwnedFd, layers: u32) -> io::Result<Vec<OwnedFd>> {
-    let names = [CHANGES.to_owned()].into_iter();
+fn open_layers(directory: &OwnedFd, layers: u32) -> io::Result<Vec<OwnedFd>> {
+    let names = [UPPER.to_owned()].into_iter();
     let names = names.chain((0..layers).map(|layer| layer.to_string()));
     names
-        .map(|name| Ok(openat(folder, name, FOLDER, Mode::empty())?))
+        .map(|name| Ok(openat(directory, name, DIRECTORY, Mode::empty())?))
         .collect()
 }
 
-fn inodes(folders: &[OwnedFd]) -> io::Result<Vec<(u64, u64)>> {
-    let inode = |folder| Ok(fstat(folder).map(|stat| (stat.st_dev, stat.st_ino))?);
-    folders.iter().map(inode).collect()
+fn inodes(directories: &[OwnedFd]) -> io::Result<Vec<(u64, u64)>> {
+    let inode = |directory| Ok(fstat(directory).map(|stat| (stat.st_dev, stat.st_ino))?);
+    directories.iter().map(inode).collect()
 }
 
-fn make(folder: &str, layers: u32) -> io::Result<Stack> {
-    let folder = find(folder)?;
-    let before = parts(&folder, layers)?;
-    mkdirat(&folder, WORK, Mode::RWXU)?;
+fn prepare(directory: &str, layers: u32) -> io::Result<Overlay> {
+    let directory = find(directory)?;
+    let before = open_layers(&directory, layers)?;
+    mkdirat(&directory, WORK, Mode::RWXU)?;
     // Absolute paths could exceed the length of an option. The keeper has one thread, so it can change directory.
-    let home = openat(CWD, ".", FOLDER, Mode::empty())?;
-    fchdir(&folder)?;
-    let mount = stack(layers);
-    fchdir(&home)?;
-    let (mount, now) = (mount?, inodes(&parts(&folder, layers)?)?);
+    let previous = openat(CWD, ".", DIRECTORY, Mode::empty())?;
+    fchdir(&directory)?;
+    let mount = mount_overlay(layers);
+    fchdir(&previous)?;
+    let (mount, now) = (mount?, inodes(&open_layers(&directory, layers)?)?);
     // The agent does not wait for this, and may have replaced one of them.
     match inodes(&before)? == now {
-        true => Ok(Stack { inodes: now, mount }),
+        true => Ok(Overlay { inodes: now, mount }),
         false => Err(io::ErrorKind::NotFound.into()),
     }
 }
 
 /// Mounts the root in the working directory, with the same options as `rootfs`.
-fn stack(layers: u32) -> io::Result<OwnedFd> {
+fn mount_overlay(layers: u32) -> io::Result<OwnedFd> {
     let system = fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
     for (option, value) in [
         ("source", "overlay"),
         ("lowerdir", &lower(layers)),
-        ("upperdir", CHANGES),
+        ("upperdir", UPPER),
         ("workdir", WORK),
     ] {
         fsconfig_set_string(&system, option, value)?;
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_stack_is_for_its_own_folders_whatever_they_are_called() {
+    fn an_overlay_is_matched_by_inodes() {
         let place = tempfile::tempdir().unwrap();
         let path =
             |name: &str| format!("{}/{name}", place.path().canonicalize().unwrap().display());
@@ -155,34 +156,34 @@ mod tests {
         };
         layer();
         for root in ["a", "b", "c"] {
-            for name in [CHANGES, "work"] {
+            for name in [UPPER, "work"] {
                 fs::create_dir_all(path(&format!("{root}/{name}"))).unwrap();
             }
             symlink(path("layer"), path(&format!("{root}/0"))).unwrap();
         }
-        let made = |root: &str| Ahead {
-            made: make(&path(root), 1).ok(),
-            ..Ahead::default()
+        let mounted = |root: &str| SpareOverlay {
+            mounted: prepare(&path(root), 1).ok(),
+            ..SpareOverlay::default()
         };
-        let mut ahead = made("a");
-        if ahead.made.is_none() {
+        let mut spare = mounted("a");
+        if spare.mounted.is_none() {
             return shoal_testkit::skip("needs root and a file system that supports overlayfs");
         }
-        assert!(ahead.take(&path("b"), 1).is_none());
+        assert!(spare.take(&path("b"), 1).is_none());
         fs::rename(path("a"), path("task")).unwrap();
-        let mount = ahead.take(&path("task"), 1).unwrap();
+        let mount = spare.take(&path("task"), 1).unwrap();
         rustix::fs::statat(&mount, "file", rustix::fs::AtFlags::empty()).unwrap();
-        assert!(ahead.take(&path("task"), 1).is_none(), "it is taken");
+        assert!(spare.take(&path("task"), 1).is_none(), "it is taken");
         // The upper directory was recreated for another task.
-        let mut ahead = made("b");
+        let mut spare = mounted("b");
         fs::remove_dir(path("b/changes")).unwrap();
         fs::create_dir(path("b/changes")).unwrap();
-        assert!(ahead.made.is_some() && ahead.take(&path("b"), 1).is_none());
+        assert!(spare.mounted.is_some() && spare.take(&path("b"), 1).is_none());
         // Its image was removed, and pulled again.
-        let mut ahead = made("c");
+        let mut spare = mounted("c");
         fs::remove_dir_all(path("layer")).unwrap();
         layer();
-        assert!(ahead.made.is_some() && ahead.take(&path("c"), 1).is_none());
-        assert!(ahead.made.is_none(), "it would be in the way");
+        assert!(spare.mounted.is_some() && spare.take(&path("c"), 1).is_none());
+        assert!(spare.mounted.is_none(), "a stale overlay is dropped");
     }
 }

@@ -19,21 +19,21 @@ use shoal_failpoint::{Point, pass};
 use crate::account::Accountant;
 use crate::census::{Census, Member};
 use crate::failure::describe;
-use crate::groups::{self, Groups};
+use crate::groups::{self, Cgroups};
 use crate::journal::{Journal, Record};
 use crate::lease::Leases;
 use crate::leftovers::Leftovers;
 use crate::log_file::open_output;
-use crate::network::Spare;
+use crate::network::SpareNamespaces;
 use crate::process::{self, BootId};
 use crate::protocol::{
     Account, Confinement, End, Failure, Runtime, Seclusion, Spec, Spent, State, Task,
 };
 use crate::relay::Relays;
 use crate::spawn::{self, Prepared};
-use crate::stack::Ahead;
+use crate::stack::SpareOverlay;
 use crate::termination::{Progress, Termination};
-use crate::{complain, limits};
+use crate::{limits, log_line};
 
 /// How a task is, as far as its keeper needs to know.
 #[derive(Debug)]
@@ -77,13 +77,13 @@ pub(crate) struct Table {
     /// Whether the keeper stops all tasks. Exit code 0 then does not mean that a task has completed.
     is_ending: bool,
     /// Control groups that may be there, also of tasks that are forgotten.
-    pub groups: Groups,
+    pub groups: Cgroups,
     /// Copies the output of tasks that do not write to files.
     pub relays: Relays,
     /// For a process without a network.
-    pub spare: Spare,
+    pub spare: SpareNamespaces,
     /// For a process with a root.
-    pub ahead: Ahead,
+    pub ahead: SpareOverlay,
     /// There if a client wants to know what tasks have used.
     pub accountant: Option<Accountant>,
     /// User namespaces, by the first of their users. Each agent has one, as a rule.
@@ -137,10 +137,10 @@ impl Table {
             leftovers: Leftovers::default(),
             leases: Leases::default(),
             is_ending: false,
-            groups: Groups::default(),
+            groups: Cgroups::default(),
             relays,
-            spare: Spare::default(),
-            ahead: Ahead::default(),
+            spare: SpareNamespaces::default(),
+            ahead: SpareOverlay::default(),
             accountant: None,
             users: BTreeMap::new(),
             compact: 0,
@@ -222,7 +222,7 @@ impl Table {
                 .filter(|stat| stat.started == started && !stat.zombie)
                 .map(|stat| (number, stat, since)),
             Some(_) => None,
-            None => process::marked(&key).map(|(number, stat)| (number, stat, now())),
+            None => process::find_by_marker(&key).map(|(number, stat)| (number, stat, now())),
         };
         let adopted = found.and_then(|(number, stat, since)| {
             let pid = process::pid(number)?;
@@ -346,7 +346,7 @@ impl Table {
         pass(Point::KeeperSpawned);
         if let Err(error) = self.journal.append(&record) {
             // The intention is written; a later keeper finds the process by its mark.
-            complain(format_args!(
+            log_line(format_args!(
                 "cannot record the start of task {key} in the journal: {error}"
             ));
         }
@@ -402,11 +402,11 @@ impl Table {
         let stack = root.and_then(|root| self.ahead.take(&root.folder, root.layers));
         let failed = |error| Failure::Setup(format!("cannot set up its output or IPC: {error}"));
         let pipes = self.relays.open(key, spec, runtime).map_err(failed)?;
-        let prepared = prepared.entering(space, stack).with(runtime, spec);
+        let prepared = prepared.with_spares(space, stack).with(runtime, spec);
         let prepared = prepared.map_err(failed)?;
         let output = open_output(&spec.stdout, spec)?;
         let errors = open_output(&spec.stderr, spec)?;
-        let groups = self.groups.make(key, &confinement.groups);
+        let groups = self.groups.create(key, &confinement.groups);
         let groups = groups.map_err(Failure::Setup)?;
         crate::device_rules::enforce(seclusion).map_err(Failure::Setup)?;
         let _joined = crate::pid_namespace::Joined::of(seclusion).map_err(Failure::Setup)?;
@@ -419,10 +419,10 @@ impl Table {
         if let Some(terminal) = &prepared.terminal {
             self.relays.attach(key, terminal);
         }
-        process::do_not_spare(number(pid));
-        if let Err(why) = groups::settle(&confinement.groups) {
+        process::reset_oom_score(number(pid));
+        if let Err(why) = groups::write_deferred(&confinement.groups) {
             // The agent has tried that out, so it is the machine that changed.
-            complain(format_args!("task {key}: {why}"));
+            log_line(format_args!("task {key}: {why}"));
         }
         Ok((pid, started))
     }
@@ -432,7 +432,7 @@ impl Table {
         if let Some(known) = self.users.get(&first) {
             return known.try_clone();
         }
-        let made = spawn::user_space(first)?;
+        let made = spawn::create_user_namespace(first)?;
         let own = made.try_clone()?;
         self.users.insert(first, made);
         Ok(own)
@@ -520,7 +520,7 @@ impl Table {
     fn send(&self, key: &str, signal: Signal) -> Result<(), NotRunning> {
         let process = self.leader(key)?;
         // The kernel keeps from the first process of a namespace what that does not expect.
-        let signal = match process::takes(number(process.pid), signal) {
+        let signal = match process::accepts_signal(number(process.pid), signal) {
             true => signal,
             false => Signal::KILL,
         };
@@ -547,13 +547,14 @@ impl Table {
 
     /// Whether any task's process runs, or something that one left behind is still to end.
     pub fn is_running(&self) -> bool {
-        self.groups.is_leaving() || self.entries.values().any(|entry| entry.process.is_some())
+        self.groups.has_pending_removals()
+            || self.entries.values().any(|entry| entry.process.is_some())
     }
 
     /// Takes all ended children in, and all orphans of ours; says whose task ended, and what it used.
     pub fn reap(&mut self) -> Vec<(Task, Option<Account>)> {
         let mut ended = Vec::new();
-        while let Some(pid) = spawn::ended_child() {
+        while let Some(pid) = spawn::exited_child() {
             let key = self.children.remove(&pid.as_raw_nonzero().get());
             let is_terminating = |key: &String| self.terminations.contains_key(key);
             if key.as_ref().is_some_and(|key| !is_terminating(key)) {
@@ -561,7 +562,7 @@ impl Table {
                 let _ = kill_process_group(pid, Signal::KILL);
             }
             let is_accounted = self.accountant.is_some() && key.is_some();
-            let spent = is_accounted.then(|| spawn::spent(pid)).flatten();
+            let spent = is_accounted.then(|| spawn::rusage(pid)).flatten();
             let status = match waitpid(Some(pid), WaitOptions::NOHANG) {
                 Ok(Some((_, status))) => status,
                 Ok(None) | Err(_) => break,
@@ -635,7 +636,7 @@ impl Table {
             end,
             at,
         }) {
-            complain(format_args!(
+            log_line(format_args!(
                 "cannot record the end of task {key} in the journal: {error}"
             ));
         }
@@ -667,7 +668,7 @@ impl Table {
             if long { self.shorten() } else { Ok(()) }
         });
         if let Err(error) = shortened {
-            complain(format_args!(
+            log_line(format_args!(
                 "cannot record the removal of task {key} in the journal: {error}"
             ));
         }

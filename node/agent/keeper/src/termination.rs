@@ -55,7 +55,7 @@ impl Termination {
     pub fn new(leader: Member, grace: Duration, stop_signal: Option<u8>) -> Termination {
         let signal = stop_signal.and_then(spawn::signal).unwrap_or(Signal::TERM);
         let is_init = || stop_signal.is_some() && process::waits_for_signals(leader.pid);
-        let state = match process::takes(leader.pid, signal) || is_init() {
+        let state = match process::accepts_signal(leader.pid, signal) || is_init() {
             true => Leader::Running,
             false => {
                 leader.signal(Signal::STOP);

@@ -15,7 +15,7 @@ use shoal_keeper::protocol::{
 };
 
 #[test]
-fn exits_are_told_as_they_were() {
+fn exit_codes_and_signals_are_reported() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     for (script, end) in [
@@ -35,7 +35,7 @@ fn exits_are_told_as_they_were() {
 }
 
 #[test]
-fn a_task_gets_what_its_spec_says() {
+fn a_process_matches_its_spec() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let script = "pwd; echo \"$A\"; umask; echo \"$0 $1\"; ps -o pgid= -p $$ | tr -d ' '; echo $$; \
@@ -49,8 +49,8 @@ fn a_task_gets_what_its_spec_says() {
     assert_eq!(ended(&mut client, "t"), End::Code(0));
     let out = fs::read_to_string(&spec.stdout).unwrap();
     let lines: Vec<&str> = out.lines().collect();
-    let folder = fs::canonicalize(&spec.directory).unwrap();
-    assert_eq!(lines[0], folder.to_str().unwrap());
+    let directory = fs::canonicalize(&spec.directory).unwrap();
+    assert_eq!(lines[0], directory.to_str().unwrap());
     assert_eq!(&lines[1..4], ["a value", "0022", "name one argument"]);
     assert_eq!(lines[4], lines[5], "the leader of its own group");
     assert_eq!(lines[6].split(' ').next(), Some("A"));
@@ -66,7 +66,7 @@ fn a_task_gets_what_its_spec_says() {
 }
 
 #[test]
-fn output_is_whole_once_the_end_is_told() {
+fn output_is_complete_when_the_exit_is_reported() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let spec = shell(&keeper, "seq 1 100000; seq 1 1000 >&2");
@@ -144,7 +144,7 @@ fn signals_reach_the_whole_group() {
 }
 
 #[test]
-fn what_a_task_leaves_in_its_group_ends_with_it() {
+fn the_process_group_is_killed_when_its_leader_exits() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let script = "(trap '' TERM HUP; sleep 1000) & echo $! > child";
@@ -155,7 +155,7 @@ fn what_a_task_leaves_in_its_group_ends_with_it() {
 }
 
 #[test]
-fn what_cannot_start_says_why() {
+fn a_failed_start_reports_its_cause() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let missing = spec(&keeper, "/no/such/binary", &[]);
@@ -210,7 +210,7 @@ fn what_cannot_start_says_why() {
 }
 
 #[test]
-fn a_script_without_a_first_line_is_given_to_the_shell() {
+fn a_script_without_a_shebang_runs_in_the_shell() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let script = keeper.dir().join("script");
@@ -270,7 +270,7 @@ fn orphans_are_reaped() {
 }
 
 #[test]
-fn a_task_that_wants_to_be_traced_goes_on() {
+fn a_task_continues_after_ptrace_traceme() {
     if !shoal_testkit::require_tool("python3") {
         return;
     }
@@ -285,7 +285,7 @@ os.execv(\"/bin/sh\", [\"sh\", \"-c\", \"exit 7\"])'";
 }
 
 #[test]
-fn a_terminals_signals_mean_nothing_to_it() {
+fn hup_and_int_are_ignored() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     keeper.kill("HUP");
@@ -294,7 +294,7 @@ fn a_terminals_signals_mean_nothing_to_it() {
 }
 
 #[test]
-fn shutdown_ends_everything() {
+fn shutdown_stops_all_tasks_and_orphans() {
     let mut keeper = Keeper::start();
     let (one, two, three) = (keeper.gate("one"), keeper.gate("two"), keeper.gate("three"));
     let mut client = keeper.subscribe();
@@ -316,7 +316,7 @@ fn shutdown_ends_everything() {
     assert!(!alive(orphan));
     assert_eq!(fs::read_to_string(&polite.stdout).unwrap(), "bye\n");
     // The next keeper reads these exits from the journal.
-    let keeper = keeper.again();
+    let keeper = keeper.restart();
     let mut client = keeper.subscribe();
     let ends: Vec<_> = keeper
         .list(&mut client)
@@ -337,8 +337,8 @@ fn shutdown_ends_everything() {
 }
 
 #[test]
-fn its_life_hangs_on_a_line() {
-    let (mut keeper, line) = Keeper::start_on_a_line();
+fn closing_the_lifeline_stops_the_keeper_and_its_tasks() {
+    let (mut keeper, line) = Keeper::start_with_lifeline();
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
     let script = "echo $$ > pid; cat; echo > gate; exec sleep 1000";
@@ -352,7 +352,7 @@ fn its_life_hangs_on_a_line() {
 }
 
 /// Starts a task that ignores TERM, and disconnects.
-fn left_alone(keeper: &Keeper) -> u32 {
+fn start_and_disconnect(keeper: &Keeper) -> u32 {
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
     let script = "trap '' TERM; echo $$ > pid; echo > gate; while :; do sleep 1000; done";
@@ -362,18 +362,18 @@ fn left_alone(keeper: &Keeper) -> u32 {
 }
 
 #[test]
-fn a_keeper_whose_folder_was_removed_ends_its_tasks() {
+fn a_keeper_whose_directory_is_removed_stops_its_tasks() {
     let mut keeper = Keeper::start();
-    let task = left_alone(&keeper);
+    let task = start_and_disconnect(&keeper);
     fs::remove_dir_all(keeper.home()).unwrap();
     keeper.wait();
     assert!(!alive(task));
 }
 
 #[test]
-fn a_keeper_makes_room_for_the_one_in_its_place() {
+fn a_keeper_whose_directory_is_replaced_stops_its_tasks() {
     let mut keeper = Keeper::start();
-    let task = left_alone(&keeper);
+    let task = start_and_disconnect(&keeper);
     // A renamed directory stays usable. Tasks stop only after another one has replaced it.
     let moved = keeper.home().with_extension("moved");
     fs::rename(keeper.home(), &moved).unwrap();
@@ -389,7 +389,7 @@ fn a_keeper_makes_room_for_the_one_in_its_place() {
 }
 
 #[test]
-fn a_folder_has_one_keeper() {
+fn a_directory_has_one_keeper() {
     let keeper = Keeper::start();
     let mut second = keeper.command().spawn().unwrap();
     assert!(!second.wait().unwrap().success());
@@ -397,7 +397,7 @@ fn a_folder_has_one_keeper() {
 }
 
 #[test]
-fn a_new_keeper_finds_what_the_dead_one_started() {
+fn a_new_keeper_adopts_tasks_after_a_crash() {
     let mut keeper = Keeper::start();
     let gate = keeper.gate("gate");
     let ready = keeper.gate("ready");
@@ -420,7 +420,7 @@ fn a_new_keeper_finds_what_the_dead_one_started() {
         !fs::read_to_string(keeper.dir().join("pid"))
             .is_ok_and(|pid| alive(pid.trim().parse().unwrap()))
     });
-    let keeper = keeper.again();
+    let keeper = keeper.restart();
     let mut client = keeper.subscribe();
     let state = |client: &mut _, key: &str| {
         let all = keeper.list(client);
@@ -447,7 +447,7 @@ fn a_new_keeper_finds_what_the_dead_one_started() {
 }
 
 #[test]
-fn a_keeper_goes_on_as_another_program() {
+fn an_upgrade_keeps_tasks_and_exit_codes() {
     const ENDING: usize = 20;
     let keeper = Keeper::start();
     let gate = keeper.gate("gate");
@@ -475,7 +475,7 @@ fn a_keeper_goes_on_as_another_program() {
         // The upgrade closes descriptors that leaked into the keeper at its start.
         assert!(keeper.descriptors() <= descriptors);
         let mut second = keeper.command().spawn().unwrap();
-        assert!(!second.wait().unwrap().success(), "it holds its folder");
+        assert!(!second.wait().unwrap().success(), "the lock is still held");
     }
     fs::write(keeper.dir().join("stop"), "").unwrap();
     let states = || keeper.list(&mut keeper.subscribe());
@@ -508,7 +508,7 @@ fn a_keeper_goes_on_as_another_program() {
 }
 
 #[test]
-fn what_cannot_go_on_as_the_keeper_does_not_become_it() {
+fn an_upgrade_to_an_unusable_binary_is_refused() {
     let keeper = Keeper::start();
     let gate = keeper.gate("gate");
     let mut client = keeper.subscribe();
@@ -519,10 +519,10 @@ fn what_cannot_go_on_as_the_keeper_does_not_become_it() {
         ("/bin/true", "cannot resume"),
         ("/bin/false", "cannot resume"),
     ] {
-        let said = keeper.upgrade(&mut client, program);
+        let response = keeper.upgrade(&mut client, program);
         assert!(
-            matches!(&said, Some(Body::Refused(text)) if text.contains(why)),
-            "{program}: {said:?}"
+            matches!(&response, Some(Body::Refused(text)) if text.contains(why)),
+            "{program}: {response:?}"
         );
     }
     assert_eq!(keeper.descriptors(), descriptors);
@@ -531,7 +531,7 @@ fn what_cannot_go_on_as_the_keeper_does_not_become_it() {
 }
 
 #[test]
-fn nonsense_ends_only_its_own_connection() {
+fn an_invalid_frame_closes_only_its_connection() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     for garbage in [
@@ -596,7 +596,7 @@ fn start_without_network(
 }
 
 #[test]
-fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
+fn a_task_without_a_network_has_a_private_loopback() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
     let mut seen = vec![fs::read_link("/proc/self/ns/net").unwrap()];
@@ -608,15 +608,13 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
         let gate = keeper.gate("said");
         let spec = shell(&keeper, script);
         let made = keeper.networks();
-        let held = Confinement::default();
-        if !start_without_network(&mut client, key, &spec, held) {
+        let confinement = Confinement::default();
+        if !start_without_network(&mut client, key, &spec, confinement) {
             return;
         }
         // On a slow host the spare namespace may have expired.
         let is_late = begin.elapsed() >= shoal_keeper::limits::SPARE_FOR;
-        keeper.until("there is a network for the next", || {
-            !keeper.networks().is_empty()
-        });
+        keeper.until("a spare namespace exists", || !keeper.networks().is_empty());
         gate.wait();
         let out = fs::read_to_string(&spec.stdout).unwrap();
         let (network, loopback) = out.split_once('\n').unwrap();
@@ -632,41 +630,39 @@ fn a_task_without_a_network_has_a_loopback_that_nobody_else_has() {
 }
 
 #[test]
-fn a_task_without_a_network_shares_memory_with_the_machine_only_if_it_sees_that() {
+fn only_a_private_task_joins_the_spare_ipc_namespace() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
-    let machine = fs::read_link("/proc/self/ns/ipc").unwrap();
-    let mut seen = vec![machine.clone()];
-    for (key, is_apart) in [("a", true), ("b", true), ("c", false), ("d", true)] {
+    let host = fs::read_link("/proc/self/ns/ipc").unwrap();
+    let mut seen = vec![host.clone()];
+    for (key, is_private) in [("a", true), ("b", true), ("c", false), ("d", true)] {
         let gate = keeper.gate("said");
         let spec = shell(
             &keeper,
             "readlink /proc/self/ns/ipc; echo > said; exec sleep 1000",
         );
-        let held = Confinement {
-            private: is_apart.then(Vec::new),
+        let confinement = Confinement {
+            private: is_private.then(Vec::new),
             ..Confinement::default()
         };
-        if !start_without_network(&mut client, key, &spec, held) {
+        if !start_without_network(&mut client, key, &spec, confinement) {
             return;
         }
-        keeper.until("there are some for the next", || {
-            !keeper.networks().is_empty()
-        });
+        keeper.until("a spare namespace exists", || !keeper.networks().is_empty());
         gate.wait();
         let own = std::path::PathBuf::from(fs::read_to_string(&spec.stdout).unwrap().trim());
-        match is_apart {
+        match is_private {
             true => assert!(!seen.contains(&own), "{own:?} is in {seen:?}"),
-            false => assert_eq!(own, machine),
+            false => assert_eq!(own, host),
         }
         seen.push(own);
     }
 }
 
 #[test]
-fn a_task_is_not_spared_with_its_keeper() {
+fn a_task_does_not_inherit_oom_protection() {
     let keeper = Keeper::start();
-    if !keeper.spare() {
+    if !keeper.protect_from_oom() {
         return shoal_testkit::skip("needs CAP_SYS_RESOURCE to lower oom_score_adj");
     }
     let gate = keeper.gate("gate");
@@ -692,15 +688,15 @@ fn starts_stay_fast() {
 }
 
 #[test]
-fn nothing_is_mounted_over_a_link() {
+fn bind_mounts_follow_no_symlinks() {
     if !rustix::process::getuid().is_root() {
         return shoal_testkit::skip("needs root to mount");
     }
     let keeper = Keeper::start();
-    let folder = fs::canonicalize(keeper.home()).unwrap();
-    fs::create_dir(folder.join("own")).unwrap();
-    std::os::unix::fs::symlink("own", folder.join("link")).unwrap();
-    let path = |name: &str| folder.join(name).display().to_string();
+    let directory = fs::canonicalize(keeper.home()).unwrap();
+    fs::create_dir(directory.join("own")).unwrap();
+    std::os::unix::fs::symlink("own", directory.join("link")).unwrap();
+    let path = |name: &str| directory.join(name).display().to_string();
     let mount = |source: String, target: String, flags: u64| Mount {
         source,
         target,

@@ -15,7 +15,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use shoal_keeper::Blocking;
 use shoal_keeper::protocol::{Answer, Body, End, Frames, Request, Spec, State, Task, frame};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub struct Keeper {
     root: Option<tempfile::TempDir>,
@@ -37,7 +37,7 @@ impl Keeper {
     }
 
     /// Starts a keeper that shuts down when the returned pipe is dropped.
-    pub fn start_on_a_line() -> (Keeper, std::process::ChildStdin) {
+    pub fn start_with_lifeline() -> (Keeper, std::process::ChildStdin) {
         let root = root();
         let mut command = command(root.path());
         let mut process = command
@@ -58,13 +58,13 @@ impl Keeper {
             outputs: std::cell::Cell::new(0),
         };
         keeper.until("the keeper listens", || {
-            Blocking::connect(&keeper.home(), PATIENCE).is_ok()
+            Blocking::connect(&keeper.home(), TIMEOUT).is_ok()
         });
         keeper
     }
 
     /// Starts another keeper in the same directory.
-    pub fn again(mut self) -> Keeper {
+    pub fn restart(mut self) -> Keeper {
         let root = self.root.take().unwrap();
         let process = command(root.path()).spawn().unwrap();
         Keeper::of(root, process)
@@ -95,7 +95,7 @@ impl Keeper {
     }
 
     pub fn subscribe(&self) -> Blocking {
-        let mut client = Blocking::connect(&self.home(), PATIENCE).unwrap();
+        let mut client = Blocking::connect(&self.home(), TIMEOUT).unwrap();
         assert!(matches!(
             client.ask(&Request::Subscribe).unwrap(),
             Body::Tasks(_)
@@ -152,7 +152,7 @@ impl Keeper {
     }
 
     /// Lowers the keeper's `oom_score_adj`, as its systemd unit does. Returns false if that is not permitted.
-    pub fn spare(&self) -> bool {
+    pub fn protect_from_oom(&self) -> bool {
         let file = format!("/proc/{}/oom_score_adj", self.process.id());
         fs::write(file, "-500").is_ok()
     }
@@ -226,17 +226,17 @@ impl Keeper {
     }
 
     fn socket(&self) -> UnixStream {
-        let folder = fs::File::open(self.home()).unwrap();
-        let socket = UnixStream::connect(shoal_keeper::socket_path(&folder)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let directory = fs::File::open(self.home()).unwrap();
+        let socket = UnixStream::connect(shoal_keeper::socket_path(&directory)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     }
 
     /// Polls a condition until the timeout. The pause between checks is a `poll` of the keeper's pidfd.
     pub fn until(&self, what: &str, condition: impl Fn() -> bool) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !condition() {
-            assert!(Instant::now() < deadline, "waited in vain until {what}");
+            assert!(Instant::now() < deadline, "timed out waiting until {what}");
             let mut watch = [PollFd::new(&self.watch, PollFlags::IN)];
             let pause = Timespec::try_from(Duration::from_millis(3)).unwrap();
             poll(&mut watch, Some(&pause)).unwrap();
@@ -248,7 +248,7 @@ impl Drop for Keeper {
     fn drop(&mut self) {
         if self.root.is_some() {
             let shutdown = Request::Shutdown { grace_ms: 0 };
-            let asked = Blocking::connect(&self.home(), PATIENCE)
+            let asked = Blocking::connect(&self.home(), TIMEOUT)
                 .and_then(|mut client| client.ask(&shutdown));
             if asked.is_err() {
                 let _ = self.process.kill();
@@ -267,9 +267,9 @@ impl Gate {
     /// Waits for a writer.
     pub fn wait(&self) {
         let mut file = [PollFd::new(&self.file, PollFlags::IN)];
-        let patience = Timespec::try_from(PATIENCE).unwrap();
-        let ready = poll(&mut file, Some(&patience)).unwrap();
-        assert_eq!(ready, 1, "nobody came through the gate");
+        let timeout = Timespec::try_from(TIMEOUT).unwrap();
+        let ready = poll(&mut file, Some(&timeout)).unwrap();
+        assert_eq!(ready, 1, "no task wrote to the gate");
         let mut byte = [0];
         rustix::io::read(&self.file, &mut byte).unwrap();
     }

@@ -79,7 +79,7 @@ fn volumes_are_read_only_throughout_and_tasks_outlive_their_keeper() {
     keeper.spawn(&mut client, "runs", &shell(&keeper, "exec sleep 1000"));
     keeper.kill("KILL");
     keeper.wait();
-    let keeper = keeper.again();
+    let keeper = keeper.restart();
     let runs = keeper.list(&mut keeper.subscribe()).remove(1);
     assert!(matches!(runs.state, State::Running { .. }), "{runs:?}");
 }

@@ -37,7 +37,7 @@ fn output_and_the_stop_signal_survive_the_keeper() {
     keeper.wait();
     go.open();
     ready.wait();
-    let keeper = keeper.again();
+    let keeper = keeper.restart();
     let mut client = keeper.subscribe();
     let log = |path: &str| fs::read_to_string(path).unwrap();
     let (key, grace_ms) = ("t".to_owned(), 1_000_000);

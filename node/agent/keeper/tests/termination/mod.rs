@@ -117,7 +117,7 @@ fn a_daemon_without_environment_ends_with_its_own_task_only() {
                 keeper.wait();
                 exit.open();
                 keeper.until("the task exits", || !alive(pid));
-                keeper = keeper.again();
+                keeper = keeper.restart();
             }
         }
         keeper.until("the daemon is killed", || !alive(daemon));
