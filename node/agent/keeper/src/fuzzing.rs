@@ -5,12 +5,12 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::journal::{MAGIC, Record, encode, read_records};
-use crate::process::BootId;
 use crate::protocol::{
     Answer, Body, Capabilities, Confinement, End, Failure, Fixture, Frames, Group, Identity, Limit,
     Mount, OwnNetwork, Part, Place, Request, Root, Seclusion, Spec, State, Task, frame,
 };
+use crate::sys::procfs::BootId;
+use crate::tasks::journal::{MAGIC, Record, encode, read_records};
 
 /// Reads a journal twice: unchanged, and with its checksums corrected.
 pub fn journal(input: &[u8]) -> bool {

@@ -8,53 +8,16 @@
 // `eprintln!` panics if the write fails. Use `log_line`.
 #![warn(clippy::print_stderr)]
 
-mod account;
-mod around;
-mod blocking;
-mod census;
-mod client;
-mod descriptors;
-mod device_rules;
-mod failure;
-mod fixtures;
-mod fork;
-mod framing;
+mod cgroups;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
-mod groups;
-mod handover;
-mod heap;
-mod home;
-mod host_network;
-mod journal;
-mod lease;
-mod leftovers;
 pub mod limits;
-mod log_file;
-mod memory;
-mod network;
-mod oom;
-mod open_files;
-mod pid_namespace;
-mod process;
-mod program;
-mod protection;
 pub mod protocol;
-mod ranking;
-mod relay;
-mod remount;
-mod resolve;
-mod rights;
-mod root;
-mod search_path;
+mod runtime;
 mod server;
-mod spawn;
-mod stack;
-mod table;
-mod tag;
-mod tcp_info;
-mod terminal;
-mod termination;
+mod stdio;
+mod sys;
+mod tasks;
 
 use std::fmt;
 use std::io::{self, Write as _};
@@ -63,25 +26,25 @@ use std::path::PathBuf;
 
 use thiserror::Error;
 
-use handover::Startup;
 use server::Server;
+use server::handover::Startup;
 
-pub use blocking::Blocking;
-pub use census::terminate_behind_init;
-pub use descriptors::reopen_null;
-pub use fork::fork;
-pub use groups::try_out;
-pub use heap::trim_heap;
-pub use host_network::{legacy_filter_table, unshare_network};
-pub use memory::record_reservation;
-pub use oom::{OomShield, prefer_as_oom_victim};
-pub use process::BootId;
-pub use program::read_only;
-pub use protection::protect_children;
-pub use resolve::openat2;
-pub use rights::{give_up, landlock};
-pub use spawn::{defer_term, unshare_cgroups};
-pub use tcp_info::TcpSilence;
+pub use cgroups::memory::record_reservation;
+pub use cgroups::oom::{OomShield, prefer_as_oom_victim};
+pub use cgroups::protection::protect_children;
+pub use cgroups::try_out;
+pub use protocol::blocking::Blocking;
+pub use runtime::privileges::{give_up, landlock};
+pub use runtime::spawn::{defer_term, unshare_cgroups};
+pub use sys::descriptors::reopen_null;
+pub use sys::fork::fork;
+pub use sys::heap::trim_heap;
+pub use sys::host_network::{legacy_filter_table, unshare_network};
+pub use sys::procfs::BootId;
+pub use sys::program::read_only;
+pub use sys::resolve::openat2;
+pub use sys::tcp_info::TcpSilence;
+pub use tasks::census::terminate_behind_init;
 
 /// The keeper's command line.
 #[derive(Clone, Debug, PartialEq, Eq)]

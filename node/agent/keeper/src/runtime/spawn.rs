@@ -1,0 +1,781 @@
+//! Clones a child, sets it up, and executes the task's program.
+//!
+//! The child is created with `clone(CLONE_VM | CLONE_VFORK)`: it shares the keeper's memory on its own stack, and the
+//! keeper is suspended until it calls `exec` or exits. The cost of a start is therefore independent of the keeper's
+//! size, and the child can report an error through memory. The child makes system calls only. Their arguments are
+//! prepared in advance, and it never allocates, locks or frees.
+
+#![expect(
+    unsafe_code,
+    reason = "starting a process without copying the parent, waiting for signals as a descriptor, and taking over \
+              what a program left open have no safe interface; all of it is in this module"
+)]
+
+use std::ffi::{CStr, CString, NulError};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI32, Ordering};
+use std::time::Duration;
+use std::{io, ptr};
+
+use libc::{c_char, c_int, c_long, c_void};
+use rustix::fs::{CWD, Mode, OFlags};
+use rustix::io::Errno;
+use rustix::mount::MountFlags;
+use rustix::net::{AddressFamily, SocketType};
+use rustix::process::{Pid, Signal, WaitOptions, waitpid};
+use rustix::thread::move_into_link_name_space;
+
+use crate::limits;
+use crate::protocol::{
+    Confinement, IpcNamespace, Limit, Mount, Output, Runtime, Seclusion, Spec, Spent,
+};
+use crate::runtime::fixtures::{self, Fixtures};
+use crate::runtime::network::{Namespaces, Network};
+use crate::runtime::privileges::{Privileges, Step};
+use crate::runtime::rootfs::Root;
+use crate::runtime::search_path::programs;
+use crate::stdio::terminal::Terminal;
+use crate::sys::open_files;
+use crate::sys::procfs::{self, MARKER};
+use crate::sys::tag::Tag;
+
+/// Runs a script without a shebang, as in `execvp`.
+const SHELL: &CStr = c"/bin/sh";
+
+/// The step at which a start failed, and its error.
+#[derive(Debug)]
+pub(crate) struct SpawnError {
+    pub step: Step,
+    pub error: io::Error,
+}
+
+/// A launch request, converted to system call arguments.
+#[derive(Debug)]
+pub(crate) struct Prepared {
+    programs: Vec<CString>,
+    arguments: Vec<CString>,
+    environment: Vec<CString>,
+    directory: CString,
+    privileges: Privileges,
+    umask: u32,
+    /// Absent if cgroups or a PID namespace contain the task.
+    tag: Option<Tag>,
+    limits: Vec<Limit>,
+    /// The source, target, type, options and flags of each mount. `None` without private namespaces.
+    private: Option<Vec<([CString; 4], u32)>>,
+    fixtures: Fixtures,
+    no_network: bool,
+    /// Spare namespaces for `no_network`. Without them, `clone` creates new ones.
+    spare: Option<Namespaces>,
+    root: Option<Root>,
+    network: Option<Network>,
+    has_new_ipc: bool,
+    /// The IPC namespace that it joins.
+    ipc: Option<OwnedFd>,
+    pub terminal: Option<Terminal>,
+}
+
+impl Prepared {
+    /// # Errors
+    /// A string has a NUL byte.
+    pub fn new(
+        key: &str,
+        spec: &Spec,
+        confinement: &Confinement,
+        seclusion: &Seclusion,
+        user_namespace: Option<OwnedFd>,
+    ) -> Result<Prepared, NulError> {
+        let mut environment = Vec::with_capacity(spec.environment.len() + 1);
+        for (name, value) in &spec.environment {
+            environment.push(CString::new(format!("{name}={value}"))?);
+        }
+        environment.push(CString::new(format!("{MARKER}={key}"))?);
+        let mut arguments = Vec::with_capacity(spec.arguments.len());
+        for argument in &spec.arguments {
+            arguments.push(CString::new(argument.as_str())?);
+        }
+        Ok(Prepared {
+            programs: programs(spec)?,
+            arguments,
+            environment,
+            directory: CString::new(spec.directory.as_str())?,
+            privileges: Privileges::new(
+                spec.identity.as_ref(),
+                confinement.no_new_privileges
+                    || (seclusion.root.is_none() && !seclusion.filter.is_empty()),
+                seclusion,
+                user_namespace,
+            )?,
+            no_network: seclusion.no_network,
+            spare: None,
+            umask: spec.umask,
+            tag: (confinement.groups.is_empty() && confinement.private.is_none())
+                .then(|| Tag::of_key(key)),
+            limits: confinement.limits.clone(),
+            private: confinement
+                .private
+                .as_ref()
+                .map(|mounts| mounts.iter().map(mount).collect())
+                .transpose()?,
+            fixtures: Fixtures::new(&seclusion.fixtures)?,
+            root: (seclusion.root.as_ref())
+                .map(|root| Root::new(root, confinement))
+                .transpose()?,
+            network: seclusion.network.as_ref().map(Network::new).transpose()?,
+            has_new_ipc: false,
+            ipc: None,
+            terminal: None,
+        })
+    }
+
+    /// Adds the terminal and the IPC namespace of a runtime.
+    pub fn with(mut self, runtime: &Runtime, spec: &Spec) -> io::Result<Prepared> {
+        if let Output::Terminal { rows, columns } = runtime.output {
+            self.terminal = Some(Terminal::new(rows, columns, spec.identity.as_ref())?);
+        }
+        match &runtime.ipc {
+            Some(IpcNamespace::New) => self.has_new_ipc = true,
+            Some(IpcNamespace::At(path)) => self.ipc = Some(std::fs::File::open(path)?.into()),
+            None => {}
+        }
+        Ok(self)
+    }
+
+    /// Adds the namespaces and the overlay that were created in advance.
+    pub fn with_spares(mut self, spare: Option<Namespaces>, overlay: Option<OwnedFd>) -> Prepared {
+        self.root = self.root.map(|root| root.with_overlay(overlay));
+        self.spare = spare.map(|Namespaces { network, ipc }| Namespaces {
+            network,
+            ipc: ipc.filter(|_| self.private.is_some()),
+        });
+        self
+    }
+
+    /// The `CLONE_NEW*` flags of the process.
+    fn namespaces(&self) -> c_int {
+        let mut namespaces = self.private.as_ref().map_or(0, |_| NAMESPACES);
+        if !self.fixtures.is_empty() || self.root.is_some() {
+            namespaces |= libc::CLONE_NEWNS;
+        }
+        if self.spare.is_some() {
+            namespaces &= !libc::CLONE_NEWIPC;
+        } else if self.no_network {
+            namespaces |= libc::CLONE_NEWNET;
+        }
+        if self.network.is_some() || self.root.is_some() {
+            namespaces |= libc::CLONE_NEWUTS;
+        }
+        if self.has_new_ipc {
+            namespaces |= libc::CLONE_NEWIPC;
+        }
+        namespaces
+    }
+}
+
+fn mount(mount: &Mount) -> Result<([CString; 4], u32), NulError> {
+    let text = |text: &String| CString::new(text.as_str());
+    let texts = [
+        text(&mount.source)?,
+        text(&mount.target)?,
+        text(&mount.kind)?,
+        text(&mount.options)?,
+    ];
+    Ok((texts, mount.flags))
+}
+
+/// Everything the child touches, in the parent's memory.
+struct Child<'a> {
+    programs: Vec<*const c_char>,
+    arguments: Vec<*const c_char>,
+    /// The arguments after `ENOEXEC`: the shell, a slot in which the child puts the program, and `argv[1..]`.
+    script: Vec<*const c_char>,
+    environment: Vec<*const c_char>,
+    directory: *const c_char,
+    descriptors: [c_int; 3],
+    /// Writing `0` to one of these files joins its cgroup.
+    groups: Vec<c_int>,
+    /// The signals that the keeper handles or ignores.
+    signals: &'static [c_int],
+    privileges: &'a Privileges,
+    umask: libc::mode_t,
+    tag: Option<Tag>,
+    limits: Vec<(u32, libc::rlimit)>,
+    /// Source, target, kind and options, with flags.
+    mounts: &'a [([CString; 4], u32)],
+    fixtures: &'a Fixtures,
+    spare: Option<&'a Namespaces>,
+    raises_loopback: bool,
+    root: Option<&'a Root>,
+    network: Option<&'a Network>,
+    ipc: Option<&'a OwnedFd>,
+    terminal: Option<&'a Terminal>,
+    /// When the child began to run, in [`procfs::ticks`].
+    began: u64,
+    failed_step: AtomicI32,
+    failed_error: AtomicI32,
+}
+
+fn pointers(strings: &[CString]) -> Vec<*const c_char> {
+    let mut pointers: Vec<*const c_char> = strings.iter().map(|s| s.as_ptr()).collect();
+    pointers.push(ptr::null());
+    pointers
+}
+
+/// Starts a process in a new session, and returns its pid and its start time in [`procfs::ticks`].
+///
+/// It first joins the cgroups in `groups`. `input`, `output` and `errors` become its standard streams. The keeper's
+/// other descriptors are close-on-exec.
+///
+/// # Errors
+/// A step failed. No child is left to reap.
+pub(crate) fn spawn(
+    prepared: &Prepared,
+    input: &OwnedFd,
+    output: &OwnedFd,
+    errors: &OwnedFd,
+    groups: &[OwnedFd],
+) -> Result<(Pid, u64), SpawnError> {
+    let mut script = vec![SHELL.as_ptr(), ptr::null()];
+    script.extend(pointers(prepared.arguments.get(1..).unwrap_or_default()));
+    let own_limits = open_files::for_tasks();
+    let mut child = Child {
+        programs: pointers(&prepared.programs),
+        arguments: pointers(&prepared.arguments),
+        script,
+        environment: pointers(&prepared.environment),
+        directory: prepared.directory.as_ptr(),
+        descriptors: [input.as_raw_fd(), output.as_raw_fd(), errors.as_raw_fd()],
+        groups: groups.iter().map(|group| group.as_raw_fd()).collect(),
+        signals: changed_signals(),
+        privileges: &prepared.privileges,
+        umask: prepared.umask,
+        tag: prepared.tag,
+        limits: own_limits
+            .iter()
+            .chain(&prepared.limits)
+            .map(limit)
+            .collect(),
+        mounts: prepared.private.as_deref().unwrap_or_default(),
+        fixtures: &prepared.fixtures,
+        spare: prepared.spare.as_ref(),
+        raises_loopback: prepared.namespaces() & libc::CLONE_NEWNET != 0,
+        root: prepared.root.as_ref(),
+        network: prepared.network.as_ref(),
+        ipc: prepared.ipc.as_ref(),
+        terminal: prepared.terminal.as_ref(),
+        began: 0,
+        failed_step: AtomicI32::new(0),
+        failed_error: AtomicI32::new(0),
+    };
+    assert!(
+        child.descriptors.iter().all(|&fd| fd > 2),
+        "the keeper's own first three descriptors are open"
+    );
+    let before = procfs::ticks();
+    // SAFETY: `child_main` takes a `Child`.
+    let pid = unsafe { clone_child(child_main, &mut child, prepared.namespaces()) };
+    let pid = pid.map_err(|error| SpawnError {
+        step: Step::Clone,
+        error,
+    })?;
+    let step = match child.failed_step.load(Ordering::Relaxed) {
+        0 => return Ok((pid, procfs::started(pid, before..=child.began))),
+        number => Step::of(number).expect("the child names a step"),
+    };
+    // The child has called `_exit`.
+    let reaped = waitpid(Some(pid), WaitOptions::empty());
+    assert!(reaped.is_ok(), "a failed child can be reaped");
+    let error = io::Error::from_raw_os_error(child.failed_error.load(Ordering::Relaxed));
+    Err(SpawnError { step, error })
+}
+
+/// The namespaces of [`Confinement::private`].
+const NAMESPACES: c_int =
+    libc::CLONE_NEWPID | libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS;
+
+fn limit(limit: &Limit) -> (u32, libc::rlimit) {
+    let values = libc::rlimit {
+        rlim_cur: limit.soft,
+        rlim_max: limit.hard,
+    };
+    (limit.resource, values)
+}
+
+/// The signals whose disposition is not the default. The keeper changes none after its start.
+fn changed_signals() -> &'static [c_int] {
+    static CHANGED: OnceLock<Vec<c_int>> = OnceLock::new();
+    let is_changed = |signal: &c_int| {
+        let mut action = MaybeUninit::<libc::sigaction>::zeroed();
+        // SAFETY: the call only writes the struct. If it fails, all zeroes are valid and mean `SIG_DFL`.
+        unsafe {
+            libc::sigaction(*signal, ptr::null(), action.as_mut_ptr());
+            action.assume_init().sa_sigaction != libc::SIG_DFL
+        }
+    };
+    CHANGED.get_or_init(|| (1..=64).filter(is_changed).collect())
+}
+
+/// Clones a child that shares this process' memory, and waits until it calls `exec` or exits.
+///
+/// # Safety
+/// `main` must take a `T`, and make system calls only.
+unsafe fn clone_child<T>(
+    main: extern "C" fn(*mut c_void) -> c_int,
+    argument: &mut T,
+    flags: c_int,
+) -> io::Result<Pid> {
+    // Every supported ABI aligns its stack to 16 bytes. A stack needs no initialization.
+    let length = limits::CHILD_STACK_BYTES / size_of::<u128>();
+    let mut stack = Vec::<u128>::with_capacity(length);
+    let mut all = MaybeUninit::<libc::sigset_t>::uninit();
+    let mut before = MaybeUninit::<libc::sigset_t>::uninit();
+    // SAFETY: the sets are written by `sigfillset` and `sigprocmask` before they are read. The stack
+    // and `argument` outlive the call, as CLONE_VFORK holds this thread until the child has executed or
+    // exited; the keeper has no other thread that could touch them meanwhile. All signals are blocked
+    // so that no handler of this process runs in the child on the borrowed memory.
+    let pid = unsafe {
+        libc::sigfillset(all.as_mut_ptr());
+        libc::sigprocmask(libc::SIG_SETMASK, all.as_ptr(), before.as_mut_ptr());
+        let top = stack.as_mut_ptr().add(length);
+        let pid = libc::clone(
+            main,
+            top.cast::<c_void>(),
+            libc::CLONE_VM | libc::CLONE_VFORK | libc::SIGCHLD | flags,
+            ptr::from_mut(argument).cast::<c_void>(),
+        );
+        let error = io::Error::last_os_error();
+        libc::sigprocmask(libc::SIG_SETMASK, before.as_ptr(), ptr::null_mut());
+        if pid < 0 {
+            return Err(error);
+        }
+        pid
+    };
+    Ok(Pid::from_raw(pid).expect("a pid is positive"))
+}
+
+/// The child's entry point. It runs in the suspended parent's memory, so it makes system calls only.
+extern "C" fn child_main(argument: *mut c_void) -> c_int {
+    // SAFETY: `argument` is the parent's `Child`, and the parent is suspended.
+    let child = unsafe { &mut *argument.cast::<Child<'_>>() };
+    child.began = procfs::ticks();
+    child.tag.into_iter().for_each(Tag::apply);
+    // SAFETY: all pointers in `child` lead to strings and null-terminated arrays that the suspended parent owns. Each
+    // call is a system call, or a wrapper that takes no lock.
+    unsafe {
+        for &group in &child.groups {
+            if libc::write(group, c"0".as_ptr().cast::<c_void>(), 1) != 1 {
+                fail(child, Step::Group);
+            }
+        }
+        // This precedes the mounts, because sysfs shows the network namespace in which it was mounted.
+        if let Err(error) = join_namespaces(child) {
+            fail_with(child, Step::Network, error);
+        }
+        if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
+            fail_with(child, Step::Mount, error);
+        }
+        if let Err((step, error)) = child.fixtures.set_up() {
+            fail_with(child, step, error);
+        }
+        if child.raises_loopback
+            && let Err(error) = raise_loopback()
+        {
+            fail_with(child, Step::Network, error);
+        }
+        libc::setsid();
+        for &signal in child.signals {
+            libc::signal(signal, libc::SIG_DFL);
+        }
+        libc::umask(child.umask);
+        for (target, &descriptor) in child.descriptors.iter().enumerate() {
+            if libc::dup2(descriptor, target as c_int) < 0 {
+                fail(child, Step::Output);
+            }
+        }
+        // Earlier steps resolve paths on the host, and later ones in the image.
+        if let Some(root) = child.root
+            && let Err(error) = root.enter()
+        {
+            fail_with(child, Step::Root, error);
+        }
+        if let Err(error) = finish_descriptors(child) {
+            fail_with(child, Step::Output, error);
+        }
+        if libc::chdir(child.directory) < 0 {
+            fail(child, Step::Directory);
+        }
+        for (resource, values) in &child.limits {
+            if libc::prlimit(0, *resource as _, values, ptr::null_mut()) < 0 {
+                fail(child, Step::Limit);
+            }
+        }
+        if let Err((step, error)) = child.privileges.apply() {
+            fail_with(child, step, error);
+        }
+        let mut none = MaybeUninit::<libc::sigset_t>::uninit();
+        libc::sigemptyset(none.as_mut_ptr());
+        libc::sigprocmask(libc::SIG_SETMASK, none.as_ptr(), ptr::null_mut());
+        execute(child);
+        fail(child, Step::Exec)
+    }
+}
+
+/// Attaches the terminal, and closes the keeper's descriptors in a container.
+///
+/// # Safety
+/// For the child only.
+unsafe fn finish_descriptors(child: &Child<'_>) -> Result<(), Errno> {
+    child.terminal.map_or(Ok(()), Terminal::attach)?;
+    if let Some(root) = child.root {
+        let bound = root.descriptor_bound.ok_or(Errno::MFILE)?;
+        // SAFETY: the later steps use only the descriptor of the user namespace.
+        unsafe { crate::sys::descriptors::close_others(bound, child.privileges.descriptor()) };
+    }
+    Ok(())
+}
+
+/// Enters the namespaces that exist before the process does.
+fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
+    child.network.map_or(Ok(()), Network::enter)?;
+    child.spare.map_or(Ok(()), Namespaces::enter)?;
+    (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
+}
+
+/// Moves the calling thread to a new cgroup namespace, whose root is its current cgroup.
+///
+/// # Errors
+/// It lacks the capability `SYS_ADMIN`.
+pub fn unshare_cgroups() -> Result<(), Errno> {
+    // SAFETY: only unsharing the descriptor table is unsafe.
+    unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWCGROUP) }
+}
+
+/// A bind mount follows no symlinks, because the task's user already owns the sandbox and may have put some there.
+fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) -> Result<(), Errno> {
+    let (source, target) = (source.as_c_str(), target.as_c_str());
+    let flags = MountFlags::from_bits_retain(*flags);
+    match flags.contains(MountFlags::BIND) {
+        true => fixtures::bind(source, target, flags),
+        false => rustix::mount::mount(source, target, kind.as_c_str(), flags, options.as_c_str()),
+    }
+}
+
+/// Brings up `lo` in a new network namespace.
+fn raise_loopback() -> Result<(), Errno> {
+    let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
+    // SAFETY: all zeroes are a valid `ifreq`, and the kernel only reads it. `errno` is thread-local.
+    unsafe {
+        let mut request: libc::ifreq = std::mem::zeroed();
+        request.ifr_name[0] = b'l' as c_char;
+        request.ifr_name[1] = b'o' as c_char;
+        request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
+        match libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &request) {
+            0 => Ok(()),
+            _ => Err(Errno::from_raw_os_error(*libc::__errno_location())),
+        }
+    }
+}
+
+/// Creates a network and an IPC namespace. Each exists while a descriptor or a process refers to it.
+pub(crate) fn create_namespaces() -> io::Result<Namespaces> {
+    let mut made: Result<Namespaces, Errno> = Err(Errno::CANCELED);
+    // With `CLONE_FILES`, the child opens descriptors for the keeper.
+    let flags = libc::CLONE_FILES | libc::CLONE_NEWNET | libc::CLONE_NEWIPC;
+    // SAFETY: `namespaces_main` takes this type.
+    let pid = unsafe { clone_child(namespaces_main, &mut made, flags) }?;
+    waitpid(Some(pid), WaitOptions::empty())?;
+    made.map_err(io::Error::from)
+}
+
+/// The entry point of that child. It makes system calls only.
+extern "C" fn namespaces_main(argument: *mut c_void) -> c_int {
+    // SAFETY: `argument` is the parent's result, and the parent is suspended.
+    let made = unsafe { &mut *argument.cast::<Result<Namespaces, Errno>>() };
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC;
+    let open = |path: &CStr| rustix::fs::openat(CWD, path, flags, Mode::empty());
+    *made = raise_loopback().and_then(|()| {
+        Ok(Namespaces {
+            network: open(c"/proc/self/ns/net")?,
+            ipc: Some(open(c"/proc/self/ns/ipc")?),
+        })
+    });
+    0
+}
+
+/// Creates a user namespace whose id 0 is the host's id `first`. It exists while a descriptor or a process refers to
+/// it.
+pub(crate) fn create_user_namespace(first: u32) -> io::Result<OwnedFd> {
+    // SAFETY: like `fork`, this shares no memory. Until it is killed, the child makes two system calls that take no
+    // lock.
+    let pid = unsafe {
+        let (flags, none) = (
+            c_long::from(libc::CLONE_NEWUSER | libc::SIGCHLD),
+            c_long::from(0),
+        );
+        let pid = libc::syscall(libc::SYS_clone, flags, none, none, none, none);
+        if pid == 0 {
+            libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL, 0, 0, 0);
+            loop {
+                libc::pause();
+            }
+        }
+        pid
+    };
+    if pid < 0 {
+        return Err(io::Error::last_os_error());
+    }
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    let pid = pid.expect("a pid is positive");
+    let about = |name: &str| format!("/proc/{}/{name}", pid.as_raw_nonzero());
+    let map = format!("0 {first} {}", limits::USERS);
+    let made = ["uid_map", "gid_map"]
+        .iter()
+        .try_for_each(|name| std::fs::write(about(name), &map))
+        .and_then(|()| std::fs::File::open(about("ns/user")));
+    // A child's pid cannot be reused until it is reaped.
+    rustix::process::kill_process(pid, Signal::KILL)?;
+    waitpid(Some(pid), WaitOptions::empty())?;
+    made.map(OwnedFd::from)
+}
+
+/// Tries each candidate path, like `execvp`. If it returns, `errno` has the most informative error.
+///
+/// # Safety
+/// For the child only.
+unsafe fn execute(child: &mut Child<'_>) {
+    let mut denied = false;
+    let (arguments, environment) = (child.arguments.as_ptr(), child.environment.as_ptr());
+    for &program in &child.programs {
+        if program.is_null() {
+            break;
+        }
+        // SAFETY: the arrays end with a null and live in the parent; `script` has two slots at least.
+        unsafe {
+            libc::execve(program, arguments, environment);
+            match *libc::__errno_location() {
+                libc::ENOEXEC => {
+                    *child.script.as_mut_ptr().add(1) = program;
+                    libc::execve(SHELL.as_ptr(), child.script.as_ptr(), environment);
+                    return;
+                }
+                libc::EACCES => denied = true,
+                libc::ENOENT | libc::ENOTDIR => {}
+                _ => return,
+            }
+        }
+    }
+    if denied {
+        // SAFETY: `errno` is thread-local.
+        unsafe { *libc::__errno_location() = libc::EACCES };
+    }
+}
+
+/// Like [`fail`], for an error that is not in `errno`.
+///
+/// # Safety
+/// For the child only.
+unsafe fn fail_with(child: &Child<'_>, step: Step, error: Errno) -> ! {
+    // SAFETY: `errno` is thread-local.
+    unsafe {
+        *libc::__errno_location() = error.raw_os_error();
+        fail(child, step)
+    }
+}
+
+/// Reports the step and `errno` to the parent, and exits.
+///
+/// # Safety
+/// For the child only.
+unsafe fn fail(child: &Child<'_>, step: Step) -> ! {
+    // SAFETY: `errno` is thread-local, and `_exit` runs no handlers.
+    unsafe {
+        let error = *libc::__errno_location();
+        child.failed_error.store(error, Ordering::Relaxed);
+        child.failed_step.store(step as c_int, Ordering::Relaxed);
+        libc::_exit(127)
+    }
+}
+
+/// Sets close-on-exec on all descriptors above 2, so that none leaks from the keeper's parent to a task.
+pub(crate) fn set_all_cloexec() -> io::Result<()> {
+    // SAFETY: the call changes only flags, and no program that the keeper executes needs these descriptors.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_close_range,
+            3_u32,
+            u32::MAX,
+            libc::CLOSE_RANGE_CLOEXEC,
+        )
+    };
+    if result == 0 {
+        return Ok(());
+    }
+    // The flag needs Linux 5.11.
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number = entry?
+            .file_name()
+            .to_str()
+            .and_then(|name| name.parse().ok());
+        if let Some(number @ 3..) = number {
+            // SAFETY: as above.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
+}
+
+/// Executes a program in this process, which keeps its children. Returns only on failure, with the process unchanged.
+pub(crate) fn exec(program: &CStr, arguments: &[CString], environment: &[CString]) -> io::Error {
+    let (arguments, environment) = (pointers(arguments), pointers(environment));
+    // SAFETY: all strings and both arrays, which end with a null, live until the call has returned; the kernel only
+    // reads them.
+    unsafe { libc::execve(program.as_ptr(), arguments.as_ptr(), environment.as_ptr()) };
+    io::Error::last_os_error()
+}
+
+/// Takes ownership of a descriptor that an in-place upgrade has passed on, and sets close-on-exec.
+pub(crate) fn inherited(number: c_int) -> io::Result<OwnedFd> {
+    // SAFETY: `fcntl` changes only a flag, and fails if the descriptor is closed. An open one was left for the caller,
+    // and has no other owner.
+    unsafe {
+        if libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(OwnedFd::from_raw_fd(number))
+    }
+}
+
+/// Makes the kernel send KILL to a process group when the other end of this pipe closes. Source: fcntl(2).
+pub(crate) fn kill_on_hangup(end: &OwnedFd, group: u32) -> io::Result<()> {
+    const F_SETSIG: c_int = 10;
+    for (command, value) in [
+        (libc::F_SETOWN, -group.cast_signed()),
+        (F_SETSIG, libc::SIGKILL),
+        (libc::F_SETFL, libc::O_ASYNC),
+    ] {
+        // SAFETY: each command takes an integer, and changes only the open file.
+        if unsafe { libc::fcntl(end.as_raw_fd(), command, value) } < 0 {
+            return Err(io::Error::last_os_error());
+        }
+    }
+    Ok(())
+}
+
+/// The signals that the keeper reads as events. It discards HUP and INT, which come from a terminal.
+const EVENTS: [c_int; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGHUP, libc::SIGINT];
+
+/// Blocks [`EVENTS`], and returns a signalfd for them.
+pub(crate) fn signals() -> io::Result<OwnedFd> {
+    block(&EVENTS)
+}
+
+/// Blocks TERM in the calling thread. The descriptor becomes readable when the signal arrives.
+///
+/// # Errors
+/// No descriptor is available.
+pub fn defer_term() -> io::Result<OwnedFd> {
+    block(&[libc::SIGTERM])
+}
+
+fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
+    let mut set = MaybeUninit::<libc::sigset_t>::uninit();
+    // SAFETY: `sigemptyset` initializes the set, and the new descriptor has no other owner.
+    unsafe {
+        libc::sigemptyset(set.as_mut_ptr());
+        for &signal in signals {
+            libc::sigaddset(set.as_mut_ptr(), signal);
+        }
+        if libc::sigprocmask(libc::SIG_BLOCK, set.as_ptr(), ptr::null_mut()) < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        let flags = libc::SFD_CLOEXEC | libc::SFD_NONBLOCK;
+        let descriptor = libc::signalfd(-1, set.as_ptr(), flags);
+        if descriptor < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(OwnedFd::from_raw_fd(descriptor))
+    }
+}
+
+/// Whether the records read from [`signals`] include TERM.
+pub(crate) fn contains_term(bytes: &[u8]) -> bool {
+    // Each record starts with `ssi_signo`, in native byte order.
+    bytes
+        .chunks_exact(size_of::<libc::signalfd_siginfo>())
+        .filter_map(|record| record.first_chunk::<4>())
+        .any(|number| u32::from_ne_bytes(*number) == libc::SIGTERM as u32)
+}
+
+/// The signal with this number, which may be a real-time signal.
+pub(crate) fn signal(number: u8) -> Option<Signal> {
+    // SAFETY: the number is not zero. The signal is only sent to other processes, so it cannot disturb this one's libc.
+    (1..=64)
+        .contains(&number)
+        .then(|| unsafe { Signal::from_raw_unchecked(number.into()) })
+}
+
+/// Finds a child that has exited, without reaping it. Its pid cannot be reused until then.
+pub(crate) fn exited_child() -> Option<Pid> {
+    loop {
+        let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
+        let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
+        // SAFETY: all zeroes are a valid `siginfo_t`. `waitid` fills in the variant for a child, which has a pid and a
+        // status.
+        let (pid, code, status) = unsafe {
+            if libc::waitid(libc::P_ALL, 0, info.as_mut_ptr(), options) < 0 {
+                return None;
+            }
+            let info = info.assume_init();
+            (info.si_pid(), info.si_code, info.si_status())
+        };
+        if code != libc::CLD_TRAPPED {
+            return Pid::from_raw(pid);
+        }
+        if !detach_tracee(pid, status) {
+            // It was killed meanwhile, so another SIGCHLD follows.
+            return None;
+        }
+    }
+}
+
+/// The resource usage of a child that has exited and is not reaped yet.
+pub(crate) fn rusage(child: Pid) -> Option<Spent> {
+    let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
+    let mut used = MaybeUninit::<libc::rusage>::zeroed();
+    let options = c_long::from(libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
+    let (by, child) = (libc::P_PID as c_long, child.as_raw_nonzero().get());
+    // SAFETY: all zeroes are valid for both structs, and the call only writes to them. The libc wrapper lacks the last
+    // argument.
+    let used = unsafe {
+        let (info, to) = (info.as_mut_ptr(), used.as_mut_ptr());
+        if libc::syscall(libc::SYS_waitid, by, c_long::from(child), info, options, to) < 0 {
+            return None;
+        }
+        used.assume_init()
+    };
+    let count = |number: c_long| u64::try_from(number).unwrap_or(0);
+    let time = |time: libc::timeval| {
+        Duration::from_secs(count(time.tv_sec)) + Duration::from_micros(count(time.tv_usec))
+    };
+    Some(Spent {
+        user: time(used.ru_utime),
+        system: time(used.ru_stime),
+        peak_bytes: count(used.ru_maxrss).saturating_mul(1024),
+        read_bytes: count(used.ru_inblock).saturating_mul(512),
+        written_bytes: count(used.ru_oublock).saturating_mul(512),
+    })
+}
+
+/// Detaches from a stopped child that has called `PTRACE_TRACEME`, and delivers its signal. `waitid` reports such a
+/// stop whatever its options.
+fn detach_tracee(pid: libc::pid_t, signal: c_int) -> bool {
+    // Only a tracer expects the SIGTRAP that follows `exec`.
+    let signal = if signal == libc::SIGTRAP { 0 } else { signal };
+    // SAFETY: the call reads and writes no memory of this process. It fails if the child was killed meanwhile.
+    unsafe {
+        let nowhere = ptr::null_mut::<c_void>();
+        libc::ptrace(libc::PTRACE_DETACH, pid, nowhere, c_long::from(signal)) == 0
+    }
+}

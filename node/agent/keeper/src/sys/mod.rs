@@ -1,0 +1,13 @@
+//! Wrappers of Linux interfaces. The workspace allows unsafe code only in this crate, so some serve other crates.
+
+pub(crate) mod descriptors;
+pub(crate) mod fork;
+pub(crate) mod heap;
+pub(crate) mod host_network;
+pub(crate) mod mount;
+pub(crate) mod open_files;
+pub(crate) mod procfs;
+pub(crate) mod program;
+pub(crate) mod resolve;
+pub(crate) mod tag;
+pub(crate) mod tcp_info;

@@ -1,0 +1,8 @@
+//! The life cycle of tasks: their journaled state, recovery, termination and leases.
+
+pub(crate) mod census;
+pub(crate) mod journal;
+pub(crate) mod lease;
+mod leftovers;
+pub(crate) mod supervisor;
+pub(crate) mod termination;
