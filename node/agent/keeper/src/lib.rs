@@ -35,14 +35,15 @@ pub use cgroups::protection::protect_children;
 pub use cgroups::try_out;
 pub use protocol::blocking::Blocking;
 pub use runtime::privileges::{give_up, landlock};
-pub use runtime::spawn::{defer_term, unshare_cgroups};
 pub use sys::descriptors::reopen_null;
 pub use sys::fork::fork;
 pub use sys::heap::trim_heap;
 pub use sys::host_network::{legacy_filter_table, unshare_network};
+pub use sys::mount::unshare_cgroups;
 pub use sys::procfs::BootId;
 pub use sys::program::read_only;
 pub use sys::resolve::openat2;
+pub use sys::signals::defer_term;
 pub use sys::tcp_info::TcpSilence;
 pub use tasks::census::terminate_behind_init;
 

@@ -12,7 +12,7 @@ use std::path::Path;
 use libc::{c_int, c_long};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
-use crate::cgroups::write;
+use crate::cgroups::cgroupfs::write;
 use crate::protocol::{DeviceRule, Part, Seclusion};
 
 const PROG_LOAD: c_long = 5;

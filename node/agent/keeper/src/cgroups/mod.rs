@@ -5,6 +5,7 @@
 //! task reuses those of an ended task with the same settings.
 
 pub(crate) mod accounting;
+pub(crate) mod cgroupfs;
 pub(crate) mod devices;
 pub(crate) mod memory;
 pub(crate) mod oom;
@@ -15,23 +16,23 @@ mod ranking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, OpenOptions};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::io::{self, ErrorKind, Write as _};
+use std::io::ErrorKind;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::process::{PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use rustix::process::Signal;
 
-use crate::cgroups::parent::{PROCESSES, Parent};
+use crate::cgroups::cgroupfs::{
+    PathError, create_readable, forbid_forks, remove_all, send, write_all,
+};
+use crate::cgroups::parent::Parent;
 use crate::cgroups::protection::{Protection, protect_children};
 use crate::cgroups::ranking::Ranking;
 use crate::limits;
 use crate::protocol::{End, Exit, Group};
 use crate::sys::procfs;
-
-/// An error, and the path that caused it.
-type PathError = (PathBuf, io::Error);
 
 /// All task cgroups that may exist, including those of forgotten tasks.
 ///
@@ -419,95 +420,6 @@ pub fn try_out(group: &Group) -> Result<(), String> {
     created
 }
 
-/// Creates a cgroup in which any user of a task can read its limits, despite the keeper's umask.
-fn create_readable(cgroup: &Path) -> io::Result<()> {
-    fs::create_dir(cgroup)?;
-    fs::set_permissions(cgroup, fs::Permissions::from_mode(0o755))
-}
-
-fn write_all(cgroup: &Path, values: &[(String, String)]) -> Result<(), PathError> {
-    for (file, value) in values {
-        let file = cgroup.join(file);
-        write(&file, value).map_err(|error| (file, error))?;
-    }
-    Ok(())
-}
-
-pub(crate) fn write(file: &Path, value: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new().write(true).open(file)?;
-    file.write_all(value.as_bytes())
-}
-
-/// Prevents forks while the processes are killed one by one.
-fn forbid_forks(paths: &[PathBuf]) {
-    for cgroup in paths {
-        // At most one hierarchy has the pids controller.
-        let _other_controller = write(&cgroup.join("pids.max"), "0");
-    }
-}
-
-fn processes(cgroup: &Path) -> BTreeSet<u32> {
-    let text = fs::read_to_string(cgroup.join(PROCESSES)).unwrap_or_default();
-    text.lines().filter_map(|line| line.parse().ok()).collect()
-}
-
-/// The processes of a cgroup and of all cgroups below it.
-pub(crate) fn members(cgroup: &Path) -> BTreeSet<u32> {
-    let (mut found, mut open) = (BTreeSet::new(), vec![cgroup.to_owned()]);
-    while let Some(cgroup) = open.pop() {
-        found.append(&mut processes(&cgroup));
-        let entries = fs::read_dir(cgroup).into_iter().flatten().flatten();
-        let below = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-        open.extend(below.map(|entry| entry.path()));
-    }
-    found
-}
-
-/// Signals all processes of one cgroup. Returns 0 if it reached none.
-fn send(cgroup: &Path, signal: Signal) -> usize {
-    if signal == Signal::KILL && write(&cgroup.join("cgroup.kill"), "1").is_ok() {
-        return 1;
-    }
-    let listed: Vec<u32> = processes(cgroup).into_iter().collect();
-    let mut reached = 0;
-    for some in listed.chunks(limits::SIGNALLED_AT_ONCE) {
-        let watched = some.iter().filter_map(|&number| {
-            let watch = pidfd_open(procfs::pid(number)?, PidfdFlags::empty()).ok()?;
-            Some((number, watch))
-        });
-        let watched: Vec<(u32, OwnedFd)> = watched.collect();
-        // A pid that was reused before `pidfd_open` is missing from this second list.
-        let still = processes(cgroup);
-        for (_, watch) in watched.iter().filter(|(number, _)| still.contains(number)) {
-            reached += usize::from(pidfd_send_signal(watch, signal).is_ok());
-        }
-    }
-    reached
-}
-
-/// Removes the cgroups of a task. Returns false if one remains.
-fn remove_all(paths: &[PathBuf]) -> bool {
-    // `all` would stop at the first failure.
-    paths.iter().filter(|cgroup| !remove(cgroup)).count() == 0
-}
-
-/// Removes a cgroup and its descendants, and kills their processes. Returns false if it remains.
-fn remove(cgroup: &Path) -> bool {
-    match fs::remove_dir(cgroup) {
-        Ok(()) => return true,
-        Err(error) if error.kind() == ErrorKind::NotFound => return true,
-        Err(_) => {}
-    }
-    forbid_forks(&[cgroup.to_owned()]);
-    send(cgroup, Signal::KILL);
-    for entry in fs::read_dir(cgroup).into_iter().flatten().flatten() {
-        if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
-            remove(&entry.path());
-        }
-    }
-    fs::remove_dir(cgroup).is_ok()
-}
-
 /// The memory or pids limit that a failed task has reached, if any.
 fn exceeded_limit(paths: &[PathBuf], exit: Exit) -> Option<End> {
     let out_of_pids = |cgroup: &PathBuf| {
@@ -620,7 +532,7 @@ mod tests {
         for (child, low) in [("own", ""), ("of-another-agent", "1000\n")] {
             fs::create_dir(path(child)).unwrap();
             fs::write(path(child).join("memory.low"), low).unwrap();
-            fs::write(path(child).join(PROCESSES), "").unwrap();
+            fs::write(path(child).join(cgroupfs::PROCESSES), "").unwrap();
         }
         let group = Group {
             folder: path("own").to_str().unwrap().to_owned(),

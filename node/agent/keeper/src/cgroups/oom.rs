@@ -12,10 +12,10 @@ use std::thread;
 use rustix::fs::{XattrFlags, fgetxattr, fsetxattr};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::cgroups::memory;
+use crate::cgroups::{cgroupfs, memory};
+use crate::limits;
 use crate::protocol::Exit;
 use crate::sys::procfs;
-use crate::{cgroups, limits};
 
 /// Under cgroups v2, whether an OOM kill takes all processes of the cgroup.
 const KILL_ALL: &str = "memory.oom.group";
@@ -46,7 +46,7 @@ impl OomShield {
             }
             thread::sleep(limits::OOM_LOCK_PAUSE);
         }
-        let _absent_in_v1 = cgroups::write(&cgroup.join(KILL_ALL), "0");
+        let _absent_in_v1 = cgroupfs::write(&cgroup.join(KILL_ALL), "0");
         Some(OomShield {
             cgroup: cgroup.clone(),
             directory,
@@ -74,7 +74,7 @@ impl Drop for OomShield {
             && self.directory.unlock().is_ok()
             && self.directory.try_lock().is_ok()
         {
-            let _absent_in_v1 = cgroups::write(&self.cgroup.join(KILL_ALL), "1");
+            let _absent_in_v1 = cgroupfs::write(&self.cgroup.join(KILL_ALL), "1");
         }
     }
 }
@@ -91,7 +91,7 @@ pub(crate) fn set_scores(processes: &BTreeSet<u32>, score: u64) {
         let file = PathBuf::from(format!("/proc/{pid}/oom_score_adj"));
         let kept = ["1000", "-1000", score.as_str()];
         if procfs::read_small(&file).is_some_and(|old| !kept.contains(&old.trim())) {
-            let _exited = cgroups::write(&file, &score);
+            let _exited = cgroupfs::write(&file, &score);
         }
     }
 }

@@ -6,12 +6,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use crate::cgroups::write;
+use crate::cgroups::cgroupfs::{PROCESSES, write};
 use crate::limits;
 use crate::sys::procfs;
 
-/// Lists the processes of a cgroup. A process joins by writing to it.
-pub(crate) const PROCESSES: &str = "cgroup.procs";
 /// The same for threads, under cgroups v1. A single-threaded process joins faster through this file: `cgroup.procs`
 /// first blocks the creation and exit of all threads on the host, which takes milliseconds.
 const THREADS: &str = "tasks";

@@ -8,8 +8,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
+use crate::cgroups::cgroupfs;
+use crate::limits;
 use crate::sys::procfs;
-use crate::{cgroups, limits};
 
 const LOW: &str = "memory.low";
 
@@ -51,5 +52,5 @@ pub fn protect_children(parent: &Path) {
     let lows = lows.filter_map(|low| low.trim().parse().ok());
     let sum = lows.fold(0, u64::saturating_add);
     // Another keeper may have removed the empty parent.
-    let _removed = cgroups::write(&file, &sum.to_string());
+    let _removed = cgroupfs::write(&file, &sum.to_string());
 }

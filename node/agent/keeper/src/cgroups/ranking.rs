@@ -13,9 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use crate::cgroups::memory::{self, Budget, Headroom, Host};
-use crate::cgroups::oom;
+use crate::cgroups::{cgroupfs, oom};
+use crate::limits;
 use crate::sys::procfs;
-use crate::{cgroups, limits};
 
 /// The running tasks that have a memory cgroup.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl Ranking {
         };
         if !budget.is_burstable() {
             // An early child may have inherited the keeper's protection.
-            oom::set_scores(&cgroups::members(&task.cgroup), 0);
+            oom::set_scores(&cgroupfs::members(&task.cgroup), 0);
         } else if let Some(host) = Host::around(&task.cgroup) {
             task.rank(host, self.largest_reservation);
         }
@@ -128,7 +128,7 @@ impl Ranking {
             // The agent resizes the cgroups of executors.
             let budget = Budget::of(&task.cgroup).unwrap_or(task.budget);
             if task.budget.is_burstable() && !budget.is_burstable() {
-                oom::set_scores(&cgroups::members(&task.cgroup), 0);
+                oom::set_scores(&cgroupfs::members(&task.cgroup), 0);
             }
             task.budget = budget;
             self.largest_reservation = self.largest_reservation.max(task.budget.reservation);
@@ -157,7 +157,7 @@ impl Ranking {
 
 impl Ranked {
     fn rank(&self, host: Host, largest_reservation: u64) {
-        let members = cgroups::members(&self.cgroup);
+        let members = cgroupfs::members(&self.cgroup);
         let sizes = members.iter().copied().filter_map(memory::resident);
         let usage = Usage {
             total: memory::used(&self.cgroup),

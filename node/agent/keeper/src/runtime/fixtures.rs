@@ -13,9 +13,9 @@ use rustix::mount::{
 };
 
 use crate::protocol::Fixture;
-use crate::runtime::privileges::{NOSUID, READ_ONLY, Step};
-use crate::sys::mount::{self, attach_restricted};
-use crate::sys::resolve::openat2;
+use crate::runtime::privileges::Step;
+use crate::sys::mount::{self, NOSUID, READ_ONLY, attach_restricted};
+use crate::sys::resolve::{find, openat2};
 
 /// The fixtures of one process, converted to system call arguments.
 #[derive(Debug, Default)]
@@ -172,11 +172,6 @@ impl PreparedFixture {
 }
 
 const NO_LINKS: ResolveFlags = ResolveFlags::NO_SYMLINKS;
-
-pub(crate) fn find(path: &CStr) -> Result<OwnedFd, Errno> {
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    openat2(CWD, path, flags, Mode::empty(), NO_LINKS)
-}
 
 /// Like `mount` with `MS_BIND` and optionally `MS_REC`, but follows no symlink.
 pub(crate) fn bind(source: &CStr, target: &CStr, flags: MountFlags) -> Result<(), Errno> {

@@ -328,43 +328,6 @@ fn landlock_ruleset(writable: &[(CString, u64)]) -> Result<OwnedFd, Errno> {
     Ok(rules)
 }
 
-/// `MOUNT_ATTR_RDONLY`. Source of these constants: `linux/mount.h`.
-pub(crate) const READ_ONLY: u64 = 1;
-pub(crate) const NOSUID: u64 = 2;
-pub(crate) const NODEV: u64 = 4;
-
-/// Adds attributes to a mount and to all mounts below it. Needs Linux 5.12.
-pub(crate) fn mount_setattr(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
-    // `struct mount_attr`: `attr_set`, `attr_clr`, `propagation` and `userns_fd`.
-    let change: [u64; 4] = [attributes, 0, 0, 0];
-    let below = c_long::from(libc::AT_EMPTY_PATH | libc::AT_RECURSIVE);
-    let number = c_long::from(tree.as_raw_fd());
-    let (change, nothing) = (ptr::from_ref(&change) as c_long, c"".as_ptr() as c_long);
-    // SAFETY: the kernel only reads the empty string and the struct of this size, which outlive the call.
-    let done = unsafe {
-        libc::syscall(
-            libc::SYS_mount_setattr,
-            number,
-            nothing,
-            below,
-            change,
-            size_of::<[u64; 4]>(),
-        )
-    };
-    match done {
-        // SAFETY: `errno` is thread-local.
-        -1 => Err(Errno::from_raw_os_error(unsafe {
-            *libc::__errno_location()
-        })),
-        _ => Ok(()),
-    }
-}
-
-/// Moves the calling thread to a new mount namespace.
-pub(crate) fn unshare_mounts() -> Result<(), Errno> {
-    call(libc::SYS_unshare, [libc::CLONE_NEWNS.into(), 0, 0, 0]).map(drop)
-}
-
 /// Decodes one instruction of [`Seclusion::filter`].
 fn instruction(sent: &u64) -> libc::sock_filter {
     let [c1, c0, jt, jf, k3, k2, k1, k0] = sent.to_be_bytes();

@@ -19,12 +19,10 @@ use rustix::mount::{
 };
 
 use crate::protocol::{self, Confinement, Part};
-use crate::runtime::fixtures::find;
-use crate::runtime::privileges::{NODEV, NOSUID, READ_ONLY};
-use crate::runtime::{overlay, spawn};
+use crate::runtime::overlay;
 use crate::sys::descriptors;
-use crate::sys::mount::{attach, attach_restricted, remount};
-use crate::sys::resolve::openat2;
+use crate::sys::mount::{self, NODEV, NOSUID, READ_ONLY, attach, attach_restricted, remount};
+use crate::sys::resolve::{find, openat2};
 
 /// The subdirectory that becomes `/`.
 const ROOTFS: &CStr = c"root";
@@ -401,7 +399,7 @@ impl PreparedPart {
                 attach(&mount, &target)
             }
             Action::Cgroup(source) => {
-                spawn::unshare_cgroups()?;
+                mount::unshare_cgroups()?;
                 self.cover(root, |_| {
                     rustix::mount::open_tree(find(source)?, c"", CLONE)
                 })

@@ -5,18 +5,13 @@
 //! size, and the child can report an error through memory. The child makes system calls only. Their arguments are
 //! prepared in advance, and it never allocates, locks or frees.
 
-#![expect(
-    unsafe_code,
-    reason = "starting a process without copying the parent, waiting for signals as a descriptor, and taking over \
-              what a program left open have no safe interface; all of it is in this module"
-)]
+#![expect(unsafe_code, reason = "clone(2) and execve(2) have no safe interface")]
 
 use std::ffi::{CStr, CString, NulError};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI32, Ordering};
-use std::time::Duration;
 use std::{io, ptr};
 
 use libc::{c_char, c_int, c_long, c_void};
@@ -28,9 +23,7 @@ use rustix::process::{Pid, Signal, WaitOptions, waitpid};
 use rustix::thread::move_into_link_name_space;
 
 use crate::limits;
-use crate::protocol::{
-    Confinement, IpcNamespace, Limit, Mount, Output, Runtime, Seclusion, Spec, Spent,
-};
+use crate::protocol::{Confinement, IpcNamespace, Limit, Mount, Output, Runtime, Seclusion, Spec};
 use crate::runtime::fixtures::{self, Fixtures};
 use crate::runtime::network::{Namespaces, Network};
 use crate::runtime::privileges::{Privileges, Step};
@@ -443,15 +436,6 @@ fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
     (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
 }
 
-/// Moves the calling thread to a new cgroup namespace, whose root is its current cgroup.
-///
-/// # Errors
-/// It lacks the capability `SYS_ADMIN`.
-pub fn unshare_cgroups() -> Result<(), Errno> {
-    // SAFETY: only unsharing the descriptor table is unsafe.
-    unsafe { rustix::thread::unshare_unsafe(rustix::thread::UnshareFlags::NEWCGROUP) }
-}
-
 /// A bind mount follows no symlinks, because the task's user already owns the sandbox and may have put some there.
 fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) -> Result<(), Errno> {
     let (source, target) = (source.as_c_str(), target.as_c_str());
@@ -598,34 +582,6 @@ unsafe fn fail(child: &Child<'_>, step: Step) -> ! {
     }
 }
 
-/// Sets close-on-exec on all descriptors above 2, so that none leaks from the keeper's parent to a task.
-pub(crate) fn set_all_cloexec() -> io::Result<()> {
-    // SAFETY: the call changes only flags, and no program that the keeper executes needs these descriptors.
-    let result = unsafe {
-        libc::syscall(
-            libc::SYS_close_range,
-            3_u32,
-            u32::MAX,
-            libc::CLOSE_RANGE_CLOEXEC,
-        )
-    };
-    if result == 0 {
-        return Ok(());
-    }
-    // The flag needs Linux 5.11.
-    for entry in std::fs::read_dir("/proc/self/fd")? {
-        let number = entry?
-            .file_name()
-            .to_str()
-            .and_then(|name| name.parse().ok());
-        if let Some(number @ 3..) = number {
-            // SAFETY: as above.
-            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
-        }
-    }
-    Ok(())
-}
-
 /// Executes a program in this process, which keeps its children. Returns only on failure, with the process unchanged.
 pub(crate) fn exec(program: &CStr, arguments: &[CString], environment: &[CString]) -> io::Error {
     let (arguments, environment) = (pointers(arguments), pointers(environment));
@@ -633,149 +589,4 @@ pub(crate) fn exec(program: &CStr, arguments: &[CString], environment: &[CString
     // reads them.
     unsafe { libc::execve(program.as_ptr(), arguments.as_ptr(), environment.as_ptr()) };
     io::Error::last_os_error()
-}
-
-/// Takes ownership of a descriptor that an in-place upgrade has passed on, and sets close-on-exec.
-pub(crate) fn inherited(number: c_int) -> io::Result<OwnedFd> {
-    // SAFETY: `fcntl` changes only a flag, and fails if the descriptor is closed. An open one was left for the caller,
-    // and has no other owner.
-    unsafe {
-        if libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(OwnedFd::from_raw_fd(number))
-    }
-}
-
-/// Makes the kernel send KILL to a process group when the other end of this pipe closes. Source: fcntl(2).
-pub(crate) fn kill_on_hangup(end: &OwnedFd, group: u32) -> io::Result<()> {
-    const F_SETSIG: c_int = 10;
-    for (command, value) in [
-        (libc::F_SETOWN, -group.cast_signed()),
-        (F_SETSIG, libc::SIGKILL),
-        (libc::F_SETFL, libc::O_ASYNC),
-    ] {
-        // SAFETY: each command takes an integer, and changes only the open file.
-        if unsafe { libc::fcntl(end.as_raw_fd(), command, value) } < 0 {
-            return Err(io::Error::last_os_error());
-        }
-    }
-    Ok(())
-}
-
-/// The signals that the keeper reads as events. It discards HUP and INT, which come from a terminal.
-const EVENTS: [c_int; 4] = [libc::SIGCHLD, libc::SIGTERM, libc::SIGHUP, libc::SIGINT];
-
-/// Blocks [`EVENTS`], and returns a signalfd for them.
-pub(crate) fn signals() -> io::Result<OwnedFd> {
-    block(&EVENTS)
-}
-
-/// Blocks TERM in the calling thread. The descriptor becomes readable when the signal arrives.
-///
-/// # Errors
-/// No descriptor is available.
-pub fn defer_term() -> io::Result<OwnedFd> {
-    block(&[libc::SIGTERM])
-}
-
-fn block(signals: &[c_int]) -> io::Result<OwnedFd> {
-    let mut set = MaybeUninit::<libc::sigset_t>::uninit();
-    // SAFETY: `sigemptyset` initializes the set, and the new descriptor has no other owner.
-    unsafe {
-        libc::sigemptyset(set.as_mut_ptr());
-        for &signal in signals {
-            libc::sigaddset(set.as_mut_ptr(), signal);
-        }
-        if libc::sigprocmask(libc::SIG_BLOCK, set.as_ptr(), ptr::null_mut()) < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        let flags = libc::SFD_CLOEXEC | libc::SFD_NONBLOCK;
-        let descriptor = libc::signalfd(-1, set.as_ptr(), flags);
-        if descriptor < 0 {
-            return Err(io::Error::last_os_error());
-        }
-        Ok(OwnedFd::from_raw_fd(descriptor))
-    }
-}
-
-/// Whether the records read from [`signals`] include TERM.
-pub(crate) fn contains_term(bytes: &[u8]) -> bool {
-    // Each record starts with `ssi_signo`, in native byte order.
-    bytes
-        .chunks_exact(size_of::<libc::signalfd_siginfo>())
-        .filter_map(|record| record.first_chunk::<4>())
-        .any(|number| u32::from_ne_bytes(*number) == libc::SIGTERM as u32)
-}
-
-/// The signal with this number, which may be a real-time signal.
-pub(crate) fn signal(number: u8) -> Option<Signal> {
-    // SAFETY: the number is not zero. The signal is only sent to other processes, so it cannot disturb this one's libc.
-    (1..=64)
-        .contains(&number)
-        .then(|| unsafe { Signal::from_raw_unchecked(number.into()) })
-}
-
-/// Finds a child that has exited, without reaping it. Its pid cannot be reused until then.
-pub(crate) fn exited_child() -> Option<Pid> {
-    loop {
-        let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
-        let options = libc::WEXITED | libc::WNOHANG | libc::WNOWAIT;
-        // SAFETY: all zeroes are a valid `siginfo_t`. `waitid` fills in the variant for a child, which has a pid and a
-        // status.
-        let (pid, code, status) = unsafe {
-            if libc::waitid(libc::P_ALL, 0, info.as_mut_ptr(), options) < 0 {
-                return None;
-            }
-            let info = info.assume_init();
-            (info.si_pid(), info.si_code, info.si_status())
-        };
-        if code != libc::CLD_TRAPPED {
-            return Pid::from_raw(pid);
-        }
-        if !detach_tracee(pid, status) {
-            // It was killed meanwhile, so another SIGCHLD follows.
-            return None;
-        }
-    }
-}
-
-/// The resource usage of a child that has exited and is not reaped yet.
-pub(crate) fn rusage(child: Pid) -> Option<Spent> {
-    let mut info = MaybeUninit::<libc::siginfo_t>::zeroed();
-    let mut used = MaybeUninit::<libc::rusage>::zeroed();
-    let options = c_long::from(libc::WEXITED | libc::WNOHANG | libc::WNOWAIT);
-    let (by, child) = (libc::P_PID as c_long, child.as_raw_nonzero().get());
-    // SAFETY: all zeroes are valid for both structs, and the call only writes to them. The libc wrapper lacks the last
-    // argument.
-    let used = unsafe {
-        let (info, to) = (info.as_mut_ptr(), used.as_mut_ptr());
-        if libc::syscall(libc::SYS_waitid, by, c_long::from(child), info, options, to) < 0 {
-            return None;
-        }
-        used.assume_init()
-    };
-    let count = |number: c_long| u64::try_from(number).unwrap_or(0);
-    let time = |time: libc::timeval| {
-        Duration::from_secs(count(time.tv_sec)) + Duration::from_micros(count(time.tv_usec))
-    };
-    Some(Spent {
-        user: time(used.ru_utime),
-        system: time(used.ru_stime),
-        peak_bytes: count(used.ru_maxrss).saturating_mul(1024),
-        read_bytes: count(used.ru_inblock).saturating_mul(512),
-        written_bytes: count(used.ru_oublock).saturating_mul(512),
-    })
-}
-
-/// Detaches from a stopped child that has called `PTRACE_TRACEME`, and delivers its signal. `waitid` reports such a
-/// stop whatever its options.
-fn detach_tracee(pid: libc::pid_t, signal: c_int) -> bool {
-    // Only a tracer expects the SIGTRAP that follows `exec`.
-    let signal = if signal == libc::SIGTRAP { 0 } else { signal };
-    // SAFETY: the call reads and writes no memory of this process. It fails if the child was killed meanwhile.
-    unsafe {
-        let nowhere = ptr::null_mut::<c_void>();
-        libc::ptrace(libc::PTRACE_DETACH, pid, nowhere, c_long::from(signal)) == 0
-    }
 }

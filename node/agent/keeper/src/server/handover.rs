@@ -26,7 +26,7 @@ use crate::limits;
 use crate::runtime::spawn;
 use crate::server::lock::DirectoryLock;
 use crate::stdio::relay::Sources;
-use crate::sys::open_files;
+use crate::sys::{descriptors, open_files};
 use crate::tasks::journal::Record;
 use crate::tasks::lease::Inherited;
 use crate::tasks::supervisor::Table;
@@ -87,7 +87,7 @@ impl Startup {
         let Some(number) = number.and_then(|text| text.parse::<i32>().ok()) else {
             return Ok(Startup::New);
         };
-        let mut memory = File::from(spawn::inherited(number)?);
+        let mut memory = File::from(descriptors::inherited(number)?);
         let mut bytes = Vec::new();
         // The writer and the trial run share the file offset, and left it at the end.
         memory.rewind()?;

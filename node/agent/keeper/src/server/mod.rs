@@ -19,12 +19,11 @@ use crate::cgroups::accounting::Accountant;
 use crate::protocol::{
     Account, Body, Confinement, Request, Runtime, SOCKET, Seclusion, Spec, Task, VERSION,
 };
-use crate::runtime::spawn;
 use crate::server::connection::Connection;
 use crate::server::handover::State;
 use crate::server::lock::DirectoryLock;
 use crate::stdio::relay::{Relays, Sources};
-use crate::sys::procfs;
+use crate::sys::{descriptors, procfs, signals};
 use crate::tasks::journal::Journal;
 use crate::tasks::lease::{self, Leases};
 use crate::tasks::supervisor::{NotRunning, Table};
@@ -90,7 +89,7 @@ impl Server {
     pub fn resume(options: &Options, state: State) -> Result<Server, KeeperError> {
         let failed =
             |error: io::Error| KeeperError::Environment("resuming from the previous keeper", error);
-        let inherited = |number: i32| spawn::inherited(number).map_err(failed);
+        let inherited = |number: i32| descriptors::inherited(number).map_err(failed);
         let directory = DirectoryLock::inherited(&options.dir, inherited(state.lock)?);
         let signals = become_subreaper()?;
         let journal = File::from(inherited(state.journal)?);
@@ -253,7 +252,7 @@ impl Server {
         let mut bytes = [0; 4096];
         let mut has_term = false;
         while let Ok(length) = rustix::io::read(&self.signals, &mut bytes) {
-            has_term |= spawn::contains_term(&bytes[..length]);
+            has_term |= signals::contains_term(&bytes[..length]);
             if length < bytes.len() {
                 break;
             }
@@ -473,7 +472,7 @@ impl Server {
 
 /// Prepares this process to be the parent and subreaper of tasks. Returns its signalfd.
 fn become_subreaper() -> Result<OwnedFd, KeeperError> {
-    if let Err(error) = spawn::set_all_cloexec() {
+    if let Err(error) = descriptors::set_all_cloexec() {
         // Not fatal: the agent's descriptors are close-on-exec already.
         log_line(format_args!(
             "inherited descriptors stay open in tasks: {error}"
@@ -484,7 +483,8 @@ fn become_subreaper() -> Result<OwnedFd, KeeperError> {
     rustix::process::umask(Mode::from_raw_mode(0o077));
     rustix::process::set_child_subreaper(Some(rustix::process::getpid()))
         .map_err(|error| KeeperError::Environment("becoming a subreaper", error.into()))?;
-    spawn::signals().map_err(|error| KeeperError::Environment("setting up signal handling", error))
+    signals::signals()
+        .map_err(|error| KeeperError::Environment("setting up signal handling", error))
 }
 
 fn done(result: Result<(), NotRunning>) -> Body {

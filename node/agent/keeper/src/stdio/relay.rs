@@ -17,10 +17,9 @@ use rustix::fs::{CWD, FileType, Mode, OFlags};
 use serde::{Deserialize, Serialize};
 
 use crate::protocol::{Output, Runtime, Spec};
-use crate::runtime::spawn;
 use crate::stdio::log_file::LogFile;
 use crate::stdio::terminal::Terminal;
-use crate::sys::open_files;
+use crate::sys::{descriptors, open_files};
 use crate::{limits, log_line};
 
 /// The descriptors of each relay by its number, as a keeper hands them over.
@@ -79,7 +78,11 @@ impl Relays {
         let manifest = fs::read(self.dir.join(number.to_string()))?;
         let manifest = postcard::from_bytes(&manifest).map_err(io::Error::other)?;
         let sources = match inherited {
-            Some(numbers) => numbers.iter().copied().map(spawn::inherited).collect(),
+            Some(numbers) => numbers
+                .iter()
+                .copied()
+                .map(descriptors::inherited)
+                .collect(),
             // A terminal does not outlive its keeper.
             None if !self.fifo(number, 0).exists() => Ok(Vec::new()),
             None => self.open_fifos(number, OFlags::NONBLOCK),

@@ -1,15 +1,14 @@
-//! Keeps descriptors of the host's files out of a container.
+//! Controls which descriptors survive `exec`, and ties a process group to a pipe.
 //!
-//! Close-on-exec is too late: the working directory and the program are resolved before it, and their paths can lead
-//! through `/proc/self/fd`. Source: CVE-2024-21626.
+//! For a container, close-on-exec is too late: the working directory and the program are resolved before it, and their
+//! paths can lead through `/proc/self/fd` to the host's files. Source: CVE-2024-21626.
 
-#![expect(
-    unsafe_code,
-    reason = "a child closes its copies of descriptors that its parent owns"
-)]
+#![expect(unsafe_code, reason = "it acts on descriptors by number")]
 
-use std::os::fd::{AsFd as _, BorrowedFd, RawFd};
+use std::io;
+use std::os::fd::{AsFd as _, AsRawFd as _, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 
+use libc::c_int;
 use rustix::fs::{FileType, Mode, OFlags, fstat, makedev};
 use rustix::io::Errno;
 use rustix::stdio;
@@ -59,6 +58,62 @@ pub fn reopen_null() -> Result<(), Errno> {
     }
     if is_null(stdio::stderr()) {
         stdio::dup2_stderr(open()?)?;
+    }
+    Ok(())
+}
+
+/// Sets close-on-exec on all descriptors above 2, so that none leaks from the keeper's parent to a task.
+pub(crate) fn set_all_cloexec() -> io::Result<()> {
+    // SAFETY: the call changes only flags, and no program that the keeper executes needs these descriptors.
+    let result = unsafe {
+        libc::syscall(
+            libc::SYS_close_range,
+            3_u32,
+            u32::MAX,
+            libc::CLOSE_RANGE_CLOEXEC,
+        )
+    };
+    if result == 0 {
+        return Ok(());
+    }
+    // The flag needs Linux 5.11.
+    for entry in std::fs::read_dir("/proc/self/fd")? {
+        let number = entry?
+            .file_name()
+            .to_str()
+            .and_then(|name| name.parse().ok());
+        if let Some(number @ 3..) = number {
+            // SAFETY: as above.
+            unsafe { libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) };
+        }
+    }
+    Ok(())
+}
+
+/// Takes ownership of a descriptor that an in-place upgrade has passed on, and sets close-on-exec.
+pub(crate) fn inherited(number: c_int) -> io::Result<OwnedFd> {
+    // SAFETY: `fcntl` changes only a flag, and fails if the descriptor is closed. An open one was left for the caller,
+    // and has no other owner.
+    unsafe {
+        if libc::fcntl(number, libc::F_SETFD, libc::FD_CLOEXEC) < 0 {
+            return Err(io::Error::last_os_error());
+        }
+        Ok(OwnedFd::from_raw_fd(number))
+    }
+}
+
+/// Makes the kernel send KILL to a process group when the other end of this pipe closes. Source: fcntl(2).
+pub(crate) fn kill_on_hangup(end: &OwnedFd, group: u32) -> io::Result<()> {
+    const F_SETSIG: c_int = 10;
+    for (command, value) in [
+        (libc::F_SETOWN, -group.cast_signed()),
+        (F_SETSIG, libc::SIGKILL),
+        (libc::F_SETFL, libc::O_ASYNC),
+    ] {
+        // SAFETY: each command takes an integer, and changes only the open file.
+        if unsafe { libc::fcntl(end.as_raw_fd(), command, value) } < 0 {
+            return Err(io::Error::last_os_error());
+        }
     }
     Ok(())
 }

@@ -9,5 +9,7 @@ pub(crate) mod open_files;
 pub(crate) mod procfs;
 pub(crate) mod program;
 pub(crate) mod resolve;
+pub(crate) mod signals;
 pub(crate) mod tag;
 pub(crate) mod tcp_info;
+pub(crate) mod wait;

@@ -1,17 +1,21 @@
-//! Attaches a tree of mounts with restrictions such as read-only.
+//! Attaches a tree of mounts with restrictions such as read-only, and unshares the namespaces that mounts need.
 //!
 //! `mount_setattr` (Linux 5.12) restricts the whole tree in one call. An older kernel can change only an attached
 //! mount, and one at a time, so there the tree is attached first and each mount in it is remounted. That happens in a
 //! task's own mount namespace before its program starts, and allocates nothing.
 
+#![expect(unsafe_code, reason = "mount_setattr and unshare have no safe wrapper")]
+
 use std::io::Write as _;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::ptr;
 
+use libc::c_long;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, fstatvfs, readlinkat_raw};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, mount_remount, move_mount};
+use rustix::thread::{UnshareFlags, unshare_unsafe};
 
-use crate::runtime::privileges::mount_setattr;
 use crate::sys::resolve::{PATH_BYTES, walk};
 
 /// Read-only, nosuid, nodev and noexec have the same bits in `statvfs`, `mount` and `mount_setattr`.
@@ -120,6 +124,55 @@ fn link_of<'a>(descriptor: &OwnedFd, buffer: &'a mut [u8; 32]) -> &'a [u8] {
     let _always_fits = write!(free, "/proc/self/fd/{}", descriptor.as_raw_fd());
     let unused = free.len();
     &buffer[..buffer.len() - unused]
+}
+
+/// `MOUNT_ATTR_RDONLY`. Source of these constants: `linux/mount.h`.
+pub(crate) const READ_ONLY: u64 = 1;
+
+pub(crate) const NOSUID: u64 = 2;
+
+pub(crate) const NODEV: u64 = 4;
+
+/// Adds attributes to a mount and to all mounts below it. Needs Linux 5.12.
+pub(crate) fn mount_setattr(tree: &OwnedFd, attributes: u64) -> Result<(), Errno> {
+    // `struct mount_attr`: `attr_set`, `attr_clr`, `propagation` and `userns_fd`.
+    let change: [u64; 4] = [attributes, 0, 0, 0];
+    let below = c_long::from(libc::AT_EMPTY_PATH | libc::AT_RECURSIVE);
+    let number = c_long::from(tree.as_raw_fd());
+    let (change, nothing) = (ptr::from_ref(&change) as c_long, c"".as_ptr() as c_long);
+    // SAFETY: the kernel only reads the empty string and the struct of this size, which outlive the call.
+    let done = unsafe {
+        libc::syscall(
+            libc::SYS_mount_setattr,
+            number,
+            nothing,
+            below,
+            change,
+            size_of::<[u64; 4]>(),
+        )
+    };
+    match done {
+        // SAFETY: `errno` is thread-local.
+        -1 => Err(Errno::from_raw_os_error(unsafe {
+            *libc::__errno_location()
+        })),
+        _ => Ok(()),
+    }
+}
+
+/// Moves the calling thread to a new mount namespace.
+pub(crate) fn unshare_mounts() -> Result<(), Errno> {
+    // SAFETY: only unsharing the descriptor table is unsafe.
+    unsafe { unshare_unsafe(UnshareFlags::NEWNS) }
+}
+
+/// Moves the calling thread to a new cgroup namespace, whose root is its current cgroup.
+///
+/// # Errors
+/// It lacks the capability `SYS_ADMIN`.
+pub fn unshare_cgroups() -> Result<(), Errno> {
+    // SAFETY: only unsharing the descriptor table is unsafe.
+    unsafe { unshare_unsafe(UnshareFlags::NEWCGROUP) }
 }
 
 #[cfg(test)]

@@ -8,9 +8,8 @@ use rustix::fs::CWD;
 use rustix::io::Errno;
 use rustix::mount::{MountPropagationFlags, OpenTreeFlags, mount_change, open_tree};
 
-use crate::runtime::fixtures::find;
-use crate::runtime::privileges::{READ_ONLY, mount_setattr, unshare_mounts};
-use crate::sys::mount::{attach, remount};
+use crate::sys::mount::{READ_ONLY, attach, mount_setattr, remount, unshare_mounts};
+use crate::sys::resolve::find;
 
 const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE.union(OpenTreeFlags::OPEN_TREE_CLOEXEC);
 

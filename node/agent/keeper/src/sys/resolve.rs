@@ -3,10 +3,11 @@
 //! The walk opens one component at a time and never lets the kernel follow a link. It handles `..` by starting again
 //! from the root, so a concurrent rename cannot lead it outside. It allocates nothing, so a task's child may use it.
 
+use std::ffi::CStr;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags, fstat, openat, readlinkat_raw};
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, openat, readlinkat_raw};
 use rustix::io::Errno;
 use rustix::path::Arg;
 
@@ -171,6 +172,12 @@ impl Route {
         self.length = length;
         Ok(())
     }
+}
+
+/// Opens a path with `O_PATH`. Fails if any component is a symlink.
+pub(crate) fn find(path: &CStr) -> Result<OwnedFd, Errno> {
+    let flags = OFlags::PATH | OFlags::CLOEXEC;
+    openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_SYMLINKS)
 }
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use rustix::process::{Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
-use crate::cgroups;
+use crate::cgroups::cgroupfs;
 use crate::sys::procfs::{self, Stat};
 use crate::sys::tag::Tag;
 
@@ -68,7 +68,7 @@ impl Census {
         let mut members = match family.cgroups {
             [] => self.0.get_or_init(|| Listing::read(leaders)).of(family),
             cgroups => {
-                let pids = cgroups::members(&cgroups[0]).into_iter();
+                let pids = cgroupfs::members(&cgroups[0]).into_iter();
                 let stats = pids.filter_map(|pid| Some((pid, procfs::stat(pid)?)));
                 stats.filter_map(|(pid, stat)| running(pid, stat)).collect()
             }

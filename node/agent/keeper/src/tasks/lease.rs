@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::protocol::{Deadlines, State};
-use crate::runtime::spawn;
+use crate::sys::descriptors;
 use crate::tasks::supervisor::Table;
 use crate::{limits, log_line};
 
@@ -37,7 +37,7 @@ impl Leases {
         let leases = inherited.into_iter().map(|(key, (deadlines, pipe))| {
             let pipe = pipe
                 .into_iter()
-                .map(spawn::inherited)
+                .map(descriptors::inherited)
                 .collect::<io::Result<_>>()?;
             Ok((key, Lease { deadlines, pipe }))
         });
@@ -124,8 +124,8 @@ pub(crate) fn enforce(table: &mut Table) {
 /// A dying process closes its descriptors in no defined order, so both ends are armed.
 fn tie(group: u32) -> io::Result<Vec<OwnedFd>> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
-    spawn::kill_on_hangup(&reader, group)?;
-    spawn::kill_on_hangup(&writer, group)?;
+    descriptors::kill_on_hangup(&reader, group)?;
+    descriptors::kill_on_hangup(&writer, group)?;
     Ok(vec![reader, writer])
 }
 

@@ -28,6 +28,7 @@ use crate::runtime::spawn::{self, Prepared};
 use crate::stdio::log_file::open_output;
 use crate::stdio::relay::Relays;
 use crate::sys::procfs::{self, BootId};
+use crate::sys::wait;
 use crate::tasks::census::{Census, Member};
 use crate::tasks::journal::{Journal, Record};
 use crate::tasks::lease::Leases;
@@ -555,7 +556,7 @@ impl Table {
     /// Takes all ended children in, and all orphans of ours; says whose task ended, and what it used.
     pub fn reap(&mut self) -> Vec<(Task, Option<Account>)> {
         let mut ended = Vec::new();
-        while let Some(pid) = spawn::exited_child() {
+        while let Some(pid) = wait::exited_child() {
             let key = self.children.remove(&pid.as_raw_nonzero().get());
             let is_terminating = |key: &String| self.terminations.contains_key(key);
             if key.as_ref().is_some_and(|key| !is_terminating(key)) {
@@ -563,7 +564,7 @@ impl Table {
                 let _ = kill_process_group(pid, Signal::KILL);
             }
             let is_accounted = self.accountant.is_some() && key.is_some();
-            let spent = is_accounted.then(|| spawn::rusage(pid)).flatten();
+            let spent = is_accounted.then(|| wait::rusage(pid)).flatten();
             let status = match waitpid(Some(pid), WaitOptions::NOHANG) {
                 Ok(Some((_, status))) => status,
                 Ok(None) | Err(_) => break,

@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::limits;
 use crate::protocol::{End, Spent};
-use crate::runtime::spawn;
-use crate::sys::procfs;
+use crate::sys::{procfs, signals};
 use crate::tasks::census::{Census, Family, Member};
 
 /// A termination in progress. Times are on the monotonic clock, so they stay valid across an in-place upgrade.
@@ -55,7 +54,9 @@ pub(crate) enum Progress {
 impl Termination {
     /// Begins a termination. The next [`Termination::advance`] sends TERM, or `stop_signal` in its place.
     pub fn new(leader: Member, grace: Duration, stop_signal: Option<u8>) -> Termination {
-        let signal = stop_signal.and_then(spawn::signal).unwrap_or(Signal::TERM);
+        let signal = stop_signal
+            .and_then(signals::signal)
+            .unwrap_or(Signal::TERM);
         let is_init = || stop_signal.is_some() && procfs::waits_for_signals(leader.pid);
         let state = match procfs::accepts_signal(leader.pid, signal) || is_init() {
             true => Leader::Running,
@@ -120,7 +121,7 @@ impl Termination {
             self.followers = census.followers(family, leaders);
         }
         if !std::mem::replace(&mut self.signalled, true) {
-            match self.stop_signal.and_then(spawn::signal) {
+            match self.stop_signal.and_then(signals::signal) {
                 // As under Docker: the signal may mean something else to the other processes.
                 Some(signal) if self.state == Leader::Running => self.leader.signal(signal),
                 signal => self.signal(signal.unwrap_or(Signal::TERM)),
