@@ -4,6 +4,16 @@
 //! It spawns, signals and reaps processes, manages their cgroups, and journals their state. The agent decides what
 //! runs, when it stops and what an exit means. The keeper knows no sandboxes, frameworks or masters, and has one thread
 //! and no async runtime. It stays simple because its restart loses the exit codes of running tasks.
+//!
+//! Each module uses only those below it:
+//!
+//! - `server`: the event loop, client connections, shutdown and in-place upgrades. Start at `Server::run`.
+//! - `tasks`: the state of tasks, the journal, recovery, termination and leases. Start at `Supervisor::spawn`.
+//! - `runtime`: everything between a launch request and `exec`. Start at `Launcher::start`.
+//! - `cgroups`: limits, accounting and OOM handling.
+//! - `stdio`: log files, FIFOs and terminals.
+//! - `sys`: wrappers of Linux interfaces.
+//! - [`protocol`]: the messages between agent and keeper.
 
 // `eprintln!` panics if the write fails. Use `log_line`.
 #![warn(clippy::print_stderr)]

@@ -258,6 +258,13 @@ impl Cgroups {
         end
     }
 
+    /// Releases the cgroups that earlier keepers left for tasks that do not run.
+    pub fn retain(&mut self, runs: impl Fn(&String) -> bool) {
+        for key in Vec::from_iter(self.tasks.keys().filter(|key| !runs(key)).cloned()) {
+            self.end(&key, End::Unknown);
+        }
+    }
+
     /// Keeps the cgroups of successful tasks as spares, or removes them.
     fn recycle(&mut self) {
         for key in std::mem::take(&mut self.succeeded) {
@@ -339,6 +346,7 @@ impl Cgroups {
 
     /// When [`Cgroups::tick`] has something to do.
     pub fn next_deadline(&self) -> Option<Instant> {
+        debug_assert!(self.spare.is_empty() || self.spare_until.is_some());
         let retry = self.retry.map(|(at, _)| at);
         let succeeded = (!self.succeeded.is_empty()).then(Instant::now);
         let times = [

@@ -29,7 +29,7 @@ use crate::stdio::relay::Sources;
 use crate::sys::{descriptors, open_files};
 use crate::tasks::journal::Record;
 use crate::tasks::lease::Inherited;
-use crate::tasks::supervisor::Table;
+use crate::tasks::supervisor::Supervisor;
 use crate::tasks::termination::Termination;
 
 /// Its last digit is the version of [`State`], whose fields are never changed within one.
@@ -160,35 +160,32 @@ pub(crate) fn upgrade(
     path: &str,
     directory: &DirectoryLock,
     listener: &OwnedFd,
-    table: &Table,
+    tasks: &Supervisor,
 ) -> io::Result<Infallible> {
     let file = rustix::fs::open(path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())
         .map_err(|error| io::Error::other(format!("cannot open the program: {error}")))?;
     // Pins the file, in case the path is replaced after the trial run.
     let program = format!("/proc/self/fd/{}", file.as_raw_fd());
     // Duplicates are not close-on-exec, and are closed if this function returns. They share the lock.
-    let (lock, journal, listener) = (
-        dup(directory.lock())?,
-        dup(table.journal())?,
-        dup(listener)?,
-    );
-    let (_sources, relays) = table.relays.duplicate()?;
-    let (_pipes, leases) = table.leases.duplicate()?;
+    let (lock, journal) = (dup(directory.lock())?, dup(tasks.registry().journal())?);
+    let listener = dup(listener)?;
+    let (_sources, relays) = tasks.relays.duplicate()?;
+    let (_pipes, leases) = tasks.leases.duplicate()?;
     let state = State {
         pid: std::process::id(),
         lock: lock.as_raw_fd(),
         journal: journal.as_raw_fd(),
         listener: listener.as_raw_fd(),
-        children: table.children().clone(),
-        records: table.records(),
-        terminations: table.terminations().clone(),
+        children: tasks.children().clone(),
+        records: tasks.registry().snapshot(&tasks.cgroups),
+        terminations: tasks.terminations().clone(),
         relays,
         leases,
     };
     let memory = state.to_memfd()?;
     let number = memory.as_raw_fd().to_string();
     // No lease is enforced during the trial, nor while the program loads again.
-    let timeout = table
+    let timeout = tasks
         .leases
         .remaining()
         .map_or(limits::TRIAL, |it| limits::TRIAL.min(it / 2));

@@ -19,14 +19,15 @@ use crate::cgroups::accounting::Accountant;
 use crate::protocol::{
     Account, Body, Confinement, Request, Runtime, SOCKET, Seclusion, Spec, Task, VERSION,
 };
+use crate::runtime::launcher::Launch;
 use crate::server::connection::Connection;
 use crate::server::handover::State;
 use crate::server::lock::DirectoryLock;
 use crate::stdio::relay::{Relays, Sources};
 use crate::sys::{descriptors, procfs, signals};
 use crate::tasks::journal::Journal;
-use crate::tasks::lease::{self, Leases};
-use crate::tasks::supervisor::{NotRunning, Table};
+use crate::tasks::lease::Leases;
+use crate::tasks::supervisor::{NotRunning, Supervisor};
 use crate::tasks::termination::Termination;
 use crate::{KeeperError, Options, limits, log_line};
 
@@ -36,7 +37,7 @@ const JOURNAL: &str = "journal";
 /// A running keeper.
 #[derive(Debug)]
 pub(crate) struct Server {
-    table: Table,
+    tasks: Supervisor,
     signals: OwnedFd,
     listener: OwnedFd,
     /// Whether the keeper shuts down when standard input closes.
@@ -78,11 +79,11 @@ impl Server {
             .map_err(environment("opening the journal"))?;
         let relays = Relays::recover(&options.dir, &Sources::new())
             .map_err(environment("resuming the output of tasks"))?;
-        let table =
-            Table::recover(journal, records, relays).map_err(environment("reading the journal"))?;
+        let tasks = Supervisor::recover(journal, records, relays)
+            .map_err(environment("reading the journal"))?;
         let listener = listen(&options.dir)
             .map_err(|error| KeeperError::Environment("listening", error.into()))?;
-        Ok(Server::of(options, directory, signals, table, listener))
+        Ok(Server::of(options, directory, signals, tasks, listener))
     }
 
     /// Resumes after an in-place upgrade. Clients must reconnect.
@@ -96,22 +97,24 @@ impl Server {
         let journal = Journal::inherited(&options.dir.join(JOURNAL), journal).map_err(failed)?;
         let relays = Relays::recover(&options.dir, &state.relays).map_err(failed)?;
         let (children, terminations) = (state.children, state.terminations);
-        let table = Table::resume(journal, state.records, children, terminations, relays);
-        let mut table = table.map_err(failed)?;
-        table.leases = Leases::resume(state.leases).map_err(failed)?;
+        let tasks = Supervisor::new(journal, state.records, children, terminations, relays);
+        let mut tasks = tasks.map_err(failed)?;
+        // No client is connected yet. The first listing reports the tasks that exited during the upgrade.
+        tasks.reap();
+        tasks.leases = Leases::resume(state.leases).map_err(failed)?;
         let listener = inherited(state.listener)?;
-        Ok(Server::of(options, directory, signals, table, listener))
+        Ok(Server::of(options, directory, signals, tasks, listener))
     }
 
     fn of(
         options: &Options,
         directory: DirectoryLock,
         signals: OwnedFd,
-        table: Table,
+        tasks: Supervisor,
         listener: OwnedFd,
     ) -> Server {
         Server {
-            table,
+            tasks,
             signals,
             listener,
             lifeline: options.lifeline,
@@ -130,7 +133,7 @@ impl Server {
                 self.take_signals();
             }
             if ready.output {
-                self.table.relays.pump();
+                self.tasks.relays.pump();
             }
             if ready.lifeline && is_stdin_closed() {
                 self.lifeline = false;
@@ -138,7 +141,7 @@ impl Server {
                 self.shut_down(limits::ORPHANED_GRACE);
             }
             for key in ready.adopted {
-                if let Some(task) = self.table.adopted_ended(&key) {
+                if let Some(task) = self.tasks.adopted_ended(&key) {
                     self.publish(&task, None);
                 }
             }
@@ -151,8 +154,8 @@ impl Server {
                     self.serve(at);
                 }
             }
-            lease::enforce(&mut self.table);
-            for (task, account) in self.table.advance_terminations() {
+            self.tasks.enforce_leases();
+            for (task, account) in self.tasks.advance_terminations() {
                 self.publish(&task, account.as_ref());
             }
             for client in &mut self.clients {
@@ -160,17 +163,16 @@ impl Server {
             }
             self.clients.retain(|client| !client.is_broken());
             if !self.clients.iter().any(|client| client.wants_accounts) {
-                self.table.accountant = None;
+                self.tasks.accountant = None;
             }
-            self.table.groups.tick();
-            self.table.spare.tick();
-            self.table.ahead.tick();
+            self.tasks.cgroups.tick();
+            self.tasks.launcher.tick();
             if self.is_abandoned() {
                 log_line("the agent's directory was removed or replaced: stopping all tasks");
                 self.shut_down(limits::ORPHANED_GRACE);
             }
             if self.advance_shutdown() || self.has_idled_out() {
-                self.table.groups.shut_down();
+                self.tasks.cgroups.shut_down();
                 return Ok(());
             }
         }
@@ -180,7 +182,7 @@ impl Server {
         let mut fds = vec![
             PollFd::new(&self.signals, PollFlags::IN),
             PollFd::new(&self.listener, PollFlags::IN),
-            PollFd::new(self.table.relays.descriptor(), PollFlags::IN),
+            PollFd::new(self.tasks.relays.descriptor(), PollFlags::IN),
         ];
         let fixed = fds.len();
         for client in &self.clients {
@@ -188,7 +190,7 @@ impl Server {
             flags.set(PollFlags::OUT, client.has_output());
             fds.push(PollFd::from_borrowed_fd(client.socket(), flags));
         }
-        let adopted: Vec<(&str, &OwnedFd)> = self.table.adopted().collect();
+        let adopted: Vec<(&str, &OwnedFd)> = self.tasks.registry().adopted().collect();
         for (_, watch) in &adopted {
             fds.push(PollFd::from_borrowed_fd(watch.as_fd(), PollFlags::IN));
         }
@@ -235,16 +237,15 @@ impl Server {
             }
             None => idle_until,
         };
-        let table = &self.table;
-        let tick = [
-            table.groups.next_deadline(),
-            table.spare.next_deadline(),
-            table.ahead.next_deadline(),
+        let tasks = &self.tasks;
+        let timers = [
+            tasks.cgroups.next_deadline(),
+            tasks.launcher.next_deadline(),
         ];
-        let until = until.into_iter().chain(tick.into_iter().flatten()).min();
+        let until = until.into_iter().chain(timers.into_iter().flatten()).min();
         let wait = until.map(|until| until.saturating_duration_since(Instant::now()));
-        let terminations = table.terminations().values().map(Termination::wait);
-        let leases = table.leases.remaining().map(|_| limits::LEASE_CHECK);
+        let terminations = tasks.terminations().values().map(Termination::wait);
+        let leases = tasks.leases.remaining().map(|_| limits::LEASE_CHECK);
         Timespec::try_from(terminations.chain(wait).chain(leases).min()?).ok()
     }
 
@@ -265,7 +266,7 @@ impl Server {
     }
 
     fn reap(&mut self) {
-        for (task, account) in self.table.reap() {
+        for (task, account) in self.tasks.reap() {
             self.publish(&task, account.as_ref());
         }
     }
@@ -336,18 +337,18 @@ impl Server {
                 runtime,
             } => self.spawn(&key, &spec, &confinement, &seclusion, &runtime),
             Request::Signal { key, signal } => match signal_of(signal) {
-                Some(signal) => done(self.table.signal(&key, signal)),
+                Some(signal) => done(self.tasks.signal(&key, signal)),
                 None => Body::Refused(format!("unknown signal {signal}")),
             },
             Request::Terminate { key, grace_ms } => {
-                done(self.table.terminate(&key, Duration::from_millis(grace_ms)))
+                done(self.tasks.terminate(&key, Duration::from_millis(grace_ms)))
             }
-            Request::List => Body::Tasks(self.table.list()),
+            Request::List => Body::Tasks(self.tasks.registry().list()),
             Request::Subscribe => {
                 client.subscribed = true;
-                Body::Tasks(self.table.list())
+                Body::Tasks(self.tasks.registry().list())
             }
-            Request::Forget { key } => match self.table.forget(&key) {
+            Request::Forget { key } => match self.tasks.forget(&key) {
                 true => Body::Done,
                 false => Body::Refused(format!("task {key} is still running")),
             },
@@ -356,13 +357,13 @@ impl Server {
                 Body::Done
             }
             Request::Lease { key, deadlines } => {
-                self.table.leases.set(key, deadlines);
+                self.tasks.leases.set(key, deadlines);
                 Body::Done
             }
             Request::Upgrade { program } => self.upgrade(&program),
             Request::Account { files } => self.account(at, files),
             Request::Stack { folder, layers } => {
-                self.table.ahead.request(folder, layers);
+                self.tasks.launcher.prepare_overlay(folder, layers);
                 Body::Done
             }
         }
@@ -372,7 +373,7 @@ impl Server {
         match Accountant::new(files) {
             Ok(accountant) => {
                 self.clients[at].wants_accounts = true;
-                self.table.accountant = Some(accountant);
+                self.tasks.accountant = Some(accountant);
                 Body::Done
             }
             Err(why) => Body::Refused(why),
@@ -390,10 +391,14 @@ impl Server {
         if self.shutdown.is_some() {
             return Body::Ending;
         }
-        match self.table.spawn(key, spec, confinement, seclusion, runtime) {
-            Ok(task) => Body::Task(task),
-            Err(why) => Body::Refused(why),
-        }
+        let spawned = self.tasks.spawn(Launch {
+            key,
+            spec,
+            confinement,
+            seclusion,
+            runtime,
+        });
+        spawned.map_or_else(Body::Refused, Body::Task)
     }
 
     /// Executes another binary. Returns only on failure.
@@ -404,7 +409,7 @@ impl Server {
         for client in &mut self.clients {
             client.flush();
         }
-        let Err(why) = handover::upgrade(program, &self.directory, &self.listener, &self.table);
+        let Err(why) = handover::upgrade(program, &self.directory, &self.listener, &self.tasks);
         log_line(format_args!(
             "cannot upgrade the keeper to {program}: {why}"
         ));
@@ -418,7 +423,7 @@ impl Server {
             Some(Shutdown::Graceful(earlier)) => *earlier = until.min(*earlier),
             Some(Shutdown::Forced(_)) => {}
             None => {
-                self.table.terminate_all(grace);
+                self.tasks.terminate_all(grace);
                 self.shutdown = Some(Shutdown::Graceful(until));
             }
         }
@@ -431,7 +436,7 @@ impl Server {
 
     /// Updates the idle timer, and returns whether it has expired.
     fn has_idled_out(&mut self) -> bool {
-        if !self.clients.is_empty() || self.table.is_running() {
+        if !self.clients.is_empty() || self.tasks.is_running() {
             self.idle_since = None;
             return false;
         }
@@ -446,7 +451,7 @@ impl Server {
         };
         let now = Instant::now();
         match shutdown {
-            Shutdown::Graceful(until) if now < until && self.table.is_running() => false,
+            Shutdown::Graceful(until) if now < until && self.tasks.is_running() => false,
             Shutdown::Graceful(_) => {
                 self.shutdown = Some(Shutdown::Forced(now + limits::SHUTDOWN_LAST));
                 self.kill_all()
@@ -457,7 +462,7 @@ impl Server {
 
     /// Sends KILL to all tasks and their orphans. Returns true if no process is left.
     fn kill_all(&mut self) -> bool {
-        self.table.kill_all();
+        self.tasks.kill_all();
         self.reap();
         let orphans = procfs::living_children(std::process::id());
         for &number in &orphans {
@@ -466,7 +471,7 @@ impl Server {
                 let _ = rustix::process::kill_process(pid, Signal::KILL);
             }
         }
-        orphans.is_empty() && !self.table.is_running()
+        orphans.is_empty() && !self.tasks.is_running()
     }
 }
 

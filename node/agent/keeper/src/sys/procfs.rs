@@ -68,7 +68,7 @@ pub(crate) fn ticks() -> u64 {
 pub(crate) fn started(child: Pid, within: RangeInclusive<u64>) -> u64 {
     match within.start() == within.end() {
         true => *within.start(),
-        false => stat(child.as_raw_nonzero().get().unsigned_abs()).map_or(0, |stat| stat.started),
+        false => stat(number(child)).map_or(0, |stat| stat.started),
     }
 }
 
@@ -244,6 +244,11 @@ fn program(pid: u32) -> Program {
 /// Returns `None` for 0 and for numbers that do not fit in `pid_t`.
 pub(crate) fn pid(number: u32) -> Option<Pid> {
     Pid::from_raw(i32::try_from(number).ok()?)
+}
+
+/// The inverse of [`pid`].
+pub(crate) fn number(pid: Pid) -> u32 {
+    pid.as_raw_nonzero().get().unsigned_abs()
 }
 
 #[cfg(test)]

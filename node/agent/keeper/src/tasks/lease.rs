@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use rustix::io::dup;
 use rustix::pipe::{PipeFlags, pipe_with};
-use rustix::process::Signal;
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::protocol::{Deadlines, State};
+use crate::protocol::Deadlines;
 use crate::sys::descriptors;
-use crate::tasks::supervisor::Table;
 use crate::{limits, log_line};
 
 /// What an in-place upgrade passes on: each task's deadlines, and the descriptors of its pipe.
@@ -25,7 +23,7 @@ pub(crate) type Inherited = BTreeMap<String, (Deadlines, Vec<i32>)>;
 pub(crate) struct Leases(BTreeMap<String, Lease>);
 
 #[derive(Debug, Default)]
-struct Lease {
+pub(crate) struct Lease {
     deadlines: Deadlines,
     /// Both ends of a pipe while the task runs. When one closes, the kernel kills the task's process group.
     pipe: Vec<OwnedFd>,
@@ -90,35 +88,35 @@ impl Leases {
             .map(|it| it.deadlines.kill_at.saturating_sub(now()))
             .min()
     }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = (&String, &mut Lease)> {
+        self.0.iter_mut()
+    }
 }
 
-/// Ties new processes to the keeper, and stops those whose lease has expired.
-pub(crate) fn enforce(table: &mut Table) {
-    let mut leases = std::mem::take(&mut table.leases);
-    for (key, lease) in &mut leases.0 {
-        let Some(State::Running { pid, .. }) = table.get(key).map(|task| task.state) else {
-            lease.pipe.clear();
-            continue;
+impl Lease {
+    /// Ties a new process to the keeper. `leader` is the task's pid while it runs.
+    ///
+    /// If the lease of a running task has expired, returns the time that is left until KILL.
+    pub fn check(&mut self, key: &str, leader: Option<u32>) -> Option<Duration> {
+        let Some(pid) = leader else {
+            self.pipe.clear();
+            return None;
         };
-        if lease.pipe.is_empty() {
+        if self.pipe.is_empty() {
             match tie(pid) {
-                Ok(pipe) => lease.pipe = pipe,
+                Ok(pipe) => self.pipe = pipe,
                 Err(error) => {
                     log_line(format_args!(
                         "cannot enforce the lease of task {key}: {error}"
                     ));
-                    lease.deadlines = Deadlines::default();
+                    self.deadlines = Deadlines::default();
                 }
             }
         }
-        let (now, Deadlines { term_at, kill_at }) = (now(), lease.deadlines);
-        if kill_at <= now {
-            let _not_running = table.signal(key, Signal::KILL);
-        } else if term_at <= now {
-            let _not_running = table.terminate(key, kill_at.saturating_sub(now));
-        }
+        let (now, Deadlines { term_at, kill_at }) = (now(), self.deadlines);
+        (term_at.min(kill_at) <= now).then(|| kill_at.saturating_sub(now))
     }
-    table.leases = leases;
 }
 
 /// A dying process closes its descriptors in no defined order, so both ends are armed.

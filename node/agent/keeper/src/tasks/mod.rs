@@ -4,5 +4,7 @@ pub(crate) mod census;
 pub(crate) mod journal;
 pub(crate) mod lease;
 mod leftovers;
+mod recovery;
+mod registry;
 pub(crate) mod supervisor;
 pub(crate) mod termination;
