@@ -9,9 +9,8 @@
 )]
 
 use std::ffi::{CString, NulError};
-use std::io;
 use std::os::fd::{AsFd as _, AsRawFd as _, FromRawFd as _, OwnedFd};
-use std::ptr;
+use std::{io, ptr};
 
 use libc::{c_int, c_long, c_ulong};
 use rustix::fs::{CWD, Mode, OFlags};
@@ -20,11 +19,12 @@ use rustix::process::{Gid, Uid};
 use rustix::thread::{CapabilitiesSecureBits, CapabilitySet, CapabilitySets, LinkNameSpaceType};
 
 use crate::protocol::{Capabilities, Identity, Place, Seclusion};
+use crate::sys::errno;
 
 /// Which step of a start failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    Clone = 1,
+    Clone,
     Group,
     Mount,
     Fixture,
@@ -43,29 +43,6 @@ pub(crate) enum Step {
 }
 
 impl Step {
-    const ALL: [Step; 16] = [
-        Step::Clone,
-        Step::Group,
-        Step::Mount,
-        Step::Fixture,
-        Step::Network,
-        Step::Output,
-        Step::Directory,
-        Step::Limit,
-        Step::User,
-        Step::Capabilities,
-        Step::Privileges,
-        Step::Landlock,
-        Step::Seccomp,
-        Step::Exec,
-        Step::Root,
-        Step::Sysctl,
-    ];
-
-    pub fn of(number: c_int) -> Option<Step> {
-        Step::ALL.into_iter().find(|step| *step as c_int == number)
-    }
-
     /// The error message for this step.
     pub fn message(self) -> &'static str {
         match self {
@@ -351,11 +328,10 @@ fn filter(program: &[libc::sock_filter]) -> Result<(), Errno> {
 
 /// Makes a system call that only reads the memory behind its arguments.
 fn call(number: c_long, [a, b, c, d]: [c_long; 4]) -> Result<c_long, Errno> {
-    // SAFETY: each caller keeps that memory alive and in the kernel's layout, and the kernel only reads it. `errno` is
-    // thread-local.
+    // SAFETY: each caller keeps that memory alive and in the kernel's layout, and the kernel only reads it.
     unsafe {
         match libc::syscall(number, a, b, c, d) {
-            -1 => Err(Errno::from_raw_os_error(*libc::__errno_location())),
+            -1 => Err(errno()),
             result => Ok(result),
         }
     }

@@ -7,11 +7,11 @@
 
 #![expect(unsafe_code, reason = "clone(2) and execve(2) have no safe interface")]
 
+use std::convert::Infallible;
 use std::ffi::{CStr, CString, NulError};
 use std::mem::MaybeUninit;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::{io, ptr};
 
 use libc::{c_char, c_int, c_long, c_void};
@@ -30,9 +30,9 @@ use crate::runtime::privileges::{Privileges, Step};
 use crate::runtime::rootfs::Root;
 use crate::runtime::search_path::programs;
 use crate::stdio::terminal::Terminal;
-use crate::sys::open_files;
 use crate::sys::procfs::{self, MARKER};
 use crate::sys::tag::Tag;
+use crate::sys::{errno, open_files};
 
 /// Runs a script without a shebang, as in `execvp`.
 const SHELL: &CStr = c"/bin/sh";
@@ -85,13 +85,10 @@ impl Prepared {
             environment.push(CString::new(format!("{name}={value}"))?);
         }
         environment.push(CString::new(format!("{MARKER}={key}"))?);
-        let mut arguments = Vec::with_capacity(spec.arguments.len());
-        for argument in &spec.arguments {
-            arguments.push(CString::new(argument.as_str())?);
-        }
+        let arguments = spec.arguments.iter().map(|it| CString::new(it.as_str()));
         Ok(Prepared {
             programs: programs(spec)?,
-            arguments,
+            arguments: arguments.collect::<Result<_, _>>()?,
             environment,
             directory: CString::new(spec.directory.as_str())?,
             privileges: Privileges::new(
@@ -180,34 +177,22 @@ fn mount(mount: &Mount) -> Result<([CString; 4], u32), NulError> {
 
 /// Everything the child touches, in the parent's memory.
 struct Child<'a> {
+    prepared: &'a Prepared,
     programs: Vec<*const c_char>,
     arguments: Vec<*const c_char>,
     /// The arguments after `ENOEXEC`: the shell, a slot in which the child puts the program, and `argv[1..]`.
     script: Vec<*const c_char>,
     environment: Vec<*const c_char>,
-    directory: *const c_char,
     descriptors: [c_int; 3],
     /// Writing `0` to one of these files joins its cgroup.
     groups: Vec<c_int>,
     /// The signals that the keeper handles or ignores.
     signals: &'static [c_int],
-    privileges: &'a Privileges,
-    umask: libc::mode_t,
-    tag: Option<Tag>,
     limits: Vec<(u32, libc::rlimit)>,
-    /// Source, target, kind and options, with flags.
-    mounts: &'a [([CString; 4], u32)],
-    fixtures: &'a Fixtures,
-    spare: Option<&'a Namespaces>,
-    raises_loopback: bool,
-    root: Option<&'a Root>,
-    network: Option<&'a Network>,
-    ipc: Option<&'a OwnedFd>,
-    terminal: Option<&'a Terminal>,
     /// When the child began to run, in [`procfs::ticks`].
     began: u64,
-    failed_step: AtomicI32,
-    failed_error: AtomicI32,
+    /// Written by a child that fails, and read after `clone` has returned.
+    failure: Option<(Step, Errno)>,
 }
 
 fn pointers(strings: &[CString]) -> Vec<*const c_char> {
@@ -234,33 +219,21 @@ pub(crate) fn spawn(
     script.extend(pointers(prepared.arguments.get(1..).unwrap_or_default()));
     let own_limits = open_files::for_tasks();
     let mut child = Child {
+        prepared,
         programs: pointers(&prepared.programs),
         arguments: pointers(&prepared.arguments),
         script,
         environment: pointers(&prepared.environment),
-        directory: prepared.directory.as_ptr(),
         descriptors: [input.as_raw_fd(), output.as_raw_fd(), errors.as_raw_fd()],
         groups: groups.iter().map(|group| group.as_raw_fd()).collect(),
         signals: changed_signals(),
-        privileges: &prepared.privileges,
-        umask: prepared.umask,
-        tag: prepared.tag,
         limits: own_limits
             .iter()
             .chain(&prepared.limits)
             .map(limit)
             .collect(),
-        mounts: prepared.private.as_deref().unwrap_or_default(),
-        fixtures: &prepared.fixtures,
-        spare: prepared.spare.as_ref(),
-        raises_loopback: prepared.namespaces() & libc::CLONE_NEWNET != 0,
-        root: prepared.root.as_ref(),
-        network: prepared.network.as_ref(),
-        ipc: prepared.ipc.as_ref(),
-        terminal: prepared.terminal.as_ref(),
         began: 0,
-        failed_step: AtomicI32::new(0),
-        failed_error: AtomicI32::new(0),
+        failure: None,
     };
     assert!(
         child.descriptors.iter().all(|&fd| fd > 2),
@@ -273,14 +246,13 @@ pub(crate) fn spawn(
         step: Step::Clone,
         error,
     })?;
-    let step = match child.failed_step.load(Ordering::Relaxed) {
-        0 => return Ok((pid, procfs::started(pid, before..=child.began))),
-        number => Step::of(number).expect("the child names a step"),
+    let Some((step, error)) = child.failure else {
+        return Ok((pid, procfs::started(pid, before..=child.began)));
     };
-    // The child has called `_exit`.
+    // The child has exited.
     let reaped = waitpid(Some(pid), WaitOptions::empty());
     assert!(reaped.is_ok(), "a failed child can be reaped");
-    let error = io::Error::from_raw_os_error(child.failed_error.load(Ordering::Relaxed));
+    let error = error.into();
     Err(SpawnError { step, error })
 }
 
@@ -353,65 +325,69 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
     // SAFETY: `argument` is the parent's `Child`, and the parent is suspended.
     let child = unsafe { &mut *argument.cast::<Child<'_>>() };
     child.began = procfs::ticks();
-    child.tag.into_iter().for_each(Tag::apply);
+    // SAFETY: this is the child. The write is volatile because only the parent reads it, after `_exit`.
+    unsafe {
+        let failure = set_up_and_execute(child).err();
+        ptr::write_volatile(&raw mut child.failure, failure);
+        libc::_exit(127)
+    }
+}
+
+/// Runs the steps of a start in order. Returns only if one fails.
+///
+/// # Safety
+/// For the child only.
+unsafe fn set_up_and_execute(child: &mut Child<'_>) -> Result<Infallible, (Step, Errno)> {
+    let failed = |step| move |error| (step, error);
+    let prepared = child.prepared;
+    prepared.tag.into_iter().for_each(Tag::apply);
     // SAFETY: all pointers in `child` lead to strings and null-terminated arrays that the suspended parent owns. Each
     // call is a system call, or a wrapper that takes no lock.
     unsafe {
         for &group in &child.groups {
             if libc::write(group, c"0".as_ptr().cast::<c_void>(), 1) != 1 {
-                fail(child, Step::Group);
+                return Err((Step::Group, errno()));
             }
         }
         // This precedes the mounts, because sysfs shows the network namespace in which it was mounted.
-        if let Err(error) = join_namespaces(child) {
-            fail_with(child, Step::Network, error);
-        }
-        if let Err(error) = child.mounts.iter().try_for_each(make_mount) {
-            fail_with(child, Step::Mount, error);
-        }
-        if let Err((step, error)) = child.fixtures.set_up() {
-            fail_with(child, step, error);
-        }
-        if child.raises_loopback
-            && let Err(error) = raise_loopback()
-        {
-            fail_with(child, Step::Network, error);
+        join_namespaces(prepared).map_err(failed(Step::Network))?;
+        let mut mounts = prepared.private.iter().flatten();
+        mounts
+            .try_for_each(make_mount)
+            .map_err(failed(Step::Mount))?;
+        prepared.fixtures.set_up()?;
+        if prepared.namespaces() & libc::CLONE_NEWNET != 0 {
+            raise_loopback().map_err(failed(Step::Network))?;
         }
         libc::setsid();
         for &signal in child.signals {
             libc::signal(signal, libc::SIG_DFL);
         }
-        libc::umask(child.umask);
+        libc::umask(prepared.umask);
         for (target, &descriptor) in child.descriptors.iter().enumerate() {
             if libc::dup2(descriptor, target as c_int) < 0 {
-                fail(child, Step::Output);
+                return Err((Step::Output, errno()));
             }
         }
         // Earlier steps resolve paths on the host, and later ones in the image.
-        if let Some(root) = child.root
-            && let Err(error) = root.enter()
-        {
-            fail_with(child, Step::Root, error);
+        if let Some(root) = &prepared.root {
+            root.enter().map_err(failed(Step::Root))?;
         }
-        if let Err(error) = finish_descriptors(child) {
-            fail_with(child, Step::Output, error);
-        }
-        if libc::chdir(child.directory) < 0 {
-            fail(child, Step::Directory);
+        finish_descriptors(prepared).map_err(failed(Step::Output))?;
+        if libc::chdir(prepared.directory.as_ptr()) < 0 {
+            return Err((Step::Directory, errno()));
         }
         for (resource, values) in &child.limits {
             if libc::prlimit(0, *resource as _, values, ptr::null_mut()) < 0 {
-                fail(child, Step::Limit);
+                return Err((Step::Limit, errno()));
             }
         }
-        if let Err((step, error)) = child.privileges.apply() {
-            fail_with(child, step, error);
-        }
+        prepared.privileges.apply()?;
         let mut none = MaybeUninit::<libc::sigset_t>::uninit();
         libc::sigemptyset(none.as_mut_ptr());
         libc::sigprocmask(libc::SIG_SETMASK, none.as_ptr(), ptr::null_mut());
         execute(child);
-        fail(child, Step::Exec)
+        Err((Step::Exec, errno()))
     }
 }
 
@@ -419,21 +395,21 @@ extern "C" fn child_main(argument: *mut c_void) -> c_int {
 ///
 /// # Safety
 /// For the child only.
-unsafe fn finish_descriptors(child: &Child<'_>) -> Result<(), Errno> {
-    child.terminal.map_or(Ok(()), Terminal::attach)?;
-    if let Some(root) = child.root {
+unsafe fn finish_descriptors(prepared: &Prepared) -> Result<(), Errno> {
+    (prepared.terminal.as_ref()).map_or(Ok(()), Terminal::attach)?;
+    if let Some(root) = &prepared.root {
         let bound = root.descriptor_bound.ok_or(Errno::MFILE)?;
         // SAFETY: the later steps use only the descriptor of the user namespace.
-        unsafe { crate::sys::descriptors::close_others(bound, child.privileges.descriptor()) };
+        unsafe { crate::sys::descriptors::close_others(bound, prepared.privileges.descriptor()) };
     }
     Ok(())
 }
 
 /// Enters the namespaces that exist before the process does.
-fn join_namespaces(child: &Child<'_>) -> Result<(), Errno> {
-    child.network.map_or(Ok(()), Network::enter)?;
-    child.spare.map_or(Ok(()), Namespaces::enter)?;
-    (child.ipc).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
+fn join_namespaces(prepared: &Prepared) -> Result<(), Errno> {
+    (prepared.network.as_ref()).map_or(Ok(()), Network::enter)?;
+    (prepared.spare.as_ref()).map_or(Ok(()), Namespaces::enter)?;
+    (prepared.ipc.as_ref()).map_or(Ok(()), |ipc| move_into_link_name_space(ipc.as_fd(), None))
 }
 
 /// A bind mount follows no symlinks, because the task's user already owns the sandbox and may have put some there.
@@ -449,7 +425,7 @@ fn make_mount(([source, target, kind, options], flags): &([CString; 4], u32)) ->
 /// Brings up `lo` in a new network namespace.
 fn raise_loopback() -> Result<(), Errno> {
     let socket = rustix::net::socket(AddressFamily::INET, SocketType::DGRAM, None)?;
-    // SAFETY: all zeroes are a valid `ifreq`, and the kernel only reads it. `errno` is thread-local.
+    // SAFETY: all zeroes are a valid `ifreq`, and the kernel only reads it.
     unsafe {
         let mut request: libc::ifreq = std::mem::zeroed();
         request.ifr_name[0] = b'l' as c_char;
@@ -457,7 +433,7 @@ fn raise_loopback() -> Result<(), Errno> {
         request.ifr_ifru.ifru_flags = libc::IFF_UP as libc::c_short;
         match libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, &request) {
             0 => Ok(()),
-            _ => Err(Errno::from_raw_os_error(*libc::__errno_location())),
+            _ => Err(errno()),
         }
     }
 }
@@ -553,32 +529,6 @@ unsafe fn execute(child: &mut Child<'_>) {
     if denied {
         // SAFETY: `errno` is thread-local.
         unsafe { *libc::__errno_location() = libc::EACCES };
-    }
-}
-
-/// Like [`fail`], for an error that is not in `errno`.
-///
-/// # Safety
-/// For the child only.
-unsafe fn fail_with(child: &Child<'_>, step: Step, error: Errno) -> ! {
-    // SAFETY: `errno` is thread-local.
-    unsafe {
-        *libc::__errno_location() = error.raw_os_error();
-        fail(child, step)
-    }
-}
-
-/// Reports the step and `errno` to the parent, and exits.
-///
-/// # Safety
-/// For the child only.
-unsafe fn fail(child: &Child<'_>, step: Step) -> ! {
-    // SAFETY: `errno` is thread-local, and `_exit` runs no handlers.
-    unsafe {
-        let error = *libc::__errno_location();
-        child.failed_error.store(error, Ordering::Relaxed);
-        child.failed_step.store(step as c_int, Ordering::Relaxed);
-        libc::_exit(127)
     }
 }
 

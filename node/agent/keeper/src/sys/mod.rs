@@ -13,3 +13,10 @@ pub(crate) mod signals;
 pub(crate) mod tag;
 pub(crate) mod tcp_info;
 pub(crate) mod wait;
+
+use rustix::io::Errno;
+
+/// The error of the libc call that has just failed. It does not allocate.
+pub(crate) fn errno() -> Errno {
+    Errno::from_io_error(&std::io::Error::last_os_error()).unwrap_or(Errno::IO)
+}

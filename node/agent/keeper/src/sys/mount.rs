@@ -16,6 +16,7 @@ use rustix::io::Errno;
 use rustix::mount::{MountFlags, MoveMountFlags, mount_remount, move_mount};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
+use crate::sys::errno;
 use crate::sys::resolve::{PATH_BYTES, walk};
 
 /// Read-only, nosuid, nodev and noexec have the same bits in `statvfs`, `mount` and `mount_setattr`.
@@ -152,10 +153,7 @@ pub(crate) fn mount_setattr(tree: &OwnedFd, attributes: u64) -> Result<(), Errno
         )
     };
     match done {
-        // SAFETY: `errno` is thread-local.
-        -1 => Err(Errno::from_raw_os_error(unsafe {
-            *libc::__errno_location()
-        })),
+        -1 => Err(errno()),
         _ => Ok(()),
     }
 }
