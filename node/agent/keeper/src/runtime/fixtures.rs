@@ -8,13 +8,11 @@ use std::os::fd::OwnedFd;
 
 use rustix::fs::{CWD, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
-use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, OpenTreeFlags,
-};
+use rustix::mount::{MountAttrFlags, MountFlags, OpenTreeFlags};
 
 use crate::protocol::Fixture;
 use crate::runtime::privileges::Step;
-use crate::sys::mount::{self, NOSUID, READ_ONLY, attach_restricted};
+use crate::sys::mount::{self, NOSUID, READ_ONLY, attach_restricted, make_slave};
 use crate::sys::resolve::{find, openat2};
 
 /// The fixtures of one process, converted to system call arguments.
@@ -101,9 +99,7 @@ impl Fixtures {
         if self.0.is_empty() {
             return Ok(());
         }
-        // Slave propagation: the host's unmounts reach this namespace, and no mount propagates back.
-        let private = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-        rustix::mount::mount_change(c"/", private).map_err(|error| (Step::Fixture, error))?;
+        make_slave().map_err(|error| (Step::Fixture, error))?;
         self.0.iter().try_for_each(|one| {
             let step = match one {
                 PreparedFixture::Sysctl { .. } => Step::Sysctl,
@@ -124,24 +120,13 @@ impl PreparedFixture {
                 target,
                 read_only,
             } => {
-                let flags = OpenTreeFlags::OPEN_TREE_CLONE
-                    | OpenTreeFlags::OPEN_TREE_CLOEXEC
-                    | OpenTreeFlags::AT_EMPTY_PATH
-                    | OpenTreeFlags::AT_RECURSIVE;
-                let tree = rustix::mount::open_tree(find(source)?, c"", flags)?;
+                let tree = rustix::mount::open_tree(find(source)?, c"", mount::CLONE)?;
                 let attributes = NOSUID | if *read_only { READ_ONLY } else { 0 };
                 attach_restricted(&tree, &find(target)?, attributes)
             }
             PreparedFixture::Memory { target, options } => {
-                let system = rustix::mount::fsopen(c"tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
-                for (name, value) in options {
-                    let (name, value) = (name.as_c_str(), value.as_c_str());
-                    rustix::mount::fsconfig_set_string(&system, name, value)?;
-                }
-                rustix::mount::fsconfig_create(&system)?;
                 let plain = MountAttrFlags::MOUNT_ATTR_NOSUID | MountAttrFlags::MOUNT_ATTR_NODEV;
-                let mount = rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, plain)?;
-                attach(&mount, target)
+                attach(&mount::new_mount(c"tmpfs", options, plain)?, target)
             }
             PreparedFixture::Sysctl { path, value } => {
                 let flags = OFlags::WRONLY | OFlags::CLOEXEC;
@@ -175,9 +160,7 @@ const NO_LINKS: ResolveFlags = ResolveFlags::NO_SYMLINKS;
 
 /// Like `mount` with `MS_BIND` and optionally `MS_REC`, but follows no symlink.
 pub(crate) fn bind(source: &CStr, target: &CStr, flags: MountFlags) -> Result<(), Errno> {
-    let mut how = OpenTreeFlags::OPEN_TREE_CLONE
-        | OpenTreeFlags::OPEN_TREE_CLOEXEC
-        | OpenTreeFlags::AT_EMPTY_PATH;
+    let mut how = mount::CLONE;
     how.set(OpenTreeFlags::AT_RECURSIVE, flags.contains(MountFlags::REC));
     attach(&rustix::mount::open_tree(find(source)?, c"", how)?, target)
 }

@@ -13,15 +13,15 @@ use rustix::fs::{
     AtFlags, Dev, FileType, Gid, Mode, OFlags, ResolveFlags, StatVfsMountFlags, Uid, major, minor,
 };
 use rustix::io::Errno;
-use rustix::mount::{
-    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags,
-    OpenTreeFlags, UnmountFlags,
-};
+use rustix::mount::{MountAttrFlags, MountFlags, MoveMountFlags, UnmountFlags};
 
 use crate::protocol::{self, Confinement, Part};
 use crate::runtime::overlay;
 use crate::sys::descriptors;
-use crate::sys::mount::{self, NODEV, NOSUID, READ_ONLY, attach, attach_restricted, remount};
+use crate::sys::mount::{
+    self, CLONE, NODEV, NOSUID, READ_ONLY, attach, attach_restricted, make_slave, new_mount,
+    remount,
+};
 use crate::sys::resolve::{find, openat2};
 
 /// The subdirectory that becomes `/`.
@@ -245,9 +245,7 @@ impl Root {
 
     /// Mounts the root and pivots into it. The process must have its own mount namespace.
     pub fn enter(&self) -> Result<(), Errno> {
-        // Slave propagation: the host's unmounts reach this namespace, and no mount propagates back.
-        let private = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
-        rustix::mount::mount_change(c"/", private)?;
+        make_slave()?;
         // The task's user must be able to read the mount points.
         let umask = rustix::process::umask(Mode::from_raw_mode(0o022));
         let directory = find(&self.directory)?;
@@ -289,11 +287,6 @@ impl Root {
         rustix::process::chdir(c"/")
     }
 }
-
-const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE
-    .union(OpenTreeFlags::OPEN_TREE_CLOEXEC)
-    .union(OpenTreeFlags::AT_EMPTY_PATH)
-    .union(OpenTreeFlags::AT_RECURSIVE);
 
 fn prepare(part: &Part) -> Result<PreparedPart, NulError> {
     let text = |text: &String| CString::new(text.as_str());
@@ -491,17 +484,4 @@ fn inherit_mode(
     }
     let mode = Mode::from_raw_mode(rustix::fs::fstat(target)?.st_mode);
     rustix::fs::chmodat(mount, c".", mode, AtFlags::empty())
-}
-
-fn new_mount(
-    kind: &CStr,
-    options: &[(CString, CString)],
-    flags: MountAttrFlags,
-) -> Result<OwnedFd, Errno> {
-    let system = rustix::mount::fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
-    for (name, value) in options {
-        rustix::mount::fsconfig_set_string(&system, name.as_c_str(), value.as_c_str())?;
-    }
-    rustix::mount::fsconfig_create(&system)?;
-    rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)
 }

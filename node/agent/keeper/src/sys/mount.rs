@@ -1,4 +1,4 @@
-//! Attaches a tree of mounts with restrictions such as read-only, and unshares the namespaces that mounts need.
+//! Creates mounts, attaches them with restrictions such as read-only, and unshares the namespaces that mounts need.
 //!
 //! `mount_setattr` (Linux 5.12) restricts the whole tree in one call. An older kernel can change only an attached
 //! mount, and one at a time, so there the tree is attached first and each mount in it is remounted. That happens in a
@@ -6,6 +6,7 @@
 
 #![expect(unsafe_code, reason = "mount_setattr and unshare have no safe wrapper")]
 
+use std::ffi::{CStr, CString};
 use std::io::Write as _;
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::ptr;
@@ -13,7 +14,10 @@ use std::ptr;
 use libc::c_long;
 use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, fstat, fstatvfs, readlinkat_raw};
 use rustix::io::Errno;
-use rustix::mount::{MountFlags, MoveMountFlags, mount_remount, move_mount};
+use rustix::mount::{
+    FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, MountPropagationFlags, MoveMountFlags,
+    OpenTreeFlags, mount_remount, move_mount,
+};
 use rustix::thread::{UnshareFlags, unshare_unsafe};
 
 use crate::sys::errno;
@@ -171,6 +175,32 @@ pub(crate) fn unshare_mounts() -> Result<(), Errno> {
 pub fn unshare_cgroups() -> Result<(), Errno> {
     // SAFETY: only unsharing the descriptor table is unsafe.
     unsafe { unshare_unsafe(UnshareFlags::NEWCGROUP) }
+}
+
+/// Creates a detached mount of a virtual file system.
+pub(crate) fn new_mount(
+    kind: &CStr,
+    options: &[(CString, CString)],
+    flags: MountAttrFlags,
+) -> Result<OwnedFd, Errno> {
+    let system = rustix::mount::fsopen(kind, FsOpenFlags::FSOPEN_CLOEXEC)?;
+    for (name, value) in options {
+        rustix::mount::fsconfig_set_string(&system, name.as_c_str(), value.as_c_str())?;
+    }
+    rustix::mount::fsconfig_create(&system)?;
+    rustix::mount::fsmount(&system, FsMountFlags::FSMOUNT_CLOEXEC, flags)
+}
+
+/// The flags with which `open_tree` copies a descriptor's tree, as for a recursive bind mount.
+pub(crate) const CLONE: OpenTreeFlags = OpenTreeFlags::OPEN_TREE_CLONE
+    .union(OpenTreeFlags::OPEN_TREE_CLOEXEC)
+    .union(OpenTreeFlags::AT_EMPTY_PATH)
+    .union(OpenTreeFlags::AT_RECURSIVE);
+
+/// Sets slave propagation on all mounts: the host's unmounts reach this namespace, and no mount propagates back.
+pub(crate) fn make_slave() -> Result<(), Errno> {
+    let flags = MountPropagationFlags::DOWNSTREAM | MountPropagationFlags::REC;
+    rustix::mount::mount_change(c"/", flags)
 }
 
 #[cfg(test)]
