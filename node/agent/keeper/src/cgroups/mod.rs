@@ -138,11 +138,8 @@ impl Cgroups {
 
     /// The file through which a process joins a cgroup that this keeper created.
     fn join_file(&self, group: &Group) -> Option<&'static str> {
-        Some(
-            self.configured
-                .get(Path::new(&group.folder).parent()?)?
-                .join_file,
-        )
+        let parent = Path::new(&group.folder).parent()?;
+        Some(self.configured.get(parent)?.join_file)
     }
 
     /// If `join_file` is given, the cgroup exists already.
@@ -349,17 +346,12 @@ impl Cgroups {
         debug_assert!(self.spare.is_empty() || self.spare_until.is_some());
         let retry = self.retry.map(|(at, _)| at);
         let succeeded = (!self.succeeded.is_empty()).then(Instant::now);
-        let times = [
-            retry,
-            succeeded,
-            self.spare_until,
+        let (protection, ranking) = (
             self.protection.next_deadline(),
-        ];
-        times
-            .into_iter()
-            .flatten()
-            .chain(self.ranking.next_deadline())
-            .min()
+            self.ranking.next_deadline(),
+        );
+        let times = [retry, succeeded, self.spare_until, protection, ranking];
+        times.into_iter().flatten().min()
     }
 
     /// Whether the cgroups of an ended task may still have processes.

@@ -1,7 +1,7 @@
 //! Creates the process of a task, as an OCI runtime does: namespaces, mounts, root file system, privileges and `exec`.
 
 mod failure;
-pub(crate) mod fixtures;
+mod fixtures;
 pub(crate) mod launcher;
 mod network;
 mod overlay;

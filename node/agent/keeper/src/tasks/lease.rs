@@ -47,13 +47,8 @@ impl Leases {
         let (mut copies, mut inherited) = (Vec::new(), Inherited::new());
         for (key, lease) in &self.0 {
             let pipe = lease.pipe.iter().map(dup).collect::<Result<Vec<_>, _>>()?;
-            inherited.insert(
-                key.clone(),
-                (
-                    lease.deadlines,
-                    pipe.iter().map(OwnedFd::as_raw_fd).collect(),
-                ),
-            );
+            let numbers = pipe.iter().map(OwnedFd::as_raw_fd).collect();
+            inherited.insert(key.clone(), (lease.deadlines, numbers));
             copies.extend(pipe);
         }
         Ok((copies, inherited))
