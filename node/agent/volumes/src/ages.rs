@@ -1,4 +1,4 @@
-//! How long each entry has been in the trash while the agent ran. The wall clock may jump, so it decides no purge.
+//! How long each entry has been in the trash while the agent ran. The wall clock may jump, so no purge depends on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

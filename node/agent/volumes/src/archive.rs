@@ -42,12 +42,12 @@ pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
     while let Some(directory) = open.pop() {
         for file in fs::read_dir(root.join(&directory))? {
             let file = file?;
-            let (name, about) = (directory.join(file.file_name()), file.metadata()?);
+            let (name, metadata) = (directory.join(file.file_name()), file.metadata()?);
             let mut header = Header::new_gnu();
-            header.set_metadata(&about);
+            header.set_metadata(&metadata);
             header.set_size(0);
-            let kind = about.file_type();
-            if let Some(first) = linked.get(&about.ino()) {
+            let kind = metadata.file_type();
+            if let Some(first) = linked.get(&metadata.ino()) {
                 header.set_entry_type(EntryType::Link);
                 archive.append_link(&mut header, &name, first)?;
             } else if kind.is_symlink() {
@@ -60,8 +60,8 @@ pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
             }
             if kind.is_dir() {
                 open.push(name);
-            } else if kind.is_file() && about.nlink() > 1 {
-                linked.entry(about.ino()).or_insert(name);
+            } else if kind.is_file() && metadata.nlink() > 1 {
+                linked.entry(metadata.ino()).or_insert(name);
             }
         }
     }
@@ -141,7 +141,7 @@ fn append_symlink(
 /// through a link. Only root can keep owners; for other users the set-id bits of files are cleared.
 ///
 /// # Errors
-/// The archive is incomplete or malformed, or the disk's. The caller removes what was written.
+/// The archive is incomplete or malformed, or disk IO failed. The caller removes what was written.
 pub fn unpack(from: impl Read, root: &Path) -> io::Result<()> {
     let mut tree = Tree::new(root, root)?;
     match extract(from, &mut tree, Privileges::Keep)? {
@@ -154,7 +154,7 @@ pub fn unpack(from: impl Read, root: &Path) -> io::Result<()> {
 /// owner and mode of `like`.
 ///
 /// # Errors
-/// The archive is empty, incomplete or malformed, or the disk's. The caller removes what was written.
+/// The archive is empty, incomplete or malformed, or disk IO failed. The caller removes what was written.
 pub fn import(
     mut from: impl Read,
     root: &Path,
@@ -319,9 +319,9 @@ mod tests {
         }
 
         unpack(&packed(&from)[..], &to).unwrap();
-        let about = |root: &Path, name: &str| fs::symlink_metadata(root.join(name)).unwrap();
+        let metadata = |root: &Path, name: &str| fs::symlink_metadata(root.join(name)).unwrap();
         for name in ["", "twin", "0", "fifo", "sparse", &long] {
-            let [before, after] = [&from, &to].map(|root| about(root, name));
+            let [before, after] = [&from, &to].map(|root| metadata(root, name));
             let [before, after] =
                 [before, after].map(|it| (it.mode(), it.uid(), it.gid(), it.mtime(), it.nlink()));
             assert_eq!(before, after, "{name}");
@@ -333,7 +333,7 @@ mod tests {
         assert_eq!(fs::read(to.join(&file)).unwrap(), b"rows");
         let [before, after] = [&from, &to].map(|root| fs::read(root.join("sparse")).unwrap());
         assert!(before == after);
-        assert!(about(&to, "sparse").blocks() <= about(&from, "sparse").blocks() + 64);
+        assert!(metadata(&to, "sparse").blocks() <= metadata(&from, "sparse").blocks() + 64);
         assert!(!to.join("socket").exists());
     }
 

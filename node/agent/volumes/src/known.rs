@@ -18,7 +18,7 @@ const DIRECTORY: &str = "known-volumes";
 pub struct KnownVolumes(PathBuf);
 
 impl KnownVolumes {
-    /// Those of the agent with this data directory.
+    /// The records of the agent with this data directory.
     pub fn new(data: &Path) -> KnownVolumes {
         KnownVolumes(data.join(DIRECTORY))
     }
@@ -33,7 +33,7 @@ impl KnownVolumes {
     /// Records a volume durably. Repeating it writes nothing.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn record(&self, volume: &Path) -> io::Result<()> {
         let marker = self.marker(volume);
         if marker.try_exists()? {
@@ -51,7 +51,7 @@ impl KnownVolumes {
     /// Forgets a volume durably.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn forget(&self, volume: &Path) -> io::Result<()> {
         match fs::remove_file(self.marker(volume)) {
             Ok(()) => shoal_durable::sync_folder(&self.0),

@@ -1,7 +1,7 @@
 //! The trash on disk: one directory per entry, with `entry.json` and the volume's contents in `data`.
 //!
 //! An entry exists exactly while its `data` exists. Data enters and leaves by one rename, so after a
-//! crash it is whole, in the trash or in its volume. A sweep removes directories without `data`.
+//! crash it is intact, in the trash or in its volume. A sweep removes directories without `data`.
 //!
 //! The contents of a volume on a PATH or MOUNT disk stay on that disk. The entry then has a link, `disk`, to the
 //! directory that holds its `data`.
@@ -147,7 +147,7 @@ impl Trash {
     /// Moves a directory into the trash, durably, and returns the id of the new entry.
     ///
     /// # Errors
-    /// The disk's. The data is whole, in one of the two places.
+    /// Disk IO failed. The data is intact, in one of the two places.
     pub fn put(&self, directory: &Path, entry: Entry) -> io::Result<String> {
         let _adding = lock(&self.adding);
         let claim = self.create()?;
@@ -168,7 +168,7 @@ impl Trash {
     /// id is returned.
     ///
     /// # Errors
-    /// The disk's. Both contents are whole.
+    /// Disk IO failed. Both contents are intact.
     pub fn replace(
         &self,
         volume: &Path,
@@ -189,7 +189,7 @@ impl Trash {
         builder.recursive(true).mode(0o755);
         let parent = volume.parent().unwrap_or(volume);
         builder.create(parent)?;
-        // The data may hold setuid programs. The start of a task opens the way again if its user needs that.
+        // The data may hold setuid programs. The start of a task restores access if its user needs it.
         fs::set_permissions(parent, fs::Permissions::from_mode(0o700))?;
         shoal_durable::sync_path(parent)?;
         // A rename replaces an empty directory, and no other.
@@ -200,7 +200,7 @@ impl Trash {
     /// Claims a new, empty directory. Its [`Claim::scratch`] can receive an archive.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn create(&self) -> io::Result<Claim> {
         let id = format!("{:032x}", entropy::bits())[..ID_DIGITS].to_owned();
         let claim = self.claim_directory(&id).map_err(io::Error::other)?;
@@ -250,7 +250,7 @@ impl Trash {
     /// All entries, oldest first.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn list(&self) -> io::Result<Vec<Entry>> {
         drop(lock(&self.adding));
         let ids = self.ids()?;
@@ -288,7 +288,7 @@ impl Trash {
     fn entry(&self, id: &str) -> Option<(Entry, (i64, i64))> {
         let directory = self.root.join(id);
         let data = Some(self.contents(id).join(DATA)).filter(|data| data.is_dir())?;
-        let about = fs::metadata(&directory).ok()?;
+        let metadata = fs::metadata(&directory).ok()?;
         let record = fs::read(directory.join(RECORD)).unwrap_or_default();
         let record = serde_json::from_slice::<Entry>(&record).ok();
         // Data with a damaged record stays restorable, and may have diverged.
@@ -296,7 +296,7 @@ impl Trash {
             .as_ref()
             .is_none_or(|it| it.reason == Reason::Diverged);
         let entry = record.unwrap_or_else(|| Entry {
-            deleted: u64::try_from(about.mtime()).unwrap_or(0),
+            deleted: u64::try_from(metadata.mtime()).unwrap_or(0),
             users: vec![String::new()],
             ..Entry::default()
         });
@@ -317,7 +317,7 @@ impl Trash {
             },
             ..entry
         };
-        Some((entry, (about.mtime(), about.mtime_nsec())))
+        Some((entry, (metadata.mtime(), metadata.mtime_nsec())))
     }
 
     /// How much of its retention an entry has left.
@@ -406,7 +406,7 @@ impl Claim {
     /// Deletes the entry permanently.
     ///
     /// # Errors
-    /// The disk's. A later sweep removes what is left.
+    /// Disk IO failed. A later sweep removes what is left.
     pub fn purge(self) -> io::Result<()> {
         self.delete(Purge::Requested)
     }
@@ -422,7 +422,7 @@ impl Claim {
     /// described by `previous`, whose id is returned.
     ///
     /// # Errors
-    /// The disk's. Both contents are whole, in the trash or in the volume.
+    /// Disk IO failed. Both contents are intact, in the trash or in the volume.
     pub fn install(&self, volume: &Path, previous: Entry) -> io::Result<Option<String>> {
         let data = Some(self.data()).filter(|data| data.is_dir());
         let data = data.unwrap_or_else(|| self.scratch());
@@ -486,12 +486,14 @@ pub(crate) fn disk_usage(directory: &Path) -> u64 {
     let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
         for file in fs::read_dir(directory).into_iter().flatten().flatten() {
-            let Ok(about) = file.metadata() else { continue };
-            if about.is_dir() {
+            let Ok(metadata) = file.metadata() else {
+                continue;
+            };
+            if metadata.is_dir() {
                 open.push(file.path());
             }
-            if about.is_dir() || about.nlink() == 1 || linked.insert(about.ino()) {
-                bytes += about.blocks() * 512;
+            if metadata.is_dir() || metadata.nlink() == 1 || linked.insert(metadata.ino()) {
+                bytes += metadata.blocks() * 512;
             }
         }
     }

@@ -34,7 +34,7 @@ const PARTIAL: &str = ".shoal-partial";
 #[derive(Debug, Serialize, Deserialize)]
 struct Edit {
     path: String,
-    /// What the volume must still have.
+    /// The fingerprint that the volume's file must still have.
     old: Fingerprint,
     new: Fingerprint,
     owner: (u32, u32),
@@ -56,8 +56,8 @@ pub fn send(root: &Path, old: &Listing, new: &Listing, mut out: impl Write) -> i
         } else {
             name
         });
-        let about = fs::symlink_metadata(&path)?;
-        let target = about
+        let metadata = fs::symlink_metadata(&path)?;
+        let target = metadata
             .is_symlink()
             .then(|| fs::read_link(&path))
             .transpose()?;
@@ -65,13 +65,17 @@ pub fn send(root: &Path, old: &Listing, new: &Listing, mut out: impl Write) -> i
             path: name.clone(),
             old: *old,
             new,
-            owner: (about.uid(), about.gid()),
-            mode: about.mode(),
+            owner: (metadata.uid(), metadata.gid()),
+            mode: metadata.mode(),
             target: target.map(|it| it.into_os_string().into_vec()),
-            size: if about.is_file() { about.len() } else { 0 },
+            size: if metadata.is_file() {
+                metadata.len()
+            } else {
+                0
+            },
         };
         writeln!(out, "{}", serde_json::to_string(&edit)?)?;
-        if about.is_file() {
+        if metadata.is_file() {
             io::copy(&mut File::open(path)?.take(edit.size), &mut out)?;
         }
     }
@@ -81,7 +85,7 @@ pub fn send(root: &Path, old: &Listing, new: &Listing, mut out: impl Write) -> i
 /// The state of the paths in a JSON list.
 ///
 /// # Errors
-/// A path is invalid, or the disk's.
+/// A path is invalid, or disk IO failed.
 pub fn find(volume: &Path, paths: impl Read) -> io::Result<Found> {
     let mut value = [0; 8];
     let generation = match rustix::fs::getxattr(volume, GENERATION, &mut value[..]) {
@@ -106,7 +110,7 @@ pub fn find(volume: &Path, paths: impl Read) -> io::Result<Found> {
 /// Applies a stream durably, and then sets the volume's generation. Each file is replaced atomically.
 ///
 /// # Errors
-/// A file has changed since the comparison, the stream is incomplete, or the disk's. Earlier files stay replaced.
+/// A file has changed since the comparison, the stream is incomplete, or disk IO failed. Earlier files stay replaced.
 pub fn receive(volume: &Path, generation: u64, stream: impl Read) -> io::Result<()> {
     // A task could hold a lock on the volume itself.
     let lock = File::open(volume.parent().unwrap_or(volume))?;

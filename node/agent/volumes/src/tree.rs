@@ -86,14 +86,14 @@ impl Attribute {
 }
 
 impl Node {
-    pub fn of(about: &Metadata) -> Node {
+    pub fn of(metadata: &Metadata) -> Node {
         Node {
-            mode: about.mode(),
-            uid: about.uid(),
-            gid: about.gid(),
-            modified_seconds: about.mtime(),
-            modified_nanos: about.mtime_nsec(),
-            device: about.rdev(),
+            mode: metadata.mode(),
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+            modified_seconds: metadata.mtime(),
+            modified_nanos: metadata.mtime_nsec(),
+            device: metadata.rdev(),
             ..Node::default()
         }
     }
@@ -158,12 +158,12 @@ impl Tree {
     /// the root those of `like` if that exists.
     pub fn new(root: &Path, like: &Path) -> io::Result<Tree> {
         fs::create_dir_all(root)?;
-        let about = fs::metadata(like).or_else(|_| fs::metadata(root))?;
+        let metadata = fs::metadata(like).or_else(|_| fs::metadata(root))?;
         fs::set_permissions(root, Permissions::from_mode(0o700))?;
         Ok(Tree {
             root: root.to_owned(),
             handle: File::open(root)?,
-            directories: BTreeMap::from([(root.to_owned(), Node::of(&about))]),
+            directories: BTreeMap::from([(root.to_owned(), Node::of(&metadata))]),
         })
     }
 

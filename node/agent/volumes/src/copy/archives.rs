@@ -12,9 +12,9 @@ use crate::archive;
 use crate::tree::remove_tree;
 
 /// No task uses the source.
-struct Unused;
+struct NoWriters;
 
-impl Quiesce for Unused {
+impl Quiesce for NoWriters {
     fn limit(&self) -> Option<Duration> {
         None
     }
@@ -25,7 +25,7 @@ impl Quiesce for Unused {
 }
 
 impl Copies {
-    /// Writes one archive for each tree, all of one moment. It calls `begin` with the label before each.
+    /// Writes one archive for each tree, all from the same point in time. It calls `begin` with the label before each.
     pub fn export_all<W: Write>(
         &self,
         (origin, labels): (&Origin, &[String]),
@@ -51,7 +51,7 @@ impl Copies {
             for label in labels {
                 begin(out, label)?;
                 let one = private.snapshots.open(&about.id, slice::from_ref(label))?;
-                private.export(&one, &Unused, &mut *out)?;
+                private.export(&one, &NoWriters, &mut *out)?;
             }
             Ok(())
         })
@@ -71,11 +71,11 @@ impl Copies {
                 archive::unpack(&mut one, tree)?;
                 io::copy(&mut one, &mut io::sink())?;
             }
-            self.pass_locally(&Origin::directories(trees), Some(&Unused), about)
+            self.pass_locally(&Origin::directories(trees), Some(&NoWriters), about)
         })
     }
 
-    /// Lends an empty directory. The sweep of the staging deletes one that a crash has left.
+    /// Runs `work` in an empty directory. The sweep of the staging deletes one that a crash has left.
     fn with_scratch(
         &self,
         name: &str,
@@ -149,7 +149,7 @@ mod tests {
             Ok(())
         };
         copies
-            .export_all((&origin, &labels[..]), &Unused, &mut both, begin)
+            .export_all((&origin, &labels[..]), &NoWriters, &mut both, begin)
             .unwrap();
         let about = Snapshot {
             id: "1".repeat(12),
@@ -168,7 +168,7 @@ mod tests {
             copies.snapshots.open(&about.id, &labels[1..]).unwrap(),
             Vec::<u8>::new(),
         );
-        copies.export(&restored, &Unused, &mut again).unwrap();
+        copies.export(&restored, &NoWriters, &mut again).unwrap();
         assert!(again == both[second.get()..]);
     }
 }

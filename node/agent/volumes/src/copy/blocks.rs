@@ -103,9 +103,13 @@ pub(super) fn key(name: &[u8]) -> String {
 }
 
 /// Changes whenever the file does. Unlike the modification time, a task cannot set it.
-pub(super) fn stamp(about: &Metadata) -> String {
-    let (inode, size) = (about.ino(), about.len());
-    format!("{inode} {size} {}.{}", about.ctime(), about.ctime_nsec())
+pub(super) fn stamp(metadata: &Metadata) -> String {
+    let (inode, size) = (metadata.ino(), metadata.len());
+    format!(
+        "{inode} {size} {}.{}",
+        metadata.ctime(),
+        metadata.ctime_nsec()
+    )
 }
 
 /// Calls `each` with the blocks in the first `size` bytes of a file, which may change meanwhile.

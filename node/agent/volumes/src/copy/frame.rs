@@ -131,7 +131,7 @@ impl Frame {
 /// Ends a stream with an error, which its reader returns.
 ///
 /// # Errors
-/// The stream's.
+/// The stream cannot be written.
 pub fn fail(out: &mut dyn Write, error: &CopyError) -> io::Result<()> {
     Frame::Failed(serde_json::to_vec(error)?).write(out)
 }

@@ -17,7 +17,7 @@ pub(super) const ROOT: &str = "manifest";
 /// The mean size of a chunk.
 const CHUNK: u64 = 4096;
 
-/// The place of a block or a chunk in the pool.
+/// The location of a block or a chunk in the pool.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct Extent {
     #[prost(uint64, tag = "1")]

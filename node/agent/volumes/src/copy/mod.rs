@@ -5,6 +5,7 @@
 
 mod archives;
 mod blocks;
+mod budget;
 mod frame;
 mod manifest;
 mod pass;
@@ -12,7 +13,6 @@ mod pool;
 mod pooled;
 mod replica;
 mod restore;
-mod room;
 mod send;
 mod snapshots;
 mod stage;
@@ -235,7 +235,7 @@ impl Copies {
             create_staging(&disk.join(STAGING))?;
         }
         let replica = stage.replica();
-        // A final pass has consumed the replica. Its result is nearer than the source.
+        // A final pass has consumed the replica. A local copy of its result saves a transfer.
         let earlier = [stage.tree(), volume.directory.clone()]
             .into_iter()
             .find(|tree| tree.is_dir());

@@ -10,10 +10,10 @@ use shoal_client::copy::{Pass, Progress};
 use shoal_host::clock;
 
 use super::blocks::Index;
+use super::budget::{Bounded, DiskBudget};
 use super::frame::{Frame, fail, unexpected};
 use super::pooled::Pooled;
 use super::replica::{Meter, Replica};
-use super::room::{Bounded, Room};
 use super::send::Sender;
 use crate::limits;
 use crate::store::disk_usage;
@@ -90,11 +90,13 @@ impl Origin {
                 let mut file = unnamed_file(spool)?;
                 let mut head = Vec::new();
                 let frozen = quiesce.during(&mut || {
-                    let room =
-                        Room::of(spool, "the latest changes do not fit on the volume's agent");
+                    let budget = DiskBudget::of(
+                        spool,
+                        "the latest changes do not fit on the volume's agent",
+                    );
                     capture(&mut BufWriter::new(Spool {
                         head: &mut head,
-                        rest: Bounded(&file, room),
+                        rest: Bounded(&file, budget),
                         deadline: Instant::now() + limit,
                     }))
                 })?;
@@ -116,9 +118,9 @@ impl Origin {
         quiesce: Option<&dyn Quiesce>,
     ) -> io::Result<()> {
         let (known, (reader, writer)) = (replica.check()?, io::pipe()?);
-        let room = Room::of(&replica.0, "a copy of the volume does not fit on its agent");
+        let budget = DiskBudget::of(&replica.0, "a copy of the volume does not fit on its agent");
         if known.0.is_empty() && self.snapshot.is_none() {
-            room.take(self.trees.iter().map(|tree| disk_usage(tree)).sum())?;
+            budget.take(self.trees.iter().map(|tree| disk_usage(tree)).sum())?;
         }
         thread::scope(|scope| {
             let receiver = scope.spawn(|| {
@@ -130,7 +132,7 @@ impl Origin {
                     &mut |_| Ok(()),
                 )
             });
-            let mut out = Bounded(BufWriter::new(writer), room);
+            let mut out = Bounded(BufWriter::new(writer), budget);
             if let Err(error) = self.send(vec![known], quiesce, &replica.0, &mut out) {
                 // The receiver returns this error, unless it has failed first.
                 let _closed = fail(&mut out.0, &error.into());

@@ -16,8 +16,8 @@ use prost::Message as _;
 use rustix::fs::{FallocateFlags, SeekFrom, seek};
 use rustix::io::Errno;
 
+use super::budget::DiskBudget;
 use super::manifest::{Extent, Manifest, Root};
-use super::room::Room;
 use super::snapshots::replicas_like;
 use crate::tree::if_present;
 
@@ -29,7 +29,7 @@ pub(super) const PAGE: u64 = 4096;
 /// A pool that is open for writing.
 pub(super) struct Pool {
     pub file: File,
-    pub room: Room,
+    pub budget: DiskBudget,
     /// The replica through which it was opened.
     directory: PathBuf,
     /// Computed by the first write.
@@ -67,7 +67,7 @@ impl Pool {
                 .read(true)
                 .write(true)
                 .open(directory.join(POOL))?,
-            room: Room::of(directory, "the snapshot does not fit on its holder"),
+            budget: DiskBudget::of(directory, "the snapshot does not fit on its holder"),
             directory: directory.to_owned(),
             free: None,
         })
@@ -83,7 +83,7 @@ impl Pool {
     /// Writes to free pages. They stay in use if a manifest refers to them when the lock is released.
     pub fn put(&mut self, data: &[u8]) -> io::Result<Extent> {
         let length = (data.len() as u64).next_multiple_of(PAGE);
-        self.room.take(length)?;
+        self.budget.take(length)?;
         let free = self.free.take().map_or_else(|| self.find_free(), Ok)?;
         let offset = self.free.insert(free).allocate(length);
         self.file.write_all_at(data, offset)?;
@@ -97,9 +97,9 @@ impl Pool {
 
     /// Rounds the modification time to a whole second. All links share this mark, and any write removes it.
     pub fn mark_clean(&self) -> io::Result<()> {
-        let about = self.file.metadata()?;
-        let fraction = Duration::from_nanos(about.mtime_nsec().cast_unsigned());
-        self.file.set_modified(about.modified()? - fraction)
+        let metadata = self.file.metadata()?;
+        let fraction = Duration::from_nanos(metadata.mtime_nsec().cast_unsigned());
+        self.file.set_modified(metadata.modified()? - fraction)
     }
 
     /// Returns the free pages to the file system. During a pass, this is left to the end of that snapshot.

@@ -172,7 +172,7 @@ impl Pooled {
             pool.is_clean()?,
             Pooled::load(directory).unwrap_or_default(),
         );
-        pool.room.take(bytes.saturating_sub(pooled.bytes()))?;
+        pool.budget.take(bytes.saturating_sub(pooled.bytes()))?;
         let applied = pooled.apply(&mut pool, from, meter);
         let saved = pooled.save(directory, &mut pool);
         if was_clean {

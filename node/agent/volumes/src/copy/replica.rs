@@ -28,7 +28,7 @@ const NODES: &str = "nodes";
 #[derive(Debug)]
 pub(super) struct Replica(pub PathBuf);
 
-/// Counts the bytes of a pass, and reports them now and then. A failed report ends the pass.
+/// Counts the bytes of a pass, and reports them periodically. A failed report ends the pass.
 pub(super) struct Meter<'a> {
     pub progress: Progress,
     pub report: &'a mut dyn FnMut(Progress) -> io::Result<()>,

@@ -57,12 +57,12 @@ impl<'a> Sender<'a> {
     /// Sends a directory. A missing one has no nodes.
     pub fn directory(mut self, root: &Path) -> io::Result<()> {
         if let Some(handle) = open(CWD, root)? {
-            let about = handle.metadata()?;
-            verify(about.is_dir(), "the volume is not a directory")?;
+            let metadata = handle.metadata()?;
+            verify(metadata.is_dir(), "the volume is not a directory")?;
             let kind = rustix::fs::fstatfs(&handle)?.f_type as u32;
             if self.pass == Pass::Early && STAMPING.contains(&kind) {
-                rustix::fs::syncfs(File::open(through(&handle))?)?;
-                self.synced = Some(about.dev());
+                rustix::fs::syncfs(File::open(path_of(&handle))?)?;
+                self.synced = Some(metadata.dev());
             }
             self.visit(&handle, Path::new(""))?;
         }
@@ -148,10 +148,10 @@ impl<'a> Sender<'a> {
         {
             return Err(context(rustix::io::Errno::NAMETOOLONG.into()));
         }
-        let about = handle.metadata()?;
-        self.node(handle, path, &about).map_err(context)?;
-        if about.is_dir() {
-            for entry in if_present(fs::read_dir(through(handle)))
+        let metadata = handle.metadata()?;
+        self.node(handle, path, &metadata).map_err(context)?;
+        if metadata.is_dir() {
+            for entry in if_present(fs::read_dir(path_of(handle)))
                 .map_err(context)?
                 .into_iter()
                 .flatten()
@@ -168,7 +168,7 @@ impl<'a> Sender<'a> {
         if self.pass == Pass::Final {
             let after = handle.metadata()?;
             let is_recent = (self.began..=clock::calendar().as_nanos()).contains(&changed(&after));
-            if is_recent || blocks::stamp(&after) != blocks::stamp(&about) {
+            if is_recent || blocks::stamp(&after) != blocks::stamp(&metadata) {
                 let why = format!(
                     "{:?} changed during the final pass; another process writes to the volume",
                     Path::new(".").join(path)
@@ -179,30 +179,30 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    fn node(&mut self, handle: &File, path: &Path, about: &Metadata) -> io::Result<()> {
-        let mut node = Node::of(about);
+    fn node(&mut self, handle: &File, path: &Path, metadata: &Metadata) -> io::Result<()> {
+        let mut node = Node::of(metadata);
         if node.kind() == FileType::Socket {
             return Ok(());
         }
         self.nodes += 1;
         node.path = path.as_os_str().as_bytes().to_vec();
-        if !about.is_dir() && about.nlink() > 1 {
+        if !metadata.is_dir() && metadata.nlink() > 1 {
             let first = self
                 .linked
-                .entry((about.dev(), about.ino()))
+                .entry((metadata.dev(), metadata.ino()))
                 .or_insert_with(|| node.path.clone());
             if *first != node.path {
                 node.same_as = Some(first.clone());
                 return Frame::Node(node).write(self.out);
             }
         }
-        if about.is_symlink() {
+        if metadata.is_symlink() {
             node.target = rustix::fs::readlinkat(handle, "", Vec::new())?.into_bytes();
         }
-        node.attributes = Attribute::read(&through(handle))?;
-        let (key, stamp) = (blocks::key(&node.path), Some(blocks::stamp(about)));
+        node.attributes = Attribute::read(&path_of(handle))?;
+        let (key, stamp) = (blocks::key(&node.path), Some(blocks::stamp(metadata)));
         Frame::Node(node).write(self.out)?;
-        if !about.is_file() {
+        if !metadata.is_file() {
             return Ok(());
         }
         if let Some(known) = self
@@ -214,9 +214,10 @@ impl<'a> Sender<'a> {
             Frame::Skipped(known.bytes()).write(self.out)?;
             return Frame::Close(known.summary.clone()).write(self.out);
         }
-        let mut summary = self.contents(&File::open(through(handle))?, key, about.len(), None)?;
-        let is_settled = changed(about) < self.began - limits::COPY_SETTLE.as_nanos() as i64;
-        summary.source_stamp = stamp.filter(|_| is_settled && self.synced == Some(about.dev()));
+        let mut summary =
+            self.contents(&File::open(path_of(handle))?, key, metadata.len(), None)?;
+        let is_settled = changed(metadata) < self.began - limits::COPY_SETTLE.as_nanos() as i64;
+        summary.source_stamp = stamp.filter(|_| is_settled && self.synced == Some(metadata.dev()));
         Frame::Close(summary).write(self.out)
     }
 
@@ -266,13 +267,13 @@ fn open(directory: impl AsFd, name: &Path) -> io::Result<Option<File>> {
 }
 
 /// A path to the inode of a descriptor. If that is a symbolic link, the kernel does not follow it.
-fn through(handle: &File) -> PathBuf {
+fn path_of(handle: &File) -> PathBuf {
     format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
 }
 
-fn changed(about: &Metadata) -> i64 {
-    about
+fn changed(metadata: &Metadata) -> i64 {
+    metadata
         .ctime()
         .saturating_mul(1_000_000_000)
-        .saturating_add(about.ctime_nsec())
+        .saturating_add(metadata.ctime_nsec())
 }

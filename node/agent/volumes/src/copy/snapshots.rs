@@ -27,7 +27,7 @@ const STAGING_PREFIX: &str = "snapshot-";
 
 #[derive(Serialize, Deserialize)]
 struct Record {
-    /// Orders the snapshots of this agent. The wall clock may jump, so it decides no deletion.
+    /// Orders the snapshots of this agent. The wall clock may jump, so no deletion depends on it.
     sequence: u64,
     about: Snapshot,
 }
@@ -40,7 +40,7 @@ impl Snapshots {
     /// All snapshots, oldest first.
     ///
     /// # Errors
-    /// The disk's.
+    /// Disk IO failed.
     pub fn list(&self) -> io::Result<Vec<Snapshot>> {
         Ok(self.records()?.into_iter().map(|it| it.about).collect())
     }
@@ -67,7 +67,7 @@ impl Snapshots {
     /// Deletes a snapshot permanently, if it exists.
     ///
     /// # Errors
-    /// A copy is reading it, or the disk's.
+    /// A copy is reading it, or disk IO failed.
     pub fn delete(&self, id: &str) -> io::Result<()> {
         remove(&self.directory(id)?)
     }

@@ -45,9 +45,9 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    pub fn open(directory: PathBuf, patience: Duration) -> io::Result<Stage> {
+    pub fn open(directory: PathBuf, timeout: Duration) -> io::Result<Stage> {
         create_private_directory(&directory)?;
-        let _lock = lock(&directory, File::try_lock, patience)?;
+        let _lock = lock(&directory, File::try_lock, timeout)?;
         let record = if_present(fs::read(directory.join(RECORD)))?.unwrap_or_default();
         let record = Record::decode(&record[..])?;
         Ok(Stage {
@@ -141,7 +141,7 @@ fn fenced(Fence { transfer, attempt }: Fence) -> io::Error {
 pub(super) fn lock(
     directory: &Path,
     try_lock: fn(&File) -> Result<(), TryLockError>,
-    patience: Duration,
+    timeout: Duration,
 ) -> io::Result<File> {
     let (handle, start) = (File::open(directory)?, Instant::now());
     loop {
@@ -149,7 +149,7 @@ pub(super) fn lock(
             // The previous holder may have deleted it.
             Ok(()) if handle.metadata()?.nlink() > 0 => return Ok(handle),
             Err(TryLockError::Error(error)) => return Err(error),
-            Err(TryLockError::WouldBlock) if start.elapsed() < patience => {
+            Err(TryLockError::WouldBlock) if start.elapsed() < timeout => {
                 thread::sleep(limits::COPY_LOCK_POLL)
             }
             Ok(()) | Err(TryLockError::WouldBlock) => {

@@ -16,11 +16,11 @@ use super::*;
 use crate::tree::{Attribute, Node};
 
 /// Pretends to freeze for 7 ms, if it has a limit.
-struct Still(Option<Duration>);
+struct FakeFreezer(Option<Duration>);
 
-const FROZEN: Still = Still(Some(Duration::from_secs(600)));
+const FROZEN: FakeFreezer = FakeFreezer(Some(Duration::from_secs(600)));
 
-impl Quiesce for Still {
+impl Quiesce for FakeFreezer {
     fn limit(&self) -> Option<Duration> {
         self.0
     }
@@ -134,7 +134,7 @@ impl Rig {
     fn pass(&self, attempt: u64, pass: Pass) -> io::Result<u64> {
         let (target, quiesce) = (
             self.target(attempt),
-            (pass == Pass::Final).then_some::<&dyn Quiesce>(&Still(None)),
+            (pass == Pass::Final).then_some::<&dyn Quiesce>(&FakeFreezer(None)),
         );
         Ok(self
             .receive(&target, pass, &self.difference(&target, quiesce)?)?
@@ -342,9 +342,9 @@ fn abandoned_staging_is_deleted_and_cannot_be_installed() {
 }
 
 /// Runs a function after each frame.
-struct Meddler<F>(Vec<u8>, F);
+struct FrameHook<F>(Vec<u8>, F);
 
-impl<F: FnMut(Frame)> Write for Meddler<F> {
+impl<F: FnMut(Frame)> Write for FrameHook<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.1(Frame::read(&mut &*bytes)?);
         self.0.write(bytes)
@@ -365,7 +365,7 @@ fn only_an_early_pass_tolerates_changes_and_none_follows_a_link() {
         fs::write(outside.join("secret"), "secret").unwrap();
         let _unsupported = rustix::fs::setxattr(&outside, "user.secret", b"", XattrFlags::empty());
         symlink(&outside, rig.source.join("link")).unwrap();
-        let mut out = Meddler(Vec::new(), |frame| {
+        let mut out = FrameHook(Vec::new(), |frame| {
             if matches!(&frame, Frame::Node(node) if node.path == b"inner") {
                 fs::remove_dir(&inner).unwrap();
                 symlink(&outside, &inner).unwrap();
@@ -393,7 +393,7 @@ fn snapshots_are_incremental_and_never_change_an_earlier_one() {
         &difference[..difference.len() - 1],
     )
     .unwrap_err();
-    rig.difference(&snapshot(3), Some(&Still(Some(Duration::ZERO))))
+    rig.difference(&snapshot(3), Some(&FakeFreezer(Some(Duration::ZERO))))
         .unwrap_err();
     let held = |rig: &Rig| -> Vec<u64> {
         rig.copies

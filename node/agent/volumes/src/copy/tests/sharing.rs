@@ -199,7 +199,9 @@ fn snapshots_of_whole_files_are_restored_and_exported_like_pooled_ones() {
     for number in [1, 2] {
         assert_eq!(rig.restored(number), state(&rig.source));
         let (origin, mut tar) = (rig.open_snapshot(number).unwrap(), Vec::new());
-        rig.copies.export(&origin, &Still(None), &mut tar).unwrap();
+        rig.copies
+            .export(&origin, &FakeFreezer(None), &mut tar)
+            .unwrap();
         assert!(archive::is_complete(&tar) && tar.len() as u64 > 10 * BLOCK);
     }
 }

@@ -6,15 +6,15 @@ use std::path::Path;
 use shoal_host::reserve::Reserve;
 
 /// The space that one writer may use.
-pub(super) struct Room {
+pub(super) struct DiskBudget {
     reserve: Reserve,
     refusal: &'static str,
 }
 
-impl Room {
+impl DiskBudget {
     /// The space on the disk of a directory. Errors begin with `refusal`.
-    pub fn of(directory: &Path, refusal: &'static str) -> Room {
-        Room {
+    pub fn of(directory: &Path, refusal: &'static str) -> DiskBudget {
+        DiskBudget {
             reserve: Reserve::of(directory),
             refusal,
         }
@@ -31,8 +31,8 @@ impl Room {
     }
 }
 
-/// A writer whose bytes must fit in a [`Room`].
-pub(super) struct Bounded<W>(pub W, pub Room);
+/// A writer whose bytes must fit in a [`DiskBudget`].
+pub(super) struct Bounded<W>(pub W, pub DiskBudget);
 
 impl<W: Write> Write for Bounded<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
