@@ -16,7 +16,7 @@ use super::pooled::Pooled;
 use super::replica::{Meter, Replica};
 use super::send::Sender;
 use crate::limits;
-use crate::store::disk_usage;
+use crate::trash::disk_usage;
 
 /// Keeps tasks from writing to the source of a final pass.
 pub trait Quiesce {

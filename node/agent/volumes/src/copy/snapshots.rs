@@ -19,7 +19,7 @@ use super::replica::Replica;
 use super::stage::{WORK, lock};
 use super::{SNAPSHOTS, STAGING};
 use crate::limits;
-use crate::store::{is_id, rename};
+use crate::trash::{is_id, rename};
 use crate::tree::if_present;
 
 const RECORD: &str = "snapshot.json";

@@ -6,6 +6,8 @@
 //! The contents of a volume on a PATH or MOUNT disk stay on that disk. The entry then has a link, `disk`, to the
 //! directory that holds its `data`.
 
+mod ages;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
@@ -21,7 +23,7 @@ use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
 use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
 
-use crate::ages::Ages;
+use self::ages::Ages;
 use crate::{KnownVolumes, archive, limits};
 
 const RECORD: &str = "entry.json";
@@ -533,7 +535,7 @@ mod tests {
             let record = self.trash.root.join(&id).join(RECORD);
             fs::write(&record, serde_json::to_vec(&entry).unwrap()).unwrap();
             let millis = (age * 1_000).to_string();
-            fs::write(record.with_file_name(crate::ages::FILE), millis).unwrap();
+            fs::write(record.with_file_name(ages::FILE), millis).unwrap();
             *lock(&self.trash.ages) = Ages::default();
             id
         }
@@ -580,7 +582,7 @@ mod tests {
 
         // As after a jump of the clock: deleted long ago, and in the trash for a moment.
         let id = disk.add("new", 400 * 86_400);
-        fs::remove_file(disk.trash.root.join(id).join(crate::ages::FILE)).unwrap();
+        fs::remove_file(disk.trash.root.join(id).join(ages::FILE)).unwrap();
         disk.trash.sweep().unwrap();
         assert_eq!(disk.services(), ["new", "a", "b", "c"]);
         assert!(disk.trash.list().unwrap()[0].expires > now());
