@@ -8,6 +8,8 @@ use shoal_client::copy::Failure;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use xxhash_rust::xxh3::xxh3_128;
 
+use crate::tree::if_present;
+
 /// Relative to the agent's data directory. It is outside `volumes`, which can be a disk that is not mounted.
 const DIRECTORY: &str = "known-volumes";
 
@@ -53,11 +55,8 @@ impl KnownVolumes {
     /// # Errors
     /// Disk IO failed.
     pub fn forget(&self, volume: &Path) -> io::Result<()> {
-        match fs::remove_file(self.marker(volume)) {
-            Ok(()) => shoal_durable::sync_folder(&self.0),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(error),
-        }
+        let removed = if_present(fs::remove_file(self.marker(volume)))?;
+        removed.map_or(Ok(()), |()| shoal_durable::sync_folder(&self.0))
     }
 
     /// Whether a volume has no directory although it had one. An unreadable record counts as present.

@@ -1,4 +1,10 @@
 //! The data of persistent volumes at rest and in transit: an agent's trash, copies, snapshots and tar archives.
+//!
+//! - [`Trash`] keeps the data of deleted and replaced volumes until it expires.
+//! - [`KnownVolumes`] distinguishes a lost volume from a new one.
+//! - [`copy`] transfers changed blocks, for moves, snapshots and exports.
+//! - [`archive`] converts between a directory and a tar stream.
+//! - [`sync`] writes a user's local edits into a volume that is in use.
 
 pub mod archive;
 pub mod copy;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::io::{self, Write};
-use std::os::fd::{AsFd, AsRawFd as _};
+use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use super::pool::POOL;
 use super::pooled::{Pooled, Stored};
 use super::replica::Replica;
 use crate::limits;
-use crate::tree::{Attribute, Node, as_path, if_present};
+use crate::tree::{Attribute, Node, as_path, if_present, path_of};
 
 /// The file systems on which a write through `mmap` to a synced page updates the change time: ext4, XFS, Btrfs, F2FS.
 /// Source: `linux/magic.h`.
@@ -264,11 +264,6 @@ fn open(directory: impl AsFd, name: &Path) -> io::Result<Option<File>> {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let opened = rustix::fs::openat(directory, name, flags, Mode::empty());
     if_present(opened.map(File::from).map_err(Into::into))
-}
-
-/// A path to the inode of a descriptor. If that is a symbolic link, the kernel does not follow it.
-fn path_of(handle: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", handle.as_raw_fd()).into()
 }
 
 fn changed(metadata: &Metadata) -> i64 {

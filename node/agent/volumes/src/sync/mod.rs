@@ -8,12 +8,11 @@ mod tests;
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, BufRead as _, BufReader, Read, Seek as _, Write};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{
     MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown, lchown, symlink,
 };
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use rustix::fs::{Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
@@ -24,7 +23,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 pub use self::scan::Scan;
 use crate::limits::{COPY_DEPTH, COPY_PATH_BYTES, SYNC_HEADER_BYTES};
-use crate::tree::{as_path, if_present};
+use crate::tree::{as_path, if_present, path_of};
 
 /// The attribute of a volume's root with its generation. Moves, snapshots and exports carry it with the data.
 const GENERATION: &str = "user.shoal.generation";
@@ -239,18 +238,9 @@ fn parent<'a>(
     Ok((directory, name))
 }
 
-/// A path that leads to an open file, wherever a task moves it.
-fn path_of(file: &File) -> PathBuf {
-    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
-}
-
 fn open(path: &Path, flags: OFlags) -> io::Result<File> {
-    Ok(rustix::fs::open(
-        path,
-        flags | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )?
-    .into())
+    let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
 fn open_directory(path: &Path) -> io::Result<File> {

@@ -1,5 +1,7 @@
 //! Sends edits from one temporary directory to another.
 
+use std::path::PathBuf;
+
 use tempfile::TempDir;
 
 use super::*;

@@ -24,6 +24,7 @@ use shoal_host::{clock, entropy};
 use shoal_images::remove_tree;
 
 use self::ages::Ages;
+use crate::tree::if_present;
 use crate::{KnownVolumes, archive, limits};
 
 const RECORD: &str = "entry.json";
@@ -181,10 +182,7 @@ impl Trash {
         if let Some(known) = &self.known {
             known.record(volume)?;
         }
-        let is_empty = match fs::read_dir(volume) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => true,
-            names => names?.next().is_none(),
-        };
+        let is_empty = if_present(fs::read_dir(volume))?.is_none_or(|mut it| it.next().is_none());
         let replaced = (!is_empty).then(|| self.put(volume, previous));
         let replaced = replaced.transpose()?;
         let mut builder = DirBuilder::new();
@@ -278,10 +276,8 @@ impl Trash {
     }
 
     fn ids(&self) -> io::Result<BTreeSet<String>> {
-        let names = match fs::read_dir(&self.root) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-            names => names?.collect::<io::Result<Vec<_>>>()?,
-        };
+        let names = if_present(fs::read_dir(&self.root))?.into_iter().flatten();
+        let names = names.collect::<io::Result<Vec<_>>>()?;
         let names = names.iter().map(|name| name.file_name().into_string());
         Ok(names.flatten().filter(|name| is_id(name)).collect())
     }
