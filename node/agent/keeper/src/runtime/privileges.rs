@@ -261,12 +261,12 @@ fn switch_user(uid: Uid, gid: Gid, groups: &[Gid]) -> Result<(), Errno> {
     rustix::thread::set_thread_res_uid(uid, uid, uid)
 }
 
-/// The privileges to write and truncate a file. Source of these constants: `linux/landlock.h`.
+/// The access rights to write and truncate a file. Source of these constants: `linux/landlock.h`.
 const FILE_ACCESS: u64 = 1 << 1 | 1 << 14;
-/// The same, and the privileges to create, move and remove everything but devices.
+/// The same, and the access rights to create, move and remove everything but devices.
 const DIRECTORY_ACCESS: u64 =
     FILE_ACCESS | 1 << 4 | 1 << 5 | 1 << 7 | 1 << 8 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 13;
-/// The privileges to create character and block devices.
+/// The access rights to create character and block devices.
 const DEVICES: u64 = 1 << 6 | 1 << 11;
 /// `LANDLOCK_RULE_PATH_BENEATH`.
 const PATH_BENEATH: c_long = 1;
