@@ -11,7 +11,7 @@
 //! - `tasks`: the state of tasks, the journal, recovery, termination and leases. Start at `Supervisor::spawn`.
 //! - `runtime`: everything between a launch request and `exec`. Start at `Launcher::start`.
 //! - `cgroups`: limits, accounting and OOM handling.
-//! - `stdio`: log files, FIFOs and terminals.
+//! - `stdio`: log files, FIFOs and terminals. The keeper never rotates logs; the agent limits their size.
 //! - `sys`: wrappers of Linux interfaces.
 //! - [`protocol`]: the messages between agent and keeper.
 

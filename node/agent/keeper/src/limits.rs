@@ -1,4 +1,6 @@
 //! The keeper's limits and timeouts.
+//!
+//! "More" and "Longer" say what happens beyond a limit. "Ours" marks a value that has no external source.
 
 use std::time::Duration;
 
@@ -72,7 +74,7 @@ pub const OOM_AFTER_COMMAND: Duration = Duration::from_secs(2);
 pub const MEMORY_CHECK: Duration = Duration::from_secs(5);
 /// The same when the host is nearly out of memory. Ours.
 pub const MEMORY_CHECK_MIN: Duration = Duration::from_millis(100);
-/// The fastest leak that those checks are sure to see at the floor. Ours.
+/// The fastest expected memory leak. The next check is due when it would reach the eviction threshold. Ours.
 pub const LEAK_BYTES_PER_MILLISECOND: u64 = 256 << 10;
 /// The most memory that is kept available by killing tasks. Source: the kubelet's default eviction threshold.
 pub const MEMORY_FLOOR_BYTES: u64 = 100 << 20;

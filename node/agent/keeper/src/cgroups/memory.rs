@@ -91,7 +91,8 @@ impl Host {
     }
 }
 
-/// The machine's last memory. Below the floor, the kernel evicts the code of running programs, including the keeper's.
+/// The host's memory relative to `floor`, the threshold for evicting tasks. Below it, the kernel pages out the code of
+/// running programs, including the keeper's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Headroom {
     pub floor: u64,
@@ -109,7 +110,8 @@ impl Headroom {
         Some(Headroom { floor, left })
     }
 
-    /// How long a leak needs to reach the floor.
+    /// The delay until the next memory check: the time in which the fastest expected leak would use up `left`, clamped
+    /// between `MEMORY_CHECK_MIN` and `MEMORY_CHECK`.
     pub fn lasts(self) -> Duration {
         Duration::from_millis(self.left / limits::LEAK_BYTES_PER_MILLISECOND)
             .clamp(limits::MEMORY_CHECK_MIN, limits::MEMORY_CHECK)

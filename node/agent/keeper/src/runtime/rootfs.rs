@@ -297,7 +297,8 @@ fn prepare(part: &Part) -> Result<PreparedPart, NulError> {
             is_folder,
             read_only,
         } => {
-            // At another path, the node could land in a host directory and outlive the task.
+            // `mknod` replaces the bind mount of a default device only at its usual path. At another path, the
+                // device node could land in a host directory and outlive the task.
             let is_usual = !read_only && source.strip_prefix('/') == Some(target.as_str());
             let action = Action::Bind {
                 source: text(source)?,

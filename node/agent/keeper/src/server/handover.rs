@@ -75,7 +75,7 @@ pub(crate) enum Startup {
     New,
     /// By an in-place upgrade.
     Upgraded(State),
-    /// As the trial run of an upgrade, which it has confirmed.
+    /// As the trial run before an upgrade. It has confirmed that it can decode the state, and must exit.
     Trial,
 }
 

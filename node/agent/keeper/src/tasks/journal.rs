@@ -2,8 +2,8 @@
 //!
 //! It protects against a crash of the keeper. Records are never synced, because no task survives a crash of the host.
 //! After a power cut, the file is truncated at the first incomplete record, and the boot id shows that all tasks are
-//! gone. A record with a valid checksum is never dropped: if it cannot be decoded, a newer keeper wrote it, and this
-//! one refuses to start.
+//! gone. If the first record that cannot be decoded has a valid checksum, nothing is truncated: a newer keeper wrote
+//! it, and this one refuses to start.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, Write as _};
