@@ -64,7 +64,7 @@ impl KnownVolumes {
         !volume.is_dir() && self.marker(volume).try_exists().unwrap_or(true)
     }
 
-    /// Guards a use of a volume.
+    /// Refuses a recorded volume whose directory is missing. A new volume passes.
     ///
     /// # Errors
     /// The volume is missing. The message lists the remedies.

@@ -18,7 +18,7 @@ pub const COPY_PATH_BYTES: usize = 3072;
 pub const COPY_FRAME_BYTES: usize = 4 * 1024 * 1024;
 /// Bytes between two progress reports of a copy.
 pub const COPY_PROGRESS_BYTES: u64 = 8 * 1024 * 1024;
-/// How long a file must be unchanged before a pass for later passes to trust its change time. Less: they read it again.
+/// How old a file's ctime must be when a pass starts, so that later passes can skip it. Less: the next reads it again.
 pub const COPY_SETTLE: Duration = Duration::from_secs(2);
 /// How long a copy waits for an earlier one to release its staging. Longer: it fails. It outlasts a stalled stream.
 pub const COPY_LOCK: Duration = Duration::from_secs(40);

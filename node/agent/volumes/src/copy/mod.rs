@@ -2,6 +2,11 @@
 //!
 //! A pass has three steps: the target describes what it has, the source sends the difference, and the target receives
 //! it. The caller connects their streams. `docs/internals/volume-copies.md` has the design.
+//!
+//! - `send` decides which files are read and which blocks are sent. Start at `Sender::node`.
+//! - `replica` stores a received tree, and `pooled` does so for snapshots.
+//! - A snapshot becomes durable in two steps: `Pooled::save` syncs its blocks and manifest, and `Snapshots::commit`
+//!   writes its record and renames it out of the staging directory.
 
 mod archives;
 mod blocks;

@@ -1,5 +1,8 @@
 //! Writes the difference between one tree and the index of a replica.
 //!
+//! Every pass sends the metadata of all files. A file is not read if the index has its current stamp (inode, size and
+//! ctime). Of any other file, only the blocks whose hashes differ are sent.
+//!
 //! A task may change a volume during the walk. Each name is therefore opened once, relative to its directory and
 //! without following links, and everything else is read through that descriptor.
 

@@ -324,8 +324,8 @@ impl Trash {
         self.retention.saturating_sub(age)
     }
 
-    /// Purges expired entries, and the oldest ones beyond [`limits::TRASH_ENTRIES`]. A full disk purges none.
-    /// Diverged entries stay, and do not count towards the limit.
+    /// Purges expired entries, and the oldest ones beyond [`limits::TRASH_ENTRIES`]. Low disk space triggers no purge.
+    /// Diverged entries and those with a damaged record stay, and do not count towards the limit.
     ///
     /// # Errors
     /// The trash cannot be listed.
