@@ -298,7 +298,7 @@ fn prepare(part: &Part) -> Result<PreparedPart, NulError> {
             read_only,
         } => {
             // `mknod` replaces the bind mount of a default device only at its usual path. At another path, the
-                // device node could land in a host directory and outlive the task.
+            // device node could land in a host directory and outlive the task.
             let is_usual = !read_only && source.strip_prefix('/') == Some(target.as_str());
             let action = Action::Bind {
                 source: text(source)?,
