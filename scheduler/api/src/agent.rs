@@ -1,4 +1,4 @@
-//! What an agent says of itself.
+//! An agent's description: its address, resources, attributes and fault domain.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -9,17 +9,16 @@ use serde::{Deserialize, Serialize};
 use crate::id::{Name, NodeId};
 use crate::resource::{Amount, Range, Resources};
 
-/// Where something listens, as others reach it. The host is a name or an address without brackets.
+/// An advertised address. An IPv6 host has no brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HostPort {
     /// A host name or an IP address.
     pub host: Arc<str>,
-    /// A port; 0 is "none".
+    /// 0 means no port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// From parts.
     pub fn new(host: &str, port: u16) -> HostPort {
         HostPort {
             host: Arc::from(host),
@@ -46,21 +45,20 @@ impl fmt::Display for HostPort {
 /// Whether an agent can start tasks, or why not.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Room {
-    /// It can.
     #[default]
     Free,
     /// The disk is full, or nearly so.
     Full,
-    /// It may not: the disk is mounted so, or its folders are somebody else's.
+    /// The disk is mounted read-only, or the agent's directories belong to another user.
     ReadOnly,
     /// Its machine is shutting down. Since level 3.
     ShuttingDown,
 }
 
-/// Where something stands, for whoever spreads work so that no single fault ends all of it.
+/// A node's location, which schedulers use to spread work across failure domains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FaultDomain {
-    /// Far away from others, such as a city.
+    /// A geographic area, such as a city.
     pub region: Arc<str>,
     /// A part of the region that fails as one, such as a building.
     pub zone: Arc<str>,
@@ -75,28 +73,24 @@ impl fmt::Display for FaultDomain {
 /// The value of an attribute.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AttributeValue {
-    /// A number.
     Scalar(Amount),
-    /// Numbers.
     Ranges(Vec<Range>),
-    /// A word.
     Text(Arc<str>),
-    /// Not to be had by name: Mesos has a field of its own for it. It stands among the attributes as it
-    /// distinguishes as they do, and so that older ledgers stay readable.
+    /// Cannot be selected by name, because Mesos has a separate field for it. It is stored as an attribute so that
+    /// older ledgers stay readable.
     Domain(FaultDomain),
 }
 
-/// What distinguishes an agent for placement; it is not consumed.
+/// A property of an agent that constraints can select. Tasks do not consume it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attribute {
-    /// Its name; the same name may stand more than once.
+    /// Need not be unique.
     pub name: Arc<str>,
-    /// Its value.
     pub value: AttributeValue,
 }
 
 impl From<FaultDomain> for Attribute {
-    /// Under a name that no other attribute has.
+    /// Uses the empty name, which no other attribute has.
     fn from(domain: FaultDomain) -> Attribute {
         Attribute {
             name: Arc::from(""),
@@ -105,16 +99,15 @@ impl From<FaultDomain> for Attribute {
     }
 }
 
-/// What an agent is and has; sent with each session's hello and kept in the ledger.
+/// An agent's description. Each hello carries it, and the ledger stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentInfo {
     /// The node it runs on.
     pub node: NodeId,
-    /// The node's name.
     pub name: Name,
     /// The agent's HTTP address, as advertised; its host is the hostname in offers.
     pub http: HostPort,
-    /// Everything it has, allocated or not.
+    /// The total, allocated or not.
     pub resources: Resources,
     /// In the order given.
     pub attributes: Vec<Attribute>,
@@ -123,7 +116,7 @@ pub struct AgentInfo {
 }
 
 impl AgentInfo {
-    /// Where it stands, if it says so.
+    /// Its fault domain, if one is configured.
     pub fn domain(&self) -> Option<&FaultDomain> {
         self.attributes.iter().find_map(|own| match &own.value {
             AttributeValue::Domain(domain) => Some(domain),

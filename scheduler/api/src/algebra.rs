@@ -1,4 +1,4 @@
-//! What the arithmetic of resources promises, tried on many of them drawn from a seed.
+//! Property tests of resource arithmetic, on seeded random inputs.
 
 use std::sync::Arc;
 
@@ -86,7 +86,7 @@ fn some(dice: &mut Dice) -> Resources {
     let mut sum = Resources::new();
     for _ in 0..dice.below(8) {
         let next = Resources::from_list([one(dice)]).expect("each of them is valid");
-        // What overlaps or stands twice is refused, and changes nothing.
+        // An overlap or a duplicate is refused, and changes nothing.
         let before = sum.clone();
         if sum.add(&next).is_err() {
             assert_eq!(sum, before);
@@ -95,7 +95,7 @@ fn some(dice: &mut Dice) -> Resources {
     sum
 }
 
-/// Those that are used up.
+/// All but shared volumes.
 fn used_up(resources: &Resources) -> Resources {
     resources.filter(Resource::is_used_up)
 }

@@ -1,4 +1,4 @@
-//! What a framework asks of a master.
+//! The calls of the scheduler API, from a framework to a master.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::id::{AgentId, ExecutorId, FrameworkId, OfferId, Role, StreamId, Updat
 use crate::operation::{ReconcileOperation, Step};
 use crate::task::TaskSpec;
 
-/// How long an offer's resources are not to be offered again; what is absent is 5 s.
+/// How long declined resources are withheld from the framework. The default is 5 s.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Filters {
     /// 0 to 365 days; zero is "no filter".
@@ -28,62 +28,58 @@ impl Default for Filters {
     }
 }
 
-/// An agent id as a client wrote it: one that this kind of cluster can have, or any other text.
+/// An agent id as a client sent it, which may be malformed.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum AgentName {
-    /// Well formed.
     Id(AgentId),
-    /// A text that no ledger ever assigned.
+    /// A string that no ledger can have assigned.
     Foreign(Arc<str>),
 }
 
-/// A task to launch, as the border understood it.
+/// A task to launch, as the API layer parsed it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Launch {
-    /// Well formed; whether it fits is for the ledger to say.
+    /// Well formed. Apply checks whether it fits the offers.
     Task {
         /// The agent that the framework wrote into the task.
         agent: AgentName,
-        /// What to run.
         #[serde(deserialize_with = "crate::text::part")]
         spec: Arc<TaskSpec>,
     },
-    /// Not well formed: the framework gets TASK_ERROR with this text.
+    /// Malformed. The framework receives TASK_ERROR.
     Invalid {
-        /// The id as sent; it may break the rules of ids.
+        /// The id as sent, which may be invalid.
         task: Arc<str>,
         /// The agent as sent.
         agent: AgentName,
-        /// What is wrong, for people.
+        /// The message of the status update.
         why: Arc<str>,
     },
-    /// As [`Launch::Task`], by a framework that wrote into the resources for which role they were
-    /// allocated: it must be the offers' role.
+    /// As [`Launch::Task`], with `allocation_info` in the resources.
     TaskIn {
-        /// That role.
+        /// Must equal the role of the offers.
         role: Role,
         /// The agent that the framework wrote into the task.
         agent: AgentName,
-        /// What to run.
         #[serde(deserialize_with = "crate::text::part")]
         spec: Arc<TaskSpec>,
     },
-    /// As [`Launch::Invalid`], of a group of tasks that is launched whole or not at all.
+    /// As [`Launch::Invalid`], for a member of a task group.
     InvalidGroup {
-        /// The id as sent; it may break the rules of ids.
+        /// The id as sent, which may be invalid.
         task: Arc<str>,
         /// The agent as sent.
         agent: AgentName,
-        /// What is wrong with the group, for people.
+        /// The message of the status update.
         why: Arc<str>,
     },
-    /// The framework may not run it: it gets TASK_ERROR with this text, and the reason says so.
+    /// Denied by the ACLs. The framework receives TASK_ERROR with REASON_TASK_UNAUTHORIZED.
     Unauthorized {
         /// The id as sent.
         task: Arc<str>,
         /// The agent as sent.
         agent: AgentName,
-        /// As whom it may not run, for people.
+        /// The message of the status update.
         why: Arc<str>,
     },
     /// Tasks that an executor of the framework runs.
@@ -91,7 +87,7 @@ pub enum Launch {
 }
 
 impl Launch {
-    /// How many tasks it is of.
+    /// The number of tasks that it launches.
     pub fn tasks(&self) -> usize {
         match self {
             Launch::Hosted(hosted) => hosted.tasks.len(),
@@ -107,44 +103,44 @@ impl Launch {
 /// A task to reconcile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReconcileTask {
-    /// Which; as sent.
+    /// The id as sent.
     pub task: Arc<str>,
-    /// Where it was thought to be.
+    /// The agent that the framework last knew of.
     pub agent: Option<AgentName>,
 }
 
 /// One call of a subscribed framework.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Call {
-    /// End the framework and all its tasks.
+    /// Removes the framework and kills its tasks.
     Teardown,
-    /// Use offers; an empty list of launches is a decline.
+    /// Launches tasks on offers. Without launches, it is a decline.
     Accept {
-        /// As sent, in order; foreign texts are `Err`.
+        /// In the order sent. A malformed id is an `Err`.
         offers: Vec<Result<OfferId, Arc<str>>>,
         /// All LAUNCH operations, in order.
         launches: Vec<Launch>,
-        /// For what is left over.
+        /// Apply to the unused resources.
         filters: Filters,
     },
-    /// Give offers back.
+    /// Returns offers unused.
     Decline {
         /// Unknown ones are ignored.
         offers: Vec<OfferId>,
-        /// For what is given back.
+        /// Apply to the declined resources.
         filters: Filters,
     },
     /// Clear filters and suppression of these roles; empty is all.
     Revive(BTreeSet<Role>),
     /// No more offers for these roles; empty is all.
     Suppress(BTreeSet<Role>),
-    /// End a task.
+    /// Kills a task.
     Kill {
-        /// Which; as sent.
+        /// The id as sent.
         task: Arc<str>,
-        /// Where; a wrong one drops the call.
+        /// If it is not the task's agent, the call is dropped.
         agent: Option<AgentName>,
-        /// Overrides the task's own.
+        /// Overrides the task's grace period.
         grace: Option<Duration>,
     },
     /// A status update was received.
@@ -153,85 +149,80 @@ pub enum Call {
         agent: AgentName,
         /// As sent.
         task: Arc<str>,
-        /// Of the update.
+        /// The UUID of the acknowledged update.
         update: UpdateId,
     },
-    /// Say again what state these tasks are in; empty is all.
+    /// Requests the current state of these tasks, or of all if the list is empty.
     Reconcile(Vec<ReconcileTask>),
-    /// Use offers for operations, and for launches too.
+    /// An ACCEPT with offer operations, which may also launch tasks.
     Operate {
-        /// As sent, in order; foreign texts are `Err`.
+        /// In the order sent. A malformed id is an `Err`.
         offers: Vec<Result<OfferId, Arc<str>>>,
         /// In order.
         steps: Vec<Step>,
-        /// For what is left over.
+        /// Apply to the unused resources.
         filters: Filters,
     },
     /// The status of an operation was received.
     AcknowledgeOperation {
         /// As sent.
         operation: Arc<str>,
-        /// Of the status.
+        /// The UUID of the acknowledged update.
         update: UpdateId,
     },
-    /// Say again where these operations stand; empty is all.
+    /// Requests the current state of these operations, or of all if the list is empty.
     ReconcileOperations(Vec<ReconcileOperation>),
-    /// Be another from here on.
+    /// UPDATE_FRAMEWORK.
     Update(Box<FrameworkUpdate>),
-    /// Say something to inverse offers.
+    /// Accepts or declines inverse offers.
     AnswerInverse {
         /// Unknown ones are ignored.
         offers: Vec<OfferId>,
-        /// What.
         answer: InverseAnswer,
-        /// How long not to be asked again.
+        /// How long further inverse offers are withheld.
         filters: Filters,
     },
-    /// Say something to an executor on that agent; it may get lost.
+    /// MESSAGE: sends data to an executor, with best-effort delivery.
     Words(AgentId, Said),
-    /// End an executor and all that it runs.
+    /// Shuts down an executor and kills its tasks.
     Shutdown {
-        /// Where it is.
+        /// The executor's agent.
         agent: AgentId,
-        /// Which.
         executor: ExecutorId,
     },
 }
 
-/// What a framework says to an inverse offer. Nothing is enforced by it.
+/// A framework's response to an inverse offer. It is only advisory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InverseAnswer {
-    /// It will have moved by then.
+    /// The framework will vacate the agent in time.
     Accept,
-    /// It cannot, or does not want to.
+    /// The framework cannot or will not vacate the agent.
     Decline,
 }
 
-/// What a framework wants to be from here on; what is not said is not kept.
+/// Replaces a framework's settings. Omitted ones are reset.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkUpdate {
-    /// Who it is, with its id and the roles that it suppresses.
+    /// Includes its id and its suppressed roles.
     pub info: FrameworkInfo,
-    /// Of which agents it wants offers.
+    /// Select the agents that it receives offers from.
     pub constraints: OfferConstraints,
 }
 
 /// A call with its sender.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrameworkCall {
-    /// Who calls.
     pub framework: FrameworkId,
     /// The subscription that the caller holds.
     pub stream: StreamId,
-    /// What it wants.
     pub call: Call,
 }
 
-/// A subscription.
+/// The SUBSCRIBE call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscribe {
-    /// Who.
     pub info: FrameworkInfo,
-    /// Minted by the master that will hold the stream.
+    /// Generated by the master that will hold the stream.
     pub stream: StreamId,
 }

@@ -1,7 +1,6 @@
-//! Checks: how a running task is looked at again and again, and what that found.
+//! The definitions and results of health checks and informational checks.
 //!
-//! What deliberately does not live here: when a check is due and what a failure means, which the agent
-//! decides, and the probing itself.
+//! The agent schedules the probes, runs them and acts on failures.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,41 +10,40 @@ use serde::{Deserialize, Serialize};
 
 use crate::task::Command;
 
-/// Which of a task's checks.
+/// Identifies one of a task's checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CheckKind {
-    /// One of those that decide over its health, by its place among them.
+    /// The health check at this index.
     Health(u8),
-    /// The one whose result is only told.
+    /// The informational check.
     State,
 }
 
-/// One way to look at a task.
+/// The test that a check performs.
 ///
 /// From release 0.2, an unspecified IP address (`0.0.0.0` or `::`) stands for the task's host address, with the loopback
 /// address of that family as the fallback.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Probe {
-    /// Run a command in the task's sandbox; exit code 0 is good.
+    /// Runs a command in the task's sandbox. Exit code 0 passes.
     Command {
-        /// What.
         command: Command,
-        /// Beside the task's own environment; a later name wins.
+        /// Added to the task's environment. The last value of a name wins.
         environment: Vec<(Arc<str>, Arc<str>)>,
     },
-    /// Ask by HTTP with GET; a status from 200 to 399 is good.
+    /// Sends a GET request. A status from 200 to 399 passes.
     Http {
         /// Where the task listens.
         to: SocketAddr,
         /// Begins with a slash.
         path: Arc<str>,
     },
-    /// Connect by TCP; that it can be done is good.
+    /// Passes if a TCP connection can be opened.
     Tcp {
         /// Where the task listens.
         to: SocketAddr,
     },
-    /// As [`Probe::Http`], by TLS. Whom the certificate is for, and who signed it, does not matter.
+    /// As [`Probe::Http`], over TLS. The certificate is not verified.
     Https {
         /// Where the task listens.
         to: SocketAddr,
@@ -54,61 +52,57 @@ pub enum Probe {
     },
 }
 
-/// When a task is looked at.
+/// The timing of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pace {
-    /// From the start of its process to the first time.
+    /// From the start of the process to the first probe.
     pub delay: Duration,
-    /// From the end of one time to the next.
+    /// From the end of one probe to the start of the next.
     pub interval: Duration,
-    /// What takes longer has failed.
+    /// A probe that takes longer fails.
     pub timeout: Duration,
 }
 
-/// A check that ends its task when it fails.
+/// A check whose repeated failure kills the task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HealthCheck {
-    /// How.
     pub probe: Probe,
-    /// When.
     pub pace: Pace,
-    /// Failures so soon after the start of the process do not count, until the first success.
+    /// Failures within this time of the process's start are ignored, until the first success.
     pub grace: Duration,
-    /// After so many failures in a row the task is ended; at least 1.
+    /// The number of consecutive failures that kills the task. At least 1.
     pub failures: u32,
 }
 
-/// A check whose result is only told.
+/// An informational check: its result is reported, and never kills the task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Check {
-    /// How.
     pub probe: Probe,
-    /// When.
     pub pace: Pace,
 }
 
-/// What a check found last; `None` is nothing yet, or that it took too long.
+/// The latest result of a check. `None` before the first probe and after a timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Found {
-    /// The exit code of the command; 128 and the signal's number if one ended it.
+    /// The exit code, or 128 plus the number of the fatal signal.
     Command(Option<i32>),
-    /// The status of the answer.
+    /// The response's status code.
     Http(Option<u16>),
-    /// Whether a connection was taken.
+    /// Whether the connection was accepted.
     Tcp(Option<bool>),
 }
 
-/// What is known of a task by its checks.
+/// The latest results of the task's checks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Findings {
-    /// By its health check; absent before that has a result that counts.
+    /// `None` until a health check has a result that counts.
     pub healthy: Option<bool>,
-    /// By its other check; absent if it has none.
+    /// `None` if the task has no informational check.
     pub check: Option<Found>,
 }
 
 impl Probe {
-    /// The result of a probe of this kind that has none.
+    /// The empty result for this kind of probe.
     pub fn nothing(&self) -> Found {
         match self {
             Probe::Command { .. } => Found::Command(None),
@@ -119,7 +113,7 @@ impl Probe {
 }
 
 impl Found {
-    /// Whether that is good.
+    /// Whether the probe passed.
     pub fn is_good(self) -> bool {
         match self {
             Found::Command(code) => code == Some(0),

@@ -1,7 +1,7 @@
-//! Offer constraints: of which agents a framework wants to be offered anything, and how much at least, by role.
+//! Offer constraints: for each role of a framework, the agents that it wants offers from and the minimum size of an
+//! offer.
 //!
-//! Source: Mesos, facts 3.30 and 3.32. Whether an agent meets them is for the allocator to say; patterns are
-//! compiled there.
+//! Source: Mesos. [`crate::matcher`] compiles and evaluates them for the allocator.
 
 use std::sync::Arc;
 
@@ -10,71 +10,61 @@ use serde::{Deserialize, Serialize};
 use crate::id::Role;
 use crate::quota::Amounts;
 
-/// All constraints of a framework: at most one entry a role. A role without one wants any agent.
+/// At most one entry per role. A role without an entry accepts any agent.
 pub type OfferConstraints = Vec<RoleConstraints>;
 
 /// The constraints of one role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RoleConstraints {
-    /// Of which role.
     pub role: Role,
-    /// An agent has to meet one of them; without any, none will do.
+    /// An agent must match at least one group, so an empty list excludes all agents.
     pub groups: Vec<ConstraintGroup>,
-    /// What an offer needs, if that is not what it needs for others: all amounts of one of these; without any,
-    /// whatever there is will do.
+    /// Overrides the minimum allocatable resources: an offer must contain one of these sets. An empty list means no
+    /// minimum.
     pub least: Option<Vec<Amounts>>,
 }
 
 impl RoleConstraints {
-    /// Whether every agent will do.
+    /// Whether every agent matches.
     pub fn takes_all(&self) -> bool {
         self.groups.iter().any(|group| group.all.is_empty())
     }
 }
 
-/// Constraints that an agent has to meet all together.
+/// A conjunction of constraints.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConstraintGroup {
-    /// Without any, every agent does.
+    /// An empty list matches every agent.
     pub all: Vec<AttributeConstraint>,
 }
 
-/// One constraint.
+/// A predicate on one property of an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttributeConstraint {
-    /// What is looked at.
     pub selector: Selector,
-    /// What it must be.
     pub predicate: Predicate,
 }
 
-/// What of an agent is looked at.
+/// The property of an agent that a constraint tests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Selector {
-    /// Its host name.
     Hostname,
-    /// Its region, if it has one.
     Region,
-    /// Its zone, if it has one.
     Zone,
     /// The first of its attributes with this name.
     Attribute(Arc<str>),
 }
 
-/// What it must be. An attribute that is no text passes all that is said of texts; what is absent
-/// passes the negative ones.
+/// A test of the selected value. A non-text attribute passes every text predicate, and a missing one passes the negated
+/// predicates.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Predicate {
-    /// There.
     Exists,
-    /// Not there.
     NotExists,
-    /// This text.
     TextEquals(Arc<str>),
-    /// Not this text.
     TextNotEquals(Arc<str>),
-    /// A text that this regular expression matches as a whole.
+    /// The regular expression matches the whole value.
     TextMatches(Arc<str>),
-    /// No such text.
+    /// The regular expression does not match the whole value.
     TextNotMatches(Arc<str>),
 }

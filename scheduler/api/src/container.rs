@@ -154,11 +154,9 @@ impl Setting {
 /// A command that runs in a container, with the settings in which it differs from that container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hook {
-    /// What it runs.
     pub command: Command,
     /// A user of the image. Only a task that is authorized as root has one.
     pub user: Option<Arc<str>>,
-    /// Its working directory.
     pub working_dir: Option<Arc<str>>,
     /// More variables.
     pub environment: Vec<(Arc<str>, Arc<str>)>,
@@ -169,7 +167,6 @@ pub struct Hook {
 pub struct InlineFile {
     /// Its path in the sandbox.
     pub path: Arc<str>,
-    /// Its content.
     pub bytes: bytes::Bytes,
     /// Its permission bits.
     pub mode: u32,
@@ -187,9 +184,7 @@ pub struct Sysctl {
 /// A kind of namespace that has sysctls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Namespace {
-    /// The network namespace.
     Network,
-    /// The IPC namespace.
     Ipc,
 }
 
@@ -377,7 +372,6 @@ impl<'a> Settings<'a> {
 }
 
 impl TaskSpec {
-    /// Its container settings.
     pub fn settings(&self) -> Settings<'_> {
         Settings::among(&self.demands)
     }

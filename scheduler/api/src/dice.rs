@@ -1,12 +1,12 @@
-//! The seeded generator that every machine draws from. No entropy of its own.
+//! The seeded pseudorandom number generator of all state machines.
 
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-/// A deterministic stream of numbers: one seed, one stream.
+/// A deterministic generator: equal seeds give equal sequences.
 ///
-/// Each purpose takes its own [`Dice::child`], so that a new use of chance does not shift the draws
-/// of the old ones. Not for secrets. Source: xoshiro256++.
+/// Each purpose takes its own [`Dice::child`], so that a new consumer does not shift the draws of the others. Not
+/// cryptographically secure. Source: xoshiro256++.
 #[derive(Clone, Debug)]
 pub struct Dice {
     seed: u64,
@@ -14,7 +14,6 @@ pub struct Dice {
 }
 
 impl Dice {
-    /// The dice of one seed.
     pub fn new(seed: u64) -> Dice {
         Dice {
             seed,
@@ -22,7 +21,7 @@ impl Dice {
         }
     }
 
-    /// Dice for one purpose, a pure function of this one's seed and the purpose's name.
+    /// An independent generator that depends only on this one's seed and on `purpose`.
     pub fn child(&self, purpose: &str) -> Dice {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64 ^ self.seed;
         for byte in purpose.bytes() {
@@ -31,23 +30,23 @@ impl Dice {
         Dice::new(hash.rotate_left(29).wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
-    /// 64 even bits.
+    /// 64 uniform bits.
     pub fn next_u64(&mut self) -> u64 {
         self.generator.next_u64()
     }
 
-    /// 128 even bits, for identities.
+    /// 128 uniform bits, for ids.
     pub fn next_u128(&mut self) -> u128 {
         (u128::from(self.next_u64()) << 64) | u128::from(self.next_u64())
     }
 
-    /// An even draw from `0..bound`; `bound` must not be zero.
+    /// A uniform draw from `0..bound`. Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "dice: a draw below zero has no answer");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// True in `per_mille` of a thousand draws.
+    /// True with a probability of `per_mille` / 1000.
     pub fn chance(&mut self, per_mille: u16) -> bool {
         self.below(1000) < u64::from(per_mille)
     }

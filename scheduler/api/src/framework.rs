@@ -1,4 +1,4 @@
-//! What a framework says of itself.
+//! A framework's description and capabilities.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ pub const SERVICES_FRAMEWORK: &str = "shoal-services";
 /// The id of the built-in framework of `shoal run`.
 pub const RUNS_FRAMEWORK: &str = "shoal-runs";
 
-/// What a framework understands, in the terms of Mesos.
+/// An optional feature that a framework supports. Source: Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Capability {
     /// Takes revocable resources.
@@ -40,26 +40,24 @@ pub enum Capability {
 pub struct FrameworkInfo {
     /// Absent before the ledger assigned one.
     pub id: Option<FrameworkId>,
-    /// For people.
+    /// A display name.
     pub name: Arc<str>,
-    /// Under which its tasks run where no task says otherwise; may be empty.
+    /// The default user of its tasks. May be empty.
     pub user: Arc<str>,
-    /// Who it authenticated as, or says to be.
+    /// The authenticated principal, or the claimed one without authentication.
     pub principal: Option<Principal>,
     /// Exactly one without [`Capability::MultiRole`], any number with it.
     pub roles: BTreeSet<Role>,
     /// A subset of `roles` that wants no offers.
     pub suppressed: BTreeSet<Role>,
-    /// What it understands.
     pub capabilities: BTreeSet<Capability>,
-    /// How long it may stay away before it is removed with its tasks. Zero: at once.
+    /// How long it may be disconnected before it is removed with its tasks. With zero, it is removed immediately.
     pub failover_timeout: Duration,
-    /// Everything the framework sent, in the border's own encoding; the ledger never looks inside.
+    /// The whole message, in the API layer's encoding. Opaque to the ledger.
     pub raw: Bytes,
 }
 
 impl FrameworkInfo {
-    /// Whether it has a capability.
     pub fn can(&self, capability: Capability) -> bool {
         self.capabilities.contains(&capability)
     }

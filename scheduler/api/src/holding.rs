@@ -1,4 +1,4 @@
-//! On what terms the instances of a service have what they use: in whose name, and what waits for them when they end.
+//! The role, reservations and persistent volumes of a service.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::service::ServiceSpec;
 use crate::task::Demand;
 use crate::terms::DiskKind;
 
-/// On what terms the instances of a service have what they use. The default is what anybody may use, and keeps nothing.
+/// How a service's instances hold resources. The default is the role `*`, without volumes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holding {
-    /// In whose name resources are offered for them.
+    /// The role whose offers they use.
     pub role: Role,
-    /// Which of these they take; means nothing for the role of everybody.
+    /// Ignored for the role `*`.
     pub accepts: Accepts,
-    /// Volumes that outlive them; whoever has some comes back to them.
+    /// Persistent volumes. A replacement instance returns to those of its predecessor.
     pub volumes: Vec<KeptVolume>,
 }
 
@@ -60,11 +60,11 @@ impl ServiceSpec {
 /// Which resources instances with a role take. Source: Marathon, `acceptedResourceRoles`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Accepts {
-    /// Those that are reserved for their role, and others once these are used up.
+    /// The role's reservations first, then unreserved resources.
     Both,
-    /// Those that are reserved for nobody.
+    /// Only unreserved resources.
     Unreserved,
-    /// Those that are reserved for their role.
+    /// Only the role's reservations.
     Reserved,
     /// Unreserved resources, with one selector for each volume; `None` is the root disk. Requires format level 2.
     Disks(Vec<Option<DiskSelector>>),
@@ -95,7 +95,7 @@ pub struct PathRule {
 /// A persistent volume that each instance has.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeptVolume {
-    /// In the sandbox; of a pod in that of its executor, whose folders its containers share.
+    /// Relative to the sandbox. In a pod, that is the executor's sandbox, whose directories the containers share.
     pub path: Arc<str>,
     /// In MB.
     pub size: Amount,

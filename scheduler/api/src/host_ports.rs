@@ -25,7 +25,7 @@ pub fn is_dynamic(port: u16) -> bool {
     (DYNAMIC.begin..=DYNAMIC.end).contains(&u64::from(port))
 }
 
-/// The ranges of a resource, on whatever terms.
+/// The ranges of a resource, reserved or not.
 pub fn ranges(resources: &Resources, name: &str) -> impl Iterator<Item = Range> {
     let all = resources.named(name).flat_map(|one| match &one.value {
         Value::Ranges(ranges) => &ranges[..],

@@ -1,4 +1,4 @@
-//! Every identity, index and epoch, each its own type.
+//! Newtypes for ids, indexes and epochs.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -11,26 +11,22 @@ use thiserror::Error;
 
 use crate::limits;
 
-/// Why a text is not an id, a name or a role. Nothing changed; the caller must send another text.
+/// Why a string is not a valid id, name or role.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum IdError {
-    /// The text has no characters.
     #[error("{kind} is empty")]
     Empty { kind: &'static str },
-    /// The text is longer than its bound.
     #[error("{kind} has {bytes} bytes, at most {limit} are allowed")]
     TooLong {
         kind: &'static str,
         bytes: usize,
         limit: usize,
     },
-    /// The text is `.` or `..`, which name folders.
+    /// `.` or `..`, which would name a directory, or a forbidden component of a role.
     #[error("{kind} '{text}' is disallowed")]
     Reserved { kind: &'static str, text: String },
-    /// The text has a character that ids may not have.
     #[error("{kind} '{text}' contains invalid characters")]
     BadCharacter { kind: &'static str, text: String },
-    /// The text does not have the form of this id.
     #[error("{kind} '{text}' is malformed, expected {form}")]
     Malformed {
         kind: &'static str,
@@ -52,7 +48,6 @@ macro_rules! number {
         }
 
         impl $name {
-            /// The one after this.
             pub fn next(self) -> $name {
                 $name(self.0.checked_add(1).expect(concat!(stringify!($name), " ran out of numbers")))
             }
@@ -60,20 +55,20 @@ macro_rules! number {
     };
 }
 
-number!(/// The life of a node: raised and synced at each start, before it speaks. From 1.
+number!(/// Counts a node's starts. It is incremented and synced before the node sends anything. From 1.
     Generation);
-number!(/// The life of a cluster: raised by a restore from backup or a forced recovery. From 1.
+number!(/// The incarnation of a cluster, incremented by a restore or a forced recovery. From 1.
     Incarnation);
-number!(/// The session of an agent: raised by each `SessionOpened`. From 1.
+number!(/// The session of an agent: incremented by each `SessionOpened`. From 1.
     Epoch);
 number!(/// A position in the Raft log. From 1; 0 is before the first entry.
     Index);
 number!(/// A Raft term. From 1.
     Term);
-number!(/// The identity of a voter, minted with its data directory and never used again. Never 0.
+number!(/// The identity of a voter, generated with its data directory and never reused. Never 0.
     RaftId);
-number!(/// Tells two uses of one task id apart: the incarnation in the upper 16 bits, below it a counter of
-    /// the ledger's launches. Never used again.
+number!(/// Distinguishes launches of one task id: the incarnation in the upper 16 bits, below it a counter of
+    /// launches. Never reused.
     LaunchIndex);
 
 macro_rules! bits {
@@ -112,9 +107,9 @@ macro_rules! bits {
     };
 }
 
-bits!(/// The identity of a node: 128 random bits, minted with its data directory.
+bits!(/// The identity of a node: 128 random bits, generated with its data directory.
     NodeId);
-bits!(/// The identity of a cluster: minted by the bootstrap.
+bits!(/// The identity of a cluster: generated at bootstrap.
     ClusterId);
 
 /// Writes 128 bits in the form of a UUID.
@@ -150,12 +145,12 @@ fn parse_uuid(text: &str) -> Option<u128> {
     Some(bits)
 }
 
-/// What stands for Mesos' master id in agent, framework and offer ids: a hash of cluster id and
-/// incarnation, so that a restored cluster never assigns an id again. Shown as a UUID.
+/// Replaces Mesos' master id in agent, framework and offer ids. It is a hash of the cluster id and the incarnation, so
+/// a restored cluster never reuses an id. Shown as a UUID.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-// It stands in nearly every row: aligned as 128 bits are, each id that has it would take a quarter more.
+// Nearly every row contains one. With the alignment of a `u128`, each such id would grow from 24 to 32 bytes.
 #[repr(C, packed(8))]
 pub struct Origin(pub u128);
 
@@ -220,23 +215,22 @@ macro_rules! text {
         pub struct $name($(#[$read])? SmolStr);
 
         impl $name {
-            /// Takes the text if it is well formed.
+            /// Validates a string.
             ///
             /// # Errors
-            /// [`IdError`] says what is wrong with it.
+            /// The string is malformed.
             pub fn new(text: &str) -> Result<$name, IdError> {
                 $check($kind, text)?;
                 Ok($name(SmolStr::new(text)))
             }
 
-            /// The text itself.
             pub fn as_str(&self) -> &str {
                 self.0.as_str()
             }
         }
 
-        // Ids are compared far more often than made, and most comparisons that end in "equal" are of
-        // clones: those share their text, and need not look at it.
+        // Comparisons are frequent, and equal ids are usually clones that share a buffer, so the pointers are compared
+        // first.
         impl PartialEq for $name {
             fn eq(&self, other: &$name) -> bool {
                 let (own, other) = (self.as_str(), other.as_str());
@@ -360,43 +354,43 @@ fn check_principal(kind: &'static str, text: &str) -> Result<(), IdError> {
     check_length(kind, text, limits::ID_BYTES)
 }
 
-text!(/// A framework: assigned by the ledger as `<origin>-<4 digits>`, or brought along by the framework.
+text!(/// A framework: assigned by the ledger as `<origin>-<4 digits>`, or chosen by the framework.
     FrameworkId, "FrameworkID", check_id, #[serde(deserialize_with = "crate::text::framework")]);
 text!(/// A task's id, chosen by its framework; it may be used again once its task has ended.
     TaskId, "TaskID", check_id);
-text!(/// An executor's id, chosen by its framework; it is of one executor on each agent.
+text!(/// An executor's id, chosen by its framework; unique per agent.
     ExecutorId, "ExecutorID", check_id);
-text!(/// A role in whose name resources are offered.
+text!(/// The role to which resources are allocated.
     Role, "role", check_role);
-text!(/// Who a caller says to be.
+text!(/// The identity of a caller.
     Principal, "principal", check_principal);
-text!(/// A node's name: a label, held by one living node at a time.
+text!(/// A node's name: unique among live nodes.
     Name, "name", check_name);
 
-/// Between an executor's id and its agent's; no id that a framework chooses has it.
+/// Separates an executor's id from its agent's. It is invalid in the ids that frameworks choose.
 const ON: char = '/';
 
 impl TaskId {
-    /// The id under which an executor is among the tasks of the ledger and of its agent.
+    /// The task id under which the ledger and the agent track an executor.
     pub fn of_executor(executor: &ExecutorId, agent: AgentId) -> TaskId {
         TaskId(SmolStr::new(format!("{executor}{ON}{agent}")))
     }
 
-    /// Whether it is of an executor, which no framework knows as a task.
+    /// Whether it identifies an executor. Frameworks never see such an id.
     pub fn is_executor(&self) -> bool {
         self.0.contains(ON)
     }
 
-    /// The id of the executor: its own, or that of a command task, which is its own executor.
+    /// The executor's id. A command task is its own executor.
     pub fn executor(&self) -> ExecutorId {
         let (executor, _) = self.0.split_once(ON).unwrap_or((&self.0, ""));
         ExecutorId(SmolStr::new(executor))
     }
 
-    /// Reads what was written of any task's id, an executor's too.
+    /// Parses a displayed task id. Unlike `new`, it accepts that of an executor.
     ///
     /// # Errors
-    /// [`IdError`] if it never was one.
+    /// The string is malformed.
     pub fn written(text: &str) -> Result<TaskId, IdError> {
         match text.split_once(ON) {
             None => TaskId::new(text),
@@ -409,12 +403,12 @@ impl TaskId {
 }
 
 impl Role {
-    /// The role of whoever names none.
+    /// The default role, `*`.
     pub fn any() -> Role {
         Role(SmolStr::new_static("*"))
     }
 
-    /// The role at the top that it is, or is below.
+    /// Its top-level ancestor, or the role itself.
     pub fn top(&self) -> Role {
         match self.0.split_once('/') {
             Some((top, _)) => Role(SmolStr::new(top)),
@@ -452,10 +446,9 @@ impl FromStr for StreamId {
 pub struct ContainerId(pub u128);
 
 impl ContainerId {
-    /// Of the task with that launch on that agent. Whoever knows the launch knows it: the agent that
-    /// makes the sandbox, and every master.
+    /// Derives the id from a launch, so that the agent and all masters agree on it without a message.
     pub fn of(agent: AgentId, launch: LaunchIndex) -> ContainerId {
-        // Each step can be undone, so that two launches of a cluster never have one id.
+        // Each step is invertible, so the ids within a cluster never collide.
         let mut mixed = agent.origin.0 ^ (u128::from(launch.0) << 64) ^ u128::from(agent.number);
         for _ in 0..3 {
             mixed ^= mixed >> 67;
@@ -472,7 +465,7 @@ impl fmt::Display for ContainerId {
     }
 }
 
-/// The 16 bytes that identify one status update, minted by the agent.
+/// The UUID of a status update, generated by the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct UpdateId(pub u128);
 
@@ -482,27 +475,26 @@ impl fmt::Display for UpdateId {
     }
 }
 
-/// Who asked for a ledger command: retried under the same id, applied once.
+/// The idempotency key of a ledger command: retries carry the same id, and are applied once.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct RequestId {
-    /// The node that asked.
+    /// The proposing node.
     pub node: NodeId,
-    /// Its life.
+    /// That node's generation.
     pub generation: Generation,
     /// Its counter, from 1.
     pub counter: u64,
 }
 
-/// One task of one framework, in one use of its id.
+/// Identifies one launch of a task.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TaskKey {
-    /// Whose task.
     pub framework: FrameworkId,
     /// The framework's own id for it.
     pub task: TaskId,
-    /// Which use of that id.
+    /// Distinguishes launches that reuse a task id.
     pub launch: LaunchIndex,
 }
 
@@ -536,16 +528,14 @@ impl fmt::Display for TaskKey {
     }
 }
 
-/// How new a command to an agent is; compared in the order of its fields.
+/// The fencing token of a command to an agent, ordered by its fields.
 ///
-/// The agent persists the highest that it obeyed and refuses a lower one.
+/// The agent persists the highest fence that it has accepted, and rejects lower ones.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
 pub struct Fence {
-    /// The life of the cluster.
     pub incarnation: Incarnation,
-    /// The session.
     pub epoch: Epoch,
     /// The applied index of the master that sent it.
     pub index: Index,

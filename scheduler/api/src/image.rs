@@ -9,38 +9,38 @@ use serde::{Deserialize, Serialize};
 use crate::container::Settings;
 use crate::task::{Demand, TaskSpec};
 
-/// An image whose files a task sees in place of those of its machine. Source: Mesos, `Image` and `DockerInfo`.
+/// The image that provides a task's root file system. Source: Mesos, `Image` and `DockerInfo`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Image {
     /// As `docker pull` takes it: `[HOST[:PORT]/]REPOSITORY[:TAG|@DIGEST]`.
     pub name: Arc<str>,
-    /// Whether its registry is asked although the agent has it: the name may stand for another image by now.
+    /// Whether to resolve the name at the registry even if the image is cached, because a tag can move.
     pub fresh: bool,
-    /// By whose rules the image's command and the task's come together.
+    /// How the task's command combines with the image's.
     pub rules: Rules,
-    /// Who pulls it, as a config file of Docker says that; as the agent is told without it.
+    /// Registry credentials, as a Docker `config.json`. The default is the agent's.
     pub login: Option<Bytes>,
-    /// What its container needs a Docker daemon for; agents without one refuse it.
+    /// An agent without a Docker daemon refuses a task that sets any of these.
     pub daemon: DaemonOptions,
 }
 
-/// What only a Docker daemon does for a container. Source: Mesos, `DockerInfo`.
+/// Options that require a Docker daemon. Source: Mesos, `DockerInfo`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DaemonOptions {
-    /// Whether it has all rights of root, and all devices of its machine.
+    /// Grants all capabilities and all devices of the host.
     pub is_privileged: bool,
     /// Options of `docker run` without the dashes, each with its value.
     pub parameters: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// How an image's command and arguments come together with what a task says. Both take a program that the task names by
-/// a shell or a path as it is.
+/// How an image's `ENTRYPOINT` and `CMD` combine with a task's arguments. Under both, a task's shell command or program
+/// is used unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rules {
-    /// Where the image has no entrypoint, the first word of its command is the program, whatever arguments a task has.
-    /// Source: Mesos, its isolator `docker/runtime`.
+    /// Without an entrypoint, the program is the first word of `CMD`, whatever the task's arguments. Source: Mesos'
+    /// `docker/runtime` isolator.
     Mesos,
-    /// There the first of the task's arguments is the program. Source: Docker.
+    /// Without an entrypoint, the program is the task's first argument. Source: Docker.
     Docker,
 }
 
@@ -60,7 +60,7 @@ impl Image {
         options.rfind(|it| &*it.0 == "platform").map(|it| &*it.1)
     }
 
-    /// One of this name, with Docker's rules and what the agent knows.
+    /// An image with Docker's rules and the agent's credentials.
     pub fn named(name: &str) -> Image {
         Image {
             name: Arc::from(name),
@@ -115,7 +115,7 @@ impl TaskSpec {
     }
 }
 
-/// Whoever logs a task does not log its secrets.
+/// Redacts the credentials.
 impl fmt::Debug for Image {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Image")

@@ -1,4 +1,4 @@
-//! What a task asks for of how its agent holds it.
+//! The isolation settings of a task: resource limits, capabilities, seccomp and mounts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -9,22 +9,18 @@ use serde::{Deserialize, Serialize};
 use crate::resource::Amount;
 use crate::task::TaskSpec;
 
-/// How much a task may use at most, where that is other than what it is given: never less than that. Source: Mesos,
-/// `TaskInfo.limits`.
+/// Limits that let a task burst above its requests. Never below the requests. Source: Mesos, `TaskInfo.limits`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResourceLimits {
-    /// Of `cpus`.
     pub cpus: Option<Ceiling>,
-    /// Of `mem`.
     pub mem: Option<Ceiling>,
 }
 
-/// The most of one resource.
+/// The limit of one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ceiling {
-    /// So much.
     Amount(Amount),
-    /// Whatever the machine has.
+    /// Bounded only by the host.
     Infinite,
 }
 
@@ -40,8 +36,8 @@ impl Ceiling {
 }
 
 impl ResourceLimits {
-    /// Of what runs tasks together: each counts with its limit, or with what it is given if it has none. No limit
-    /// if no task has one. Source: Mesos.
+    /// The limits of an executor: the sum of its tasks' limits, where a task without one counts with its request. Unset
+    /// if no task has a limit. Source: Mesos.
     pub fn together<'a>(tasks: impl Iterator<Item = &'a TaskSpec> + Clone) -> ResourceLimits {
         ResourceLimits {
             cpus: sum(tasks.clone(), "cpus", |limits| limits.cpus),
@@ -64,16 +60,16 @@ fn sum<'a>(
     is_set.then_some(all)
 }
 
-/// Which rights of root a task has, whoever its user is. Source: Mesos, `LinuxInfo`.
+/// A task's Linux capabilities, independent of its user. Source: Mesos, `LinuxInfo`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Capabilities {
-    /// What it has from the first.
+    /// The set that it starts with.
     pub effective: Option<CapabilitySet>,
-    /// What a program may give it at most.
+    /// The most that it can gain by executing a program.
     pub bounding: Option<CapabilitySet>,
 }
 
-/// Rights of root, each the bit of its number in the kernel. Source: capabilities(7).
+/// A bit mask, indexed by the kernel's capability numbers. Source: capabilities(7).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CapabilitySet(pub u64);
 
@@ -126,25 +122,25 @@ impl CapabilitySet {
         "CHECKPOINT_RESTORE",
     ];
 
-    /// The one with this name.
+    /// The set of one capability, named without `CAP_`.
     pub fn named(name: &str) -> Option<CapabilitySet> {
         let number = CapabilitySet::NAMES.iter().position(|one| *one == name);
         number.and_then(CapabilitySet::numbered)
     }
 
-    /// The one with this number.
+    /// The set of one capability, by its number in the kernel.
     pub fn numbered(number: usize) -> Option<CapabilitySet> {
         (number < CapabilitySet::NAMES.len()).then(|| CapabilitySet(1 << number))
     }
 
-    /// The names of all of them.
+    /// The names of its members.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         let all = CapabilitySet::NAMES.iter().enumerate();
         all.filter(move |(number, _)| self.0 >> number & 1 == 1)
             .map(|(_, name)| *name)
     }
 
-    /// Whether the other one has all that this one has.
+    /// Whether it is a subset of `other`.
     pub fn is_within(self, other: CapabilitySet) -> bool {
         self.0 & !other.0 == 0
     }
@@ -160,40 +156,38 @@ impl fmt::Display for CapabilitySet {
     }
 }
 
-/// What a task says of the system calls that it makes. Source: Mesos, `SeccompInfo`.
+/// A task's seccomp mode. Source: Mesos, `SeccompInfo`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SystemCalls {
-    /// Those that ordinary programs need are enough.
+    /// The agent's default filter.
     Ordinary,
-    /// It needs all of them.
+    /// Unconfined.
     All,
 }
 
-/// Something that a task finds at a path of its own, and others do not. Source: Mesos, `Volume`.
+/// A mount in a task's mount namespace. Source: Mesos, `Volume`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mounted {
-    /// In its sandbox, if this is relative; else something of the machine that is covered by it.
+    /// The mount point. A relative path is in the sandbox.
     pub at: Arc<str>,
-    /// Whether the task cannot change it.
     pub read_only: bool,
-    /// What it is.
     pub what: Mount,
 }
 
-/// What a task finds there.
+/// The source of a mount.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mount {
-    /// What is at this path of the machine, if its operator lets tasks have that.
+    /// A host path, which the agent's configuration must allow.
     Host(Arc<str>),
-    /// A folder of its sandbox, which is made if it is missing.
+    /// A directory of the sandbox, created if it is missing.
     Sandbox(Arc<str>),
-    /// An empty folder in memory, for at most so many bytes; for the task's `mem` without a number.
+    /// A tmpfs of this size in bytes. The default is the task's `mem`.
     Memory(Option<u64>),
-    /// A file in memory that has this, and that only the task's user reads.
+    /// An in-memory file with this content, readable only by the task's user.
     Secret(Bytes),
 }
 
-/// Whoever logs a task does not log its secrets.
+/// Redacts the content of a secret.
 impl fmt::Debug for Mount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

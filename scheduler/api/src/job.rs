@@ -1,7 +1,6 @@
-//! Jobs: tasks that run to their end, at times, after others, or when somebody says so.
+//! Jobs: tasks that run to completion, on a schedule, after other jobs or on request.
 //!
-//! What lives here is what a scheduler must understand of a job. The rest of its definition is kept in the words that
-//! it was written in.
+//! These types hold what the scheduler needs. The rest of a definition is stored in its original format.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,7 +15,7 @@ use crate::secret::Secret;
 use crate::service::{Backoff, TaskTemplate};
 use crate::time::Timestamp;
 
-/// What is said of a run that was ended for its [`JobSpec::limit`].
+/// The status message of a run that exceeded its [`JobSpec::limit`].
 pub const OVERDUE: &str = "it ran for longer than its maxCompletionTime";
 
 /// The id of the built-in framework that runs jobs.
@@ -28,13 +27,13 @@ pub const FRAMEWORK_ID: &str = "shoal-jobs";
 pub struct JobName(Arc<str>);
 
 impl JobName {
-    /// Bytes in it, so that its tasks' ids stay within their bound. Ours.
+    /// The maximum length, which keeps task ids within their limit. Ours.
     pub const BYTES: usize = crate::limits::JOB_NAME_BYTES;
 
-    /// Reads one. Source: Chronos, version 2; version 3 takes no spaces and no `#`.
+    /// Validates a name. Source: Chronos 2; version 3 rejects spaces and `#`.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A message for the user.
     pub fn new(name: &str) -> Result<JobName, String> {
         let plain = |c: char| c.is_alphanumeric() || " .#_-".contains(c);
         if name.is_empty() || name.len() > JobName::BYTES || !name.chars().all(plain) {
@@ -46,7 +45,6 @@ impl JobName {
         Ok(JobName(Arc::from(name)))
     }
 
-    /// The name.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -72,17 +70,17 @@ impl fmt::Display for JobName {
     }
 }
 
-/// One run of a job, one attempt of it.
+/// Identifies one attempt of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct JobRunId {
-    /// The job's number, which is never given twice.
+    /// The job's number, which is never reused.
     pub job: u64,
     /// From 1.
     pub number: u64,
 }
 
 impl JobRunId {
-    /// The id of its task, in the form of Chronos: when it was due in milliseconds, the attempt, the job.
+    /// Its task id, in Chronos' format: `ct:DUE_MILLIS:ATTEMPT:NAME:JOB.RUN`.
     ///
     /// # Errors
     /// [`IdError`] if the name is too long.
@@ -103,72 +101,60 @@ impl JobRunId {
     }
 }
 
-/// What a job wants.
+/// The compiled definition of a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobSpec {
-    /// What each run is.
     pub task: TaskTemplate,
-    /// When it runs.
     pub trigger: Trigger,
     /// Further attempts after a failure.
     pub retries: u32,
-    /// Between them.
+    /// The backoff between attempts.
     pub retry_wait: Backoff,
-    /// How late a run may begin; as late as the next one is due where absent.
+    /// How late a run may start. By default, until the next one is due.
     pub lateness: Option<Duration>,
-    /// Which of the times that went by without a master are made up for.
     pub catch_up: CatchUp,
-    /// What becomes of a run that is due while another one is there.
     pub overlap: Overlap,
-    /// What becomes of a run that nobody hears of.
     pub delivery: Delivery,
-    /// For how long a run may go on.
+    /// The time limit of a run.
     pub limit: Option<Duration>,
-    /// What a failure is for jobs that wait for this one.
     pub failure: Failure,
-    /// Whether it comes before others.
     pub urgency: Urgency,
-    /// Whether it runs at all.
     pub switch: Switch,
-    /// What somebody is to be told of.
+    /// The events that send a notification.
     pub news: Vec<News>,
-    /// All of it, in the words that it was written in.
+    /// The whole definition, in its original format.
     pub definition: Bytes,
     /// Caches the decoded `definition`.
     #[serde(skip)]
     pub decoded: crate::memo::Memo,
-    /// When a run of it is over.
     pub completion: Completion,
-    /// The URIs of its task of which agents may keep what they fetch.
+    /// The URIs that agents may keep in their fetcher cache.
     pub kept_uris: Vec<Arc<str>>,
-    /// What its agent knows and no master does.
+    /// References only. The agent resolves their values.
     pub secrets: Vec<Secret>,
-    /// What an agent does that runs it by itself and does not trust its own clock.
     pub untrusted_clock: UntrustedClock,
 }
 
 /// When a job runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Trigger {
-    /// At times.
+    /// At scheduled times.
     Schedule(Schedule),
-    /// Once all of these have succeeded again.
+    /// After all of these jobs have succeeded.
     Parents(Vec<JobName>),
 }
 
-/// Times that repeat.
+/// A recurrence rule.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Schedule {
-    /// The first. A start that was written is a whole millisecond, and an empty start never is; see
+    /// The start. An explicit start is a whole millisecond, and an empty start never is; see
     /// [`Schedule::has_empty_start`].
     pub first: Timestamp,
-    /// So many in all; for ever where absent.
+    /// The number of repetitions. `None` is unlimited.
     pub times: Option<u32>,
-    /// By whose calendar; a name of the time zone database.
+    /// A name from the time zone database.
     pub zone: Arc<str>,
-    /// How the next follows from one.
     pub step: Step,
-    /// What becomes of times that clocks skip or repeat.
     pub clocks: Clocks,
 }
 
@@ -193,48 +179,46 @@ impl Schedule {
     }
 }
 
-/// What becomes of times on a clock on the wall when it is put forward or back. Periods that are exact know neither.
+/// How a schedule handles daylight saving transitions. Exact periods are unaffected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Clocks {
-    /// Of those in an hour that it skips.
     pub skipped: SkippedHour,
-    /// Of those in an hour that it repeats.
     pub repeated: RepeatedHour,
 }
 
-/// What becomes of a time that no clock on the wall shows that day.
+/// The policy for a local time that a transition skips.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SkippedHour {
-    /// It comes as much later as the clock was put forward.
+    /// The run is shifted by the length of the gap.
     #[default]
     Run,
-    /// It does not come.
+    /// There is no run.
     Skip,
 }
 
-/// What becomes of a time that a clock on the wall shows twice that day.
+/// The policy for a local time that a transition repeats.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RepeatedHour {
-    /// It comes the first time.
+    /// Runs at the first occurrence.
     #[default]
     Once,
-    /// It comes both times.
+    /// Runs at both occurrences.
     Twice,
 }
 
-/// How the next time follows from one.
+/// How a schedule advances.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// By a period: its parts are added in the calendar of the zone, so that a day is a day when clocks change.
+    /// Months and days are added in local time, so a daily job keeps its hour across daylight saving transitions.
     Period {
-        /// Of the calendar; a year has twelve.
+        /// Calendar months. A year counts as twelve.
         months: u32,
-        /// Of the calendar.
+        /// Calendar days.
         days: u32,
-        /// The rest, exactly.
+        /// The exact remainder of the period.
         nanos: u64,
     },
-    /// By an expression of cron.
+    /// A cron expression.
     Cron(Arc<str>),
     /// A period of days or months whose start was written in an hour that clocks skip. Later times return to the
     /// hour that was written. From format level 2.
@@ -250,111 +234,108 @@ pub enum Step {
     },
 }
 
-/// What becomes of a run that is due while another one of its job is there.
+/// The concurrency policy for a run that is due while another run of its job is active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Overlap {
-    /// It is left out.
+    /// The new run is skipped.
     Skip,
-    /// It begins once the other has ended.
+    /// The new run starts after the active one has ended.
     Queue,
-    /// The other is ended, then it begins.
+    /// The active run is killed, then the new one starts.
     Replace,
-    /// It runs beside the other.
+    /// Both run concurrently.
     Allow,
 }
 
-/// Which of the times that went by without a master are made up for, of those that may still begin.
+/// Which times run after a period without a leader, among those still within their start deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CatchUp {
-    /// None: what was not begun in time is left out.
+    /// Late times are skipped.
     None,
-    /// The last.
+    /// Only the latest time runs.
     Last,
-    /// All.
+    /// Every time runs.
     All,
 }
 
-/// What becomes of a run whose agent is not heard of. Nobody can know whether it goes on there.
+/// The policy for a run whose agent is unreachable, and which may or may not still be running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Delivery {
-    /// One that was not seen to begin is begun elsewhere, and ended where it was, should it have begun; one that was
-    /// seen to begin is waited for.
+    /// If the start was not confirmed, the run is rescheduled and its first task is killed. Otherwise the scheduler
+    /// waits for the agent.
     Once,
-    /// It is waited for, whatever that costs.
+    /// The run is never rescheduled.
     AtMostOnce,
-    /// It is begun elsewhere.
+    /// The run is always rescheduled.
     AtLeastOnce,
-    /// Each agent that its constraints allow runs it by itself, also while it reaches no master
-    /// ([`crate::local`]). What is ordered by hand is run as by `Once`.
+    /// Every matching agent schedules the job itself, even without a master ([`crate::local`]). Manual runs follow
+    /// `Once`.
     Local,
 }
 
-/// What an agent does with a job of its own while its clock is before the last time that it knows of, or far from
-/// those of other members. Ours.
+/// What an agent does with a local job while its clock is before the last time that it recorded, or far from other
+/// members' clocks. Ours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum UntrustedClock {
-    /// It goes on by the best time that it has: that of the others, or the last that it knew and what has passed since.
+    /// Continues with its best estimate: the other members' time, or the last recorded time plus the time elapsed
+    /// since.
     #[default]
     Run,
-    /// It begins no run.
+    /// Starts no runs.
     Hold,
 }
 
-/// When a run is over.
+/// What completes a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Completion {
-    /// When its task is.
+    /// The exit of its task.
     Task,
-    /// When somebody says so, unless its task fails before.
+    /// A completion callback, unless the task fails first. Chronos calls such a job `async`.
     Call,
 }
 
-/// What a failure is for jobs that wait for this one.
+/// How a failure affects dependent jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Failure {
     /// They do not run.
     Hard,
-    /// They run all the same.
+    /// They run as after a success.
     Soft,
 }
 
-/// Whether a job comes before others.
+/// A job's priority in the run queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Urgency {
-    /// It does.
     High,
-    /// It does not.
     Normal,
 }
 
-/// Whether a job runs at all.
+/// Whether a job is enabled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Switch {
-    /// It does.
     On,
-    /// It is kept, and does not.
+    /// The definition is kept, but not scheduled.
     Off,
 }
 
-/// What somebody may want to be told of a job.
+/// A job event that can send a notification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum News {
-    /// A run failed, with all its attempts, or was lost.
+    /// A run failed on its last attempt, or was lost.
     Failure,
     /// A run succeeded.
     Completion,
-    /// A run could not begin in time, or began more than a minute late.
+    /// A run missed its start deadline, or started more than a minute late.
     Lateness,
     /// A run succeeded after others had failed.
     Recovery,
-    /// The job has had all its times.
+    /// The schedule has no repetitions left.
     Disabled,
     /// The job was removed.
     Removed,
 }
 
 impl News {
-    /// All of them.
     pub const ALL: [News; 6] = [
         News::Failure,
         News::Completion,
@@ -364,10 +345,10 @@ impl News {
         News::Removed,
     ];
 
-    /// What is told of a job that does not say. Source: Chronos, facts 7.
+    /// The default events. Source: Chronos.
     pub const USUAL: [News; 3] = [News::Failure, News::Disabled, News::Removed];
 
-    /// Its name.
+    /// Its name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             News::Failure => "failure",
@@ -380,48 +361,35 @@ impl News {
     }
 }
 
-/// Why jobs are not changed. Nothing was.
+/// Why a jobs command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum JobRefusal {
-    /// There is no such job.
     #[error("job '{0}' does not exist")]
     NotFound(JobName),
-    /// It waits for jobs that are not there.
+    /// A parent job does not exist.
     #[error("job '{job}' does not have all parents defined: '{parent}' is missing")]
-    NoParent {
-        /// Which.
-        job: JobName,
-        /// For which.
-        parent: JobName,
-    },
-    /// Jobs wait for each other: each of these runs after the one before it, and the last is the first.
+    NoParent { job: JobName, parent: JobName },
+    /// A dependency cycle. Each job depends on the one before it, and the last equals the first.
     #[error("job '{}' would depend on itself: {}", .0[0], chain(.0))]
     Cycle(Vec<JobName>),
-    /// There are too many.
     #[error("there are {0} jobs already, which is the limit")]
     TooMany(u64),
-    /// So many runs of one job cannot wait.
+    /// A backfill would exceed the limit of unfinished runs.
     #[error("at most {most} runs of job '{job}' can be queued; backfill a shorter period")]
     TooManyRuns {
-        /// Which.
         job: JobName,
-        /// How many can.
+        /// The limit.
         most: u64,
     },
-    /// A run that is meant has ended, or never was.
+    /// The run has ended, or never existed.
     #[error("job '{0}' has no active run with that id")]
     NoRun(JobName),
-    /// Nobody but its task says when a run is over.
+    /// The job does not use [`Completion::Call`].
     #[error("job '{0}' is not async: a run completes when its task exits")]
     NotCalled(JobName),
-    /// A job that agents run by themselves has no one run that others could wait for.
+    /// A local job runs once per agent, so it has no single result to depend on.
     #[error("job '{child}' cannot depend on '{parent}', whose delivery is 'local'")]
-    LocalParent {
-        /// For which.
-        parent: JobName,
-        /// Which.
-        child: JobName,
-    },
+    LocalParent { parent: JobName, child: JobName },
 }
 
 fn chain(jobs: &[JobName]) -> String {

@@ -31,11 +31,9 @@ pub struct LaneSpec {
 /// are those of the lane's tasks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LanePin {
-    /// The lane's name.
     pub lane: Arc<str>,
     /// Changes with the lane's definition.
     pub version: u64,
-    /// The number of slots.
     pub slots: u32,
     /// The resources of one slot.
     pub slot: Resources,

@@ -1,8 +1,6 @@
-//! The words: identities, amounts, offers, tasks, calls and notices that every plane of Shoal shares.
+//! The types that all parts of Shoal share: ids, resources, workloads and protocol messages.
 //!
-//! What lives here are types and their arithmetic. What deliberately does not: any decision (the
-//! allocator, the ledger and the agent make those), any foreign dialect (Mesos, Marathon and Chronos
-//! are translated at the border, in `node`), and any clock, dice, socket or file.
+//! This crate makes no decisions, parses no Mesos, Marathon or Chronos JSON, and uses no clock, entropy or IO.
 //!
 //! # Glossary
 //!
@@ -13,24 +11,25 @@
 //! | master | a node that votes in the quorum, by the committed Raft configuration |
 //! | agent | a node that offers resources and runs tasks |
 //! | framework | a scheduler that receives offers and launches tasks |
-//! | role | the party in whose name resources are offered |
-//! | weight | how much more than others a role may have before it counts as equally served |
-//! | quota | what a role at the top is guaranteed and what it must not exceed, with all below it |
-//! | terms | on what a resource is used beyond its name: reservations, volume, disk, sharing |
+//! | role | the unit of resource allocation, to which offers, quotas and reservations belong |
+//! | weight | a role's relative fair share |
+//! | quota | the guarantees and limits of a top-level role and its descendants |
+//! | terms | a resource's metadata: reservations, disk, volume, and whether it is shared or revocable |
 //! | offer | free resources of one agent, promised to one framework in one role |
 //! | accept, decline, rescind | the framework takes an offer, gives it back; the master takes it back |
-//! | machine, maintenance | where agents are; a time for which it is away, told beforehand |
-//! | inverse offer | a framework is asked to give up what it uses on a machine that will be away |
+//! | machine, maintenance | the host of agents; its scheduled downtime |
+//! | inverse offer | a request that a framework vacate an agent before maintenance |
 //! | task | one process (or group) that an agent runs for a framework |
 //! | executor | what runs a task: its agent, or a program of the framework that runs several |
 //! | status update, acknowledgement | a durable report of a task's state, and the framework's receipt |
 //! | reconcile | a framework asks what state its tasks are in |
 //! | entry, ledger, effect | one Raft entry; the replicated state; what applying an entry changed |
-//! | service, instance | tasks that run for ever, so many of each; one of them |
-//! | job, run | a task that runs to its end at times or after others; one of these times |
-//! | pin | the task by which an agent has a job that it runs by itself, also cut off from every master |
-//! | pod, container | a service whose instances are several tasks, launched as one; one of these |
-//! | deployment | how services get from one definition to another, step by step |
+//! | service, instance | a replicated long-running workload; one replica |
+//! | job, run | a workload that runs to completion, on a schedule or after other jobs; one execution |
+//! | pin | a task without a process, which reserves resources that its agent uses without a master |
+//! | demand | an optional setting of a task |
+//! | pod, container | a service whose instances are task groups; one task of such a group |
+//! | deployment | the rollout of changed service definitions |
 //! | lease, epoch | an agent's right to run its tasks; the number of its session |
 //! | fence | (incarnation, epoch, index): an agent refuses a command with a lower one |
 //! | format level | the commands, tables and apply rules that a cluster uses; one per release |

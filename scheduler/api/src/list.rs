@@ -1,4 +1,4 @@
-//! A list whose clones share their memory.
+//! A copy-on-write list.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Serialize, Serializer};
 
-/// Items whose clones share their memory until one of them changes; a new list without items has none.
+/// Clones share one allocation until they are modified. A new empty list allocates nothing.
 pub(crate) struct List<T>(Option<Arc<Vec<T>>>);
 
 impl<T> List<T> {
@@ -17,7 +17,7 @@ impl<T> List<T> {
 }
 
 impl<T: Clone> List<T> {
-    /// The items, to be changed: from here on they are this list's own.
+    /// Mutable access, which first copies the items if they are shared.
     pub(crate) fn edit(&mut self) -> &mut Vec<T> {
         Arc::make_mut(self.0.get_or_insert_default())
     }

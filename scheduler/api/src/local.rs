@@ -1,9 +1,9 @@
-//! Jobs that agents run by themselves, whether or not a master can be reached.
+//! Local jobs, which agents schedule themselves, with or without a master.
 //!
-//! An agent has such a job by a task, its *pin*. A pin has no process: it holds what one run needs, and ends only
-//! when it is told to, or when the job has no more times. So the ledger counts what the job takes also while nobody
-//! hears of the agent, and what keeps a task from being launched twice or lost keeps a pin from it. The runs are
-//! known to their agent alone, which tells what became of each by an update of the pin.
+//! An agent holds a local job through a *pin*: a task without a process that reserves the resources of one run. It ends
+//! only when it is killed or the schedule is exhausted. The ledger thus accounts for the job while the agent is
+//! unreachable, and a pin, like any task, is neither lost nor launched twice. Only the agent tracks the runs. It
+//! reports each result in a status update of the pin.
 
 use std::sync::Arc;
 
@@ -14,23 +14,22 @@ use crate::job::{Completion, JobName, JobRunId, JobSpec, Overlap, Trigger};
 use crate::task::{Demand, Exit, TaskSpec};
 use crate::time::Timestamp;
 
-/// What an agent knows of a job that it runs by itself.
+/// A local job, as its agent receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalJob {
-    /// Its name.
     pub name: JobName,
-    /// The pin, among the runs of the job.
+    /// The pin's id. Pins are numbered like runs.
     pub pin: JobRunId,
-    /// When the definition was written, by which definitions are told apart.
+    /// When the definition was written, which identifies its version.
     pub written: Timestamp,
-    /// The definition, without the words that it was written in. What a run is the pin's own task says.
+    /// The definition without its source text. The pin's own task is the template of each run.
     pub spec: JobSpec,
-    /// From where the agent goes on.
+    /// Where the agent resumes the schedule.
     pub progress: Progress,
 }
 
 impl TaskSpec {
-    /// The job that its agent runs by itself, if it is the pin of one.
+    /// The local job, if this task is its pin.
     pub fn local_job(&self) -> Option<&Arc<LocalJob>> {
         self.demands.iter().find_map(|demand| {
             let Demand::Pin(job) = demand else {
@@ -40,7 +39,7 @@ impl TaskSpec {
         })
     }
 
-    /// Which run of such a job it is, if it is one.
+    /// The run, if this task belongs to a local job.
     pub fn local_run(&self) -> Option<&Arc<LocalRun>> {
         self.demands.iter().find_map(|demand| {
             let Demand::Run(run) = demand else {
@@ -51,46 +50,46 @@ impl TaskSpec {
     }
 }
 
-/// How far an agent is with a job.
+/// An agent's position in a job's schedule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Progress {
-    /// Times up to this one are over: each had its run, or was left out. Absent before the first.
+    /// The latest time that was run or skipped.
     pub taken: Option<Timestamp>,
-    /// How many are left; for ever where absent.
+    /// The remaining repetitions. `None` is unlimited.
     pub left: Option<u32>,
-    /// What is tried again.
+    /// The pending retry.
     pub again: Option<Again>,
 }
 
 impl Progress {
-    /// So many further times are over, and this is the last of them.
+    /// Advances past `times`.
     pub fn take(&mut self, times: &Times) {
         self.taken = Some(times.last);
         self.left = self.left.map(|left| left.saturating_sub(times.count));
     }
 }
 
-/// A further attempt after a failure.
+/// A retry of a failed run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Again {
-    /// For which time.
+    /// The scheduled time of the run.
     pub due: Timestamp,
     /// From 1.
     pub attempt: u32,
-    /// Not before then.
+    /// The end of the backoff.
     pub at: Timestamp,
 }
 
-/// One attempt for one time of such a job, as its agent keeps it.
+/// One attempt of a local job's run, as its agent stores it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LocalRun {
-    /// By which the agent has the job.
+    /// The pin whose resources it uses.
     pub pin: TaskKey,
-    /// When it was due.
+    /// The scheduled time of the run.
     pub due: Timestamp,
     /// From 0.
     pub attempt: u32,
-    /// How far the agent is with the job once this has begun.
+    /// The agent's position after this attempt has started.
     pub progress: Progress,
 }
 
@@ -105,57 +104,48 @@ pub fn is_manual(due: Timestamp) -> bool {
     due == manual_due(due)
 }
 
-/// What became of one attempt, or of times that share a fate.
+/// The result of one attempt, or of consecutive times that were missed or skipped.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LocalReport {
-    /// When the definition was written that the agent had.
+    /// The version of the agent's definition; see [`LocalJob::written`].
     pub written: Timestamp,
-    /// The run that is over; absent where there was none.
+    /// The finished task, if there was one.
     pub run: Option<TaskKey>,
-    /// When it was due.
+    /// The scheduled times that it covers.
     pub times: Times,
     /// From 0.
     pub attempt: u32,
-    /// When its process began.
+    /// When its process started.
     pub started: Option<Timestamp>,
-    /// How that ended.
     pub exit: Option<Exit>,
-    /// What became of it.
     pub result: LocalResult,
-    /// For people.
+    /// Human-readable.
     pub message: Arc<str>,
-    /// How far the agent is with the job after this.
+    /// The agent's position after these times.
     pub progress: Progress,
 }
 
-/// How an agent ends with a time of a job.
+/// The outcome of a scheduled time on an agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LocalResult {
-    /// The run succeeded.
     Succeeded,
-    /// It failed.
     Failed,
-    /// Somebody ended it.
     Killed,
-    /// It should have begun, and could not.
+    /// The run could not start before its deadline.
     Missed,
-    /// It was left out, as the job says.
+    /// The job's policy skipped the run.
     Skipped,
 }
 
-/// Times of a job that follow each other; at least one.
+/// One or more consecutive times of a schedule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Times {
-    /// The first.
     pub first: Timestamp,
-    /// The last.
     pub last: Timestamp,
-    /// How many.
     pub count: u32,
 }
 
 impl Times {
-    /// One time.
     pub fn of(at: Timestamp) -> Times {
         Times {
             first: at,
@@ -165,25 +155,25 @@ impl Times {
     }
 }
 
-/// What the calendar says of a job: what has come since an agent looked last, and what comes next.
+/// The times that have become due since an agent's last position, and the next one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coming {
-    /// Times that can or shall not begin any more, in order, and which of both.
+    /// The missed and skipped times, in order.
     pub over: Vec<(Times, LocalResult)>,
-    /// The one that may begin.
+    /// The time to run.
     pub at: Option<Timestamp>,
-    /// The one after these; absent if that is all.
+    /// `None` if the schedule is exhausted.
     pub next: Option<Timestamp>,
 }
 
-/// How an agent asks the calendar, which needs time zone data. The answer depends on the arguments alone; whatever is
-/// due brings it on.
+/// Evaluates a schedule. It is injected into the agent because it needs time zone data. The result depends only on the
+/// arguments, and advances the schedule whenever a time is due.
 pub type Calendar = fn(&LocalJob, &Progress, Timestamp) -> Coming;
 
-/// Looks whether agents can run a job by themselves.
+/// Checks that a job can be a local job.
 ///
 /// # Errors
-/// Why not, for people.
+/// A message for the user.
 pub fn check(spec: &JobSpec) -> Result<(), &'static str> {
     if matches!(spec.trigger, Trigger::Parents(_)) {
         return Err(

@@ -1,4 +1,4 @@
-//! Maintenance: machines that will be away, and when.
+//! Maintenance windows and inverse offers.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -11,12 +11,12 @@ use crate::agent::HostPort;
 use crate::id::{AgentId, FrameworkId, OfferId};
 use crate::time::Timestamp;
 
-/// A machine, as operators name it. An agent is on it if both are equal.
+/// Identifies a host. An agent is on it if both fields match.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Machine {
     /// The hostname that its agents advertise; may be empty, and case does not matter.
     pub hostname: Arc<str>,
-    /// Their IP address; empty where they advertise a name.
+    /// Empty if its agents advertise a name.
     pub ip: Arc<str>,
 }
 
@@ -30,7 +30,7 @@ impl Machine {
         }
     }
 
-    /// The same machine in the one way of writing it that can be compared.
+    /// The canonical form, for comparisons.
     #[must_use]
     pub fn folded(&self) -> Machine {
         let ip = self
@@ -44,7 +44,7 @@ impl Machine {
     }
 }
 
-/// As Mesos writes a machine into its texts.
+/// The format of Mesos' messages.
 impl fmt::Display for Machine {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&*self.hostname, &*self.ip) {
@@ -55,36 +55,32 @@ impl fmt::Display for Machine {
     }
 }
 
-/// When something is away.
+/// A period of planned downtime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unavailability {
-    /// From then on, by the calendar; may be over.
+    /// May be in the past.
     pub start: Timestamp,
-    /// For so long; without it nobody knows.
+    /// `None` is indefinite.
     pub duration: Option<Duration>,
 }
 
-/// Machines that are away at the same time.
+/// A maintenance window: machines that share a period of downtime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// Never empty in a schedule that holds.
+    /// Never empty in a valid schedule.
     pub machines: Vec<Machine>,
-    /// When.
     pub unavailability: Unavailability,
 }
 
-/// A question to a framework that uses an agent whose machine will be away: would it give that up?
+/// Asks a framework to vacate an agent before its maintenance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InverseOffer {
-    /// Assigned by the ledger, in one row with those of offers.
+    /// From the same sequence as the ids of offers.
     pub id: OfferId,
-    /// Who is asked.
     pub framework: FrameworkId,
-    /// About which agent.
     pub agent: AgentId,
     /// Where the agent's API is.
     pub http: HostPort,
-    /// When it is away.
     pub unavailability: Unavailability,
 }
 

@@ -1,6 +1,6 @@
-//! Whether an agent meets the constraints of a role: constraints, compiled.
+//! Compiles offer constraints and evaluates them against agents.
 //!
-//! Source: Mesos, facts 3.32, with RE2's full match. `\d`, `\s` and `\w` are of all scripts here.
+//! Source: Mesos, which uses RE2's full match. Here, `\d`, `\s` and `\w` are Unicode-aware.
 
 use std::sync::Arc;
 
@@ -10,15 +10,15 @@ use crate::agent::{AgentInfo, AttributeValue};
 use crate::constraint::{AttributeConstraint, Predicate, RoleConstraints, Selector};
 use crate::limits::{PATTERN_BYTES, PATTERN_COMPILED_BYTES};
 
-/// A regular expression that matches whole texts.
+/// A regular expression that is anchored at both ends.
 #[derive(Clone, Debug)]
 pub struct Pattern(Regex);
 
 impl Pattern {
-    /// Compiles one.
+    /// Compiles a pattern.
     ///
     /// # Errors
-    /// Why it cannot be, in the words of Mesos: it makes no sense, or it is too complex.
+    /// The pattern is invalid or too complex. The message is that of Mesos.
     pub fn new(text: &str) -> Result<Pattern, String> {
         if text.len() > PATTERN_BYTES {
             return Err(format!(
@@ -40,24 +40,24 @@ impl Pattern {
                 format!("Failed to construct regex from pattern '{text}': {line}")
             }
         };
-        // Alone first: with what stands around it, `a)(b` would make sense.
+        // The bare pattern is checked first, because the anchoring group would make `a)(b` valid.
         build(text).map_err(why)?;
         build(&format!(r"\A(?:{text})\z")).map(Pattern).map_err(why)
     }
 
-    /// Whether it matches all of a text.
+    /// Whether it matches the whole string.
     pub fn matches(&self, text: &str) -> bool {
         self.0.is_match(text)
     }
 }
 
-/// The constraints of one role.
+/// The compiled constraints of one role.
 #[derive(Clone, Debug)]
 pub struct Matcher {
     groups: Vec<Vec<(Selector, Test)>>,
 }
 
-/// A predicate that can be tried.
+/// A compiled predicate.
 #[derive(Clone, Debug)]
 enum Test {
     Exists,
@@ -68,11 +68,11 @@ enum Test {
 #[derive(Clone, Debug)]
 enum Like {
     Equal(Arc<str>),
-    /// Nothing is like what cannot be compiled.
+    /// An invalid pattern is `None`, and matches nothing.
     Pattern(Option<Pattern>),
 }
 
-/// What a selector finds.
+/// The value of a selector on one agent.
 enum Found<'a> {
     Nothing,
     Text(&'a str),
@@ -80,7 +80,7 @@ enum Found<'a> {
 }
 
 impl Matcher {
-    /// Of constraints whose patterns were checked.
+    /// Compiles constraints whose patterns have been validated.
     pub fn new(constraints: &RoleConstraints) -> Matcher {
         let one = |of: &AttributeConstraint| (of.selector.clone(), Test::new(&of.predicate));
         let groups = constraints.groups.iter();
@@ -91,7 +91,7 @@ impl Matcher {
         }
     }
 
-    /// Whether an agent meets all constraints of one group.
+    /// Whether the agent matches every constraint of some group.
     pub fn takes(&self, agent: &AgentInfo) -> bool {
         let meets = |(selector, test): &(Selector, Test)| test.passes(&find(selector, agent));
         self.groups.iter().any(|group| group.iter().all(meets))
@@ -201,7 +201,7 @@ mod tests {
     fn each_predicate_looks_at_what_is_there_and_what_is_not() {
         use Predicate as P;
         let text = |text: &str| Arc::from(text);
-        // Of a text, of another text, of no text, of nothing.
+        // Columns: a matching string, another string, a scalar, a missing attribute.
         let cases = [
             (P::Exists, [true, true, true, false]),
             (P::NotExists, [false, false, false, true]),

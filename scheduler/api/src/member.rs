@@ -12,23 +12,23 @@ use crate::id::{Generation, Name, NodeId};
 /// The tag that a master carries while its disk is full.
 pub const DISK_FULL_TAG: &str = "shoal_disk_full";
 
-/// Where a member stands.
+/// A member's state in the failure detector.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum MemberStatus {
-    /// It answers.
+    /// It answers probes.
     Alive,
     /// It did not answer a probe; it may refute.
     Suspect,
-    /// It said that it is about to leave.
+    /// It has announced that it will leave.
     Leaving,
-    /// It left in good order.
+    /// It left gracefully.
     Left,
     /// It stopped answering.
     Failed,
 }
 
 impl MemberStatus {
-    /// The word for it.
+    /// Its name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             MemberStatus::Alive => "alive",
@@ -46,35 +46,30 @@ impl fmt::Display for MemberStatus {
     }
 }
 
-/// Key and value pairs that a node tells about itself.
+/// Key-value metadata that a node publishes.
 pub type Tags = BTreeMap<Arc<str>, Arc<str>>;
 
 /// A node as the gossip sees it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// Which node.
     pub id: NodeId,
-    /// Its life.
     pub generation: Generation,
-    /// Its label; empty-free, but unknown until its tags were pulled.
+    /// `None` until its tags have been pulled.
     pub name: Option<Name>,
     /// Where it gossips.
     pub gossip: SocketAddr,
-    /// Where it stands.
     pub status: MemberStatus,
-    /// What it tells about itself.
     pub tags: Tags,
 }
 
 /// A change in the list of members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberEvent {
-    /// New, back, or with a newer life.
+    /// It is new, has returned, or has a higher generation.
     Joined(Member),
-    /// Its status is another.
     StatusChanged(Member),
-    /// Its tags, name or address are others.
+    /// Its tags, name or address changed.
     Updated(Member),
-    /// Forgotten.
+    /// It was removed from the member list.
     Reaped(NodeId),
 }

@@ -103,7 +103,6 @@ impl ServiceSpec {
 }
 
 impl TaskSpec {
-    /// Its named volumes.
     pub fn named_volumes(&self) -> &[NamedMount] {
         mounts(&self.demands)
     }

@@ -1,7 +1,6 @@
-//! Networks of tasks: which a task asks for, and where it is found in those that it got.
+//! The container networks that a task requests, and its addresses in them.
 //!
-//! A task that asks for none is in the network of its machine. What deliberately does not live here: how a network is
-//! made, which is its agent's to know.
+//! A task without any uses the host's network. The agent creates the networks.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -10,42 +9,37 @@ use serde::{Deserialize, Serialize};
 
 use crate::check::Findings;
 
-/// A network that a task is to be in, apart from its machine.
+/// A container network to join.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Network {
-    /// As its agent knows it; the agent's own bridge where absent.
+    /// Its name on the agent. `None` is the agent's bridge.
     pub name: Option<Arc<str>>,
-    /// Ports of the machine that lead to the task there.
+    /// The host ports that are forwarded to the task.
     pub ports: Vec<PortMapping>,
-    /// For the plugins that make it.
+    /// Passed to the CNI plugins.
     pub labels: Vec<(Arc<str>, Arc<str>)>,
 }
 
-/// A port of a machine that leads to one of a task. Source: Mesos, `NetworkInfo.PortMapping`.
+/// Forwards a host port to a container port. Source: Mesos, `NetworkInfo.PortMapping`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct PortMapping {
-    /// Of the machine; one that the task holds.
+    /// Must be among the task's resources.
     pub host: u16,
     /// Where the task listens.
     pub container: u16,
-    /// By which protocol.
     pub transport: Transport,
 }
 
-/// What a port is of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Transport {
-    /// Connections.
     Tcp,
-    /// Datagrams.
     Udp,
 }
 
 impl Transport {
-    /// Both.
     pub const ALL: [Transport; 2] = [Transport::Tcp, Transport::Udp];
 
-    /// Its name.
+    /// Its name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Transport::Tcp => "tcp",
@@ -53,60 +47,59 @@ impl Transport {
         }
     }
 
-    /// The one of this name, in small letters or in capitals.
+    /// Parses a name, ignoring case.
     pub fn named(name: &str) -> Option<Transport> {
         let mut all = Transport::ALL.into_iter();
         all.find(|one| one.as_str().eq_ignore_ascii_case(name))
     }
 }
 
-/// A port of a service's instances that are in networks of their own.
+/// The port mapping of a service that uses container networks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mapping {
-    /// Which port of its machine leads to an instance.
+    /// The host port.
     pub outside: Outside,
-    /// Where the instance listens; 0 is the number of the machine's port.
+    /// The container port. With 0, it equals the host port.
     pub inside: u16,
-    /// By which protocols.
     pub transports: Vec<Transport>,
-    /// In which of its networks; in the first where absent.
+    /// The default is the service's first network.
     pub network: Option<Arc<str>>,
 }
 
-/// A port of a machine, as an instance wants it.
+/// The host port that an instance requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outside {
-    /// None.
+    /// No host port.
     Nothing,
-    /// Any that is free.
+    /// A dynamic port.
     Any,
-    /// This one.
+    /// A fixed port.
     Number(u16),
 }
 
-/// A network that a task is in.
+/// A task's attachment to a network.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Joined {
-    /// As its agent knows it.
+    /// The network's name on the agent.
     pub name: Arc<str>,
     /// The task's own, at least one; at most [`crate::limits::ADDRESSES_PER_NETWORK`].
     pub addresses: Vec<IpAddr>,
-    /// Ports of the machine that lead to the task there.
+    /// The host ports that are forwarded to the task.
     pub ports: Vec<PortMapping>,
-    /// Whether only the task's machine knows the way to these addresses: others take its ports.
+    /// Whether the addresses are routable only on the task's host. Other hosts then use the mapped ports.
     pub is_local: bool,
 }
 
-/// What an agent tells with the state of a task that is in networks of its own.
+/// The details in a status update of a task that uses container networks.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Attached {
-    /// What its checks found last.
+    /// The latest results of the task's checks.
     pub findings: Findings,
-    /// Where it is, in the order in which it asked.
+    /// In the order in which the task requested them.
     pub networks: Vec<Joined>,
 }
 
-/// The address by which other machines find a task in these networks; none where they take its machine's.
+/// The task's first address that other hosts can route to. Without one, they use its host's address.
 pub fn routed(networks: &[Joined]) -> Option<IpAddr> {
     let mut open = networks.iter().filter(|network| !network.is_local);
     open.find_map(|network| network.addresses.first().copied())

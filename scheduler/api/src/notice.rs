@@ -1,4 +1,4 @@
-//! What a master tells a framework over its stream.
+//! The events of the scheduler API, from a master to a framework.
 
 use std::sync::Arc;
 
@@ -25,49 +25,40 @@ pub enum Notice {
         /// Assigned or confirmed.
         framework: FrameworkId,
     },
-    /// Proof of life, every 15 s.
+    /// Sent every 15 s.
     Heartbeat,
     /// New offers, all of one allocation.
     Offers(Vec<Offered>),
-    /// An offer is no longer valid.
     Rescind(OfferId),
-    /// A task's state.
     Update(TaskStatus),
-    /// An operation's state.
     Operation(OperationStatus),
     /// An agent was lost.
     Failure {
-        /// Which.
         agent: AgentId,
     },
     /// An executor of the framework ended.
     ExecutorEnded {
-        /// Where.
         agent: AgentId,
-        /// Which.
         executor: ExecutorId,
-        /// How, if anybody saw it.
+        /// `None` if the exit status is unknown.
         exit: Option<Exit>,
     },
-    /// An executor says something.
+    /// A framework message from an executor.
     Words {
-        /// Where it is.
         agent: AgentId,
-        /// What; and who.
         words: Words,
     },
     /// The end of the stream, and why.
     Error(Arc<str>),
-    /// Agents that the framework uses will be away: what does it say to that?
+    /// Agents that the framework uses are scheduled for maintenance.
     InverseOffers(Vec<InverseOffer>),
-    /// An inverse offer is no longer valid.
     RescindInverse(OfferId),
-    /// What the framework says of itself is this from here on, and with it in which form it is told
-    /// what follows. Nothing is told of that.
+    /// The framework's description changed, which affects the encoding of later events. This event is not sent to the
+    /// framework.
     Changed(Arc<FrameworkInfo>),
 }
 
-/// A task's state as a framework is told, already in the terms that it understands.
+/// A status update, adapted to the capabilities of the framework that receives it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskStatus {
     /// As the framework wrote it.
@@ -76,34 +67,30 @@ pub struct TaskStatus {
     pub agent: Option<AgentName>,
     /// Its state, with LOST for those that are not partition-aware.
     pub state: TaskState,
-    /// Who says so.
     pub source: Source,
-    /// Why.
     pub reason: Option<Reason>,
-    /// For people; may be empty.
+    /// Human-readable. May be empty.
     pub message: Arc<str>,
-    /// When.
     pub timestamp: Timestamp,
-    /// Present: must be acknowledged. Absent: must not.
+    /// Present exactly if the update must be acknowledged.
     pub update: Option<UpdateId>,
     /// Since when the agent is unreachable.
     pub unreachable_since: Option<Timestamp>,
     /// How the process ended.
     pub exit: Option<Exit>,
-    /// Its sandbox, of a task that was launched.
+    /// Present if the task was launched.
     pub container: Option<ContainerId>,
-    /// What its checks found last.
+    /// The latest results of the task's checks.
     pub findings: Findings,
-    /// The executor that runs it; none of a command task, which is its own.
+    /// `None` for a command task, which is its own executor.
     pub within: Option<Within>,
-    /// The networks that it is in, if it has any of its own.
+    /// The task's container networks.
     pub networks: Vec<Joined>,
 }
 
-/// The executor of a task, as its framework is told of it.
+/// A task's executor, as status updates name it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Within {
-    /// Which.
     pub executor: ExecutorId,
     /// Its sandbox.
     pub container: ContainerId,

@@ -14,25 +14,21 @@ use crate::resource::Resources;
 pub struct Offer {
     /// Assigned by the ledger.
     pub id: OfferId,
-    /// Whom it is made to.
     pub framework: FrameworkId,
-    /// Where the resources are.
     pub agent: AgentId,
-    /// In whose name they would be used.
     pub role: Role,
     /// Never empty.
     pub resources: Resources,
 }
 
-/// An offer as its framework is told of it.
+/// An offer with the details that its framework receives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Offered {
-    /// What; shared with whoever tells of it.
+    /// Shared between the events that carry it.
     pub offer: Arc<Offer>,
-    /// Where.
     pub agent: Arc<AgentInfo>,
-    /// When the agent's machine is away, if that is planned.
+    /// The agent's scheduled maintenance.
     pub unavailability: Option<Unavailability>,
-    /// The framework's own executors there.
+    /// The framework's executors on that agent.
     pub executors: Vec<ExecutorId>,
 }

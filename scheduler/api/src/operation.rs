@@ -1,4 +1,4 @@
-//! Operations: changes of what an agent's resources are reserved for.
+//! Offer operations, which change reservations and persistent volumes.
 
 use std::sync::Arc;
 
@@ -8,42 +8,41 @@ use crate::call::{AgentName, Launch};
 use crate::id::UpdateId;
 use crate::resource::{Amount, Resources};
 
-/// A change of resources of one agent. Both sides have the same amounts, on other terms.
+/// A conversion of one agent's resources. It changes their terms, never their amounts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Change {
-    /// Puts a dynamic reservation on top of each; written as they are afterwards.
+    /// Pushes a dynamic reservation. Holds the resulting resources.
     Reserve(Resources),
-    /// Takes the dynamic reservation on top of each off; written as they are before.
+    /// Pops a dynamic reservation. Holds the original resources.
     Unreserve(Resources),
-    /// Makes persistent volumes of reserved disk; written as they are afterwards.
+    /// Creates persistent volumes on reserved disk. Holds the resulting resources.
     Create(Resources),
-    /// Takes volumes apart, with their data; written as they are before.
+    /// Destroys volumes and their data. Holds the original resources.
     Destroy(Resources),
     /// Makes one volume larger.
     Grow {
-        /// One volume, as it is before.
+        /// The volume at its old size.
         volume: Resources,
-        /// What it gets: disk on the terms of the volume without the volume.
+        /// Disk space with the same terms, apart from the volume itself.
         addition: Resources,
     },
     /// Makes one volume smaller.
     Shrink {
-        /// One volume, as it is before.
+        /// The volume at its old size.
         volume: Resources,
-        /// How much it loses.
+        /// The reduction, in MB.
         subtract: Amount,
     },
-    /// Puts other reservations in the place of those of each, or of none.
+    /// Replaces the reservations of resources, which may be unreserved.
     Exchange {
-        /// As they are before.
+        /// The original resources.
         source: Resources,
-        /// As they are afterwards; with a dynamic reservation on top.
+        /// The resulting resources. Their last reservation is dynamic.
         target: Resources,
     },
 }
 
 impl Change {
-    /// Which operation it is of.
     pub fn kind(&self) -> OperationKind {
         match self {
             Change::Reserve(_) | Change::Exchange { .. } => OperationKind::Reserve,
@@ -56,29 +55,22 @@ impl Change {
     }
 }
 
-/// The operations of Mesos that are no launches.
+/// Mesos' offer operations, other than launches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum OperationKind {
-    /// RESERVE.
     Reserve,
-    /// UNRESERVE.
     Unreserve,
-    /// CREATE: volumes.
     Create,
-    /// DESTROY: volumes.
     Destroy,
-    /// GROW_VOLUME.
     GrowVolume,
-    /// SHRINK_VOLUME.
     ShrinkVolume,
-    /// CREATE_DISK, which nobody can do without a resource provider.
+    /// Unsupported, because it needs a resource provider.
     CreateDisk,
-    /// DESTROY_DISK, too.
+    /// Unsupported, because it needs a resource provider.
     DestroyDisk,
 }
 
 impl OperationKind {
-    /// All of them.
     pub const ALL: [OperationKind; 8] = [
         OperationKind::Reserve,
         OperationKind::Unreserve,
@@ -105,28 +97,25 @@ impl OperationKind {
     }
 }
 
-/// An operation that is not even tried.
+/// An operation that failed validation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Flawed {
-    /// Which it would have been.
     pub kind: OperationKind,
-    /// What is wrong with it.
+    /// The error message.
     pub why: Arc<str>,
 }
 
-/// One operation of an accept that is no launch.
+/// An operation of an accept, other than a launch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Operation {
-    /// Chosen by the framework, which then is told what became of it.
+    /// Set by a framework that wants status updates for the operation.
     pub id: Option<Arc<str>>,
-    /// What is to be done, or what is wrong with it.
     pub change: Result<Change, Flawed>,
-    /// The roles that its resources say to be allocated to; none says nothing.
+    /// The role in the resources' `allocation_info`, if any.
     pub allocated: Option<Arc<str>>,
 }
 
 impl Operation {
-    /// Which it is.
     pub fn kind(&self) -> OperationKind {
         match &self.change {
             Ok(change) => change.kind(),
@@ -138,47 +127,43 @@ impl Operation {
 /// One step of an accept, in the order sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Step {
-    /// A task to launch.
     Launch(Box<Launch>),
-    /// Anything else.
     Operation(Operation),
 }
 
-/// Where an operation stands, in the terms of Mesos.
+/// The state of an operation. Source: Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum OperationState {
-    /// Done.
     Finished,
-    /// It can never be done as it is; nothing changed.
+    /// The operation is invalid, and changed nothing.
     Error,
     /// Its agent cannot be reached.
     Unreachable,
-    /// Nobody knows it.
+    /// The master has no record of it.
     Unknown,
-    /// An operator said that its agent is gone.
+    /// An operator marked the agent as gone.
     GoneByOperator,
 }
 
-/// What a framework is told of an operation.
+/// A status update of an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OperationStatus {
     /// As the framework wrote it.
     pub operation: Arc<str>,
-    /// Where it stands.
     pub state: OperationState,
-    /// For people; may be empty.
+    /// Human-readable. May be empty.
     pub message: Arc<str>,
-    /// Where it was to be done.
+    /// The target agent.
     pub agent: Option<AgentName>,
-    /// Present: must be acknowledged. Absent: must not.
+    /// Present exactly if the update must be acknowledged.
     pub update: Option<UpdateId>,
 }
 
 /// An operation to reconcile.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReconcileOperation {
-    /// Which; as sent.
+    /// The id as sent.
     pub operation: Arc<str>,
-    /// Where it was thought to be.
+    /// The agent that the framework last knew of.
     pub agent: Option<AgentName>,
 }

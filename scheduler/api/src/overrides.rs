@@ -45,7 +45,6 @@ impl Action {
 pub struct Command {
     /// The service's id.
     pub service: String,
-    /// The action.
     pub action: Action,
     /// The operator, for display.
     pub by: String,
@@ -100,7 +99,6 @@ impl Override {
         Override::decode(bytes).ok()
     }
 
-    /// Its encoding.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
     }

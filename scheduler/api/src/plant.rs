@@ -1,30 +1,29 @@
-//! Planted bugs: deliberate defects inside the machines, for the simulator to find.
+//! Injected bugs: deliberate defects in the state machines, which the simulator must detect.
 //!
-//! A machine is handed its [`Plants`] at construction, as it is handed its dice. A build without the
-//! feature `plants` knows one value of that type, of no size, so every question about a defect is
-//! answered while it is compiled. With the feature a value that holds a defect can be made, which only
-//! the simulator does; a node always hands out [`Plants::NONE`].
+//! A state machine receives its [`Plants`] at construction. Without the feature "plants" that type is zero-sized, and
+//! every test for a bug is a compile-time constant. Only the simulator enables a bug; a node always passes
+//! [`Plants::NONE`].
 
-/// One deliberate defect inside a machine. What a simulator can break around a machine is not here.
+/// A defect inside a state machine. The simulator defines those that it injects around one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plant {
     /// A master answers a caller when its command is queued, not when it is committed.
     AcknowledgeEarly,
     /// A master commands agents whatever session the ledger names.
     IgnoreSessions,
-    /// A master mints a new request id for each retry.
+    /// A master generates a new request id for each retry.
     ForgetRequestIds,
     /// A request is applied as often as it is in the log.
     ApplyRetries,
     /// Snapshots of the ledger leave the outcomes of requests out.
     ForgetOutcomes,
-    /// Leases never end.
+    /// Leases never expire.
     LeasesForever,
     /// A reconciliation is answered from whatever the asked master has applied.
     ReconcileStale,
-    /// Offers stay out when the session of their agent ends.
+    /// Offers stay outstanding after their agent's session ends.
     OffersOutliveSession,
-    /// An offer's resources stay free while it is out.
+    /// The resources of an outstanding offer stay free.
     OfferWithoutReserving,
     /// A declined offer's resources are given back twice.
     DeclineTwice,
@@ -34,23 +33,23 @@ pub enum Plant {
     NeverFree,
     /// A removed framework's tasks are not killed.
     TasksOutliveFramework,
-    /// The kill of a task that has ended makes its end another.
+    /// A kill overwrites a task's terminal state.
     KillOverwritesEnd,
-    /// An acknowledgement takes all updates that wait, not only the one that it names.
+    /// An acknowledgement removes all pending updates of its task.
     AcknowledgeAll,
     /// Decline filters stay when their framework has gone.
     FiltersOutliveFramework,
     /// Agents start a process before its launch is on their disk.
     SpawnBeforeCheckpoint,
-    /// Agents obey commands of any session and any life of the cluster.
+    /// Agents accept commands from any session and any incarnation.
     IgnoreFences,
-    /// Agents compare fences without the life of the cluster.
+    /// Agents ignore the incarnation when they compare fences.
     IgnoreIncarnations,
-    /// A suspect that has refuted is declared dead all the same.
+    /// A suspect is declared dead despite its refutation.
     IgnoreRefutations,
     /// Agents send an update before it is on their disk.
     ReportBeforeCheckpoint,
-    /// Agents that were restarted do not know which times they took of the jobs that they run by themselves.
+    /// A restarted agent forgets which times of its local jobs it has run.
     ForgetTimes,
     /// A migrating instance stops without waiting for its replacement.
     StopBeforeReplacement,
@@ -108,30 +107,29 @@ pub enum Plant {
     IgnoreNeighbourGenerations,
 }
 
-/// The defects that a machine has: in a product none, in a simulation one at most.
+/// The enabled bugs: none in production, and at most one in a simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Plants(#[cfg(feature = "plants")] Option<Plant>);
 
 impl Plants {
-    /// No defect.
     pub const NONE: Plants = Plants(
         #[cfg(feature = "plants")]
         None,
     );
 
-    /// One defect.
+    /// Enables one bug.
     #[cfg(feature = "plants")]
     pub const fn of(plant: Plant) -> Plants {
         Plants(Some(plant))
     }
 
-    /// Whether the machine has that defect; a constant in a product.
+    /// Whether that bug is enabled.
     #[cfg(feature = "plants")]
     pub fn has(self, plant: Plant) -> bool {
         self.0 == Some(plant)
     }
 
-    /// Whether the machine has that defect; a constant in a product.
+    /// Always false, so the compiler removes the faulty branch.
     #[cfg(not(feature = "plants"))]
     pub const fn has(self, _: Plant) -> bool {
         false

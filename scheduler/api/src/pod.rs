@@ -1,8 +1,7 @@
-//! Pods: services whose instances are several tasks each, launched as one on one agent.
+//! Pods: services whose instances are task groups on one agent.
 //!
-//! Everything that is so of services is so of pods: how many there are, how they are replaced, where they may be. An
-//! instance is a group of tasks, each with a sandbox and control groups of its own. Its agent starts all of them or
-//! none, and one that does not finish well takes the others along.
+//! Pods are scaled, updated and placed like other services. Each task of an instance has its own sandbox and cgroups.
+//! The agent starts all of them or none, and the failure of one kills the others.
 
 use std::sync::Arc;
 
@@ -17,33 +16,33 @@ use crate::service::{
 use crate::site::PINS_FRAMEWORK;
 use crate::task::{Assignment, Demand};
 
-/// What runs together.
+/// The containers of each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pod {
-    /// At least one, each with another name.
+    /// At least one. Their names are unique.
     pub containers: Vec<Container>,
-    /// What an instance holds beside what its containers ask for.
+    /// The resources of an instance in addition to those of its containers.
     pub overhead: Resources,
 }
 
 /// One task of each instance of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Container {
-    /// Tells it from the others of its pod.
+    /// Unique within the pod.
     pub name: Arc<str>,
-    /// What it is. Where it may be is for its service to say.
+    /// Placement uses the service's constraints, not these.
     pub task: TaskTemplate,
-    /// So many of the service's ports are its own; they stand there in the order of the containers.
+    /// How many of the service's ports belong to it. They are listed in the order of the containers.
     pub ports: u16,
-    /// How it is known to be healthy; a running one is without.
+    /// Without a health check, a running container is healthy.
     pub health: Option<ServiceHealth>,
-    /// What is told of it, and nothing follows from.
+    /// An informational check.
     pub check: Option<ServiceCheck>,
-    /// What else it asks of its agent.
+    /// Its optional settings.
     pub demands: Vec<Demand>,
 }
 
-/// What stands in a task's id for the name of a container, where there is none. No container can have it.
+/// Replaces the container name in the task id of a service that is not a pod. It is not a valid container name.
 const ALONE: &str = "_app";
 
 impl InstanceId {
@@ -55,7 +54,7 @@ impl InstanceId {
         TaskId::new(&format!("{}.{container}.1", self.name(service)))
     }
 
-    /// The container that a task's id names; none in that of a service with one task only.
+    /// The container name in a task id. `None` unless the task belongs to a pod.
     pub fn container(task: &str) -> Option<&str> {
         let (_, name) = parts(task);
         name.filter(|name| *name != ALONE)
@@ -87,13 +86,13 @@ impl ServiceSpec {
         self.pod.is_some()
     }
 
-    /// Its containers; none of a service that is no pod.
+    /// Empty unless it is a pod.
     pub fn containers(&self) -> &[Container] {
         let pod = self.pod.as_ref();
         pod.map_or(&[][..], |pod| &pod.containers)
     }
 
-    /// As whom its tasks run, where they say.
+    /// The configured user of each task of an instance.
     pub fn users(&self) -> impl Iterator<Item = Option<&str>> {
         let alone = (!self.is_pod()).then_some(&self.task);
         let containers = self.containers().iter().map(|container| &container.task);
@@ -101,7 +100,7 @@ impl ServiceSpec {
         tasks.map(|task| task.user.as_deref())
     }
 
-    /// The health checks of a container, by its place; those of its only task without.
+    /// The health checks of the container at an index, or with `None` those of the service's only task.
     pub fn health_of(&self, container: Option<usize>) -> &[ServiceHealth] {
         let Some(place) = container else {
             return &self.health;
@@ -110,7 +109,7 @@ impl ServiceSpec {
         container.map_or(&[][..], |container| container.health.as_slice())
     }
 
-    /// Whether any health check says how its instances are.
+    /// Whether it or any of its containers has a health check.
     pub fn is_checked(&self) -> bool {
         let mut containers = self.containers().iter();
         !self.health.is_empty() || containers.any(|container| container.health.is_some())
@@ -159,7 +158,7 @@ mod tests {
         assert_eq!(InstanceId::container(task.as_str()), Some("front"));
         assert_eq!(InstanceId::parse(task.as_str()), Some(id));
         assert_eq!(ServiceId::of_task(task.as_str()), Some(service.clone()));
-        // Nobody is taken for another one because of how a container is called.
+        // A container name that looks like an instance id must not confuse the parser.
         let other = "instance-00000000-0000-0005-0000-000000000008";
         let task = id.container_task(&service, other).unwrap();
         assert_eq!(InstanceId::container(task.as_str()), Some(other));

@@ -76,7 +76,6 @@ impl ServiceSpec {
 }
 
 impl TaskSpec {
-    /// Its private networks.
     pub fn private_networks(&self) -> Option<&PrivateNetworks> {
         PrivateNetworks::among(&self.demands)
     }

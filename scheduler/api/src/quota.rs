@@ -1,7 +1,6 @@
-//! What operators say of roles: how much more than others one may have, what it is guaranteed and what it
-//! must not exceed.
+//! The weights and quotas of roles.
 //!
-//! What deliberately does not live here: what a role has, and whether that is too much.
+//! The allocator tracks usage and enforces them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,26 +9,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::resource::Amount;
 
-/// How much more than a role of weight 1 a role may have before it counts as equally served, in millionths.
+/// A role's relative fair share, in millionths.
 ///
-/// 0.000001 to 1 000 000. Source: Mesos, which has no bounds but that it is positive.
+/// From 0.000001 to 1,000,000. Mesos only requires it to be positive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Weight(u64);
 
 impl Weight {
-    /// Of whoever nobody weighted.
+    /// The default.
     pub const ONE: Weight = Weight(1_000_000);
-    /// The largest.
     pub const MOST: Weight = Weight(1_000_000_000_000);
 
-    /// Rounds to six decimals; `None` for what is not positive then, or too large.
+    /// Rounds to six decimals. `None` if the result is out of range.
     pub fn from_f64(value: f64) -> Option<Weight> {
         let millionths = (value * 1e6).round();
         (millionths >= 1.0 && millionths <= Weight::MOST.0 as f64)
             .then_some(Weight(millionths as u64))
     }
 
-    /// The value with its decimals.
     pub fn as_f64(self) -> f64 {
         self.0 as f64 / 1e6
     }
@@ -52,24 +49,20 @@ impl fmt::Display for Weight {
     }
 }
 
-/// Amounts of scalars by name, in order of name, each name once. An amount may be zero, which says more
-/// than no amount: a limit of zero lets nothing through.
+/// Scalar quantities, sorted by their unique names. Zero differs from absent: a limit of zero forbids the resource.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Amounts(Vec<(Arc<str>, Amount)>);
 
 impl Amounts {
-    /// None.
     pub const fn new() -> Amounts {
         Amounts(Vec::new())
     }
 
-    /// Of a name, if there is one.
     pub fn get(&self, name: &str) -> Option<Amount> {
         let at = self.0.binary_search_by(|(own, _)| (**own).cmp(name)).ok()?;
         Some(self.0[at].1)
     }
 
-    /// Gives a name an amount.
     pub fn set(&mut self, name: &Arc<str>, amount: Amount) {
         match self.0.binary_search_by(|(own, _)| own.cmp(name)) {
             Ok(at) => self.0[at].1 = amount,
@@ -77,23 +70,21 @@ impl Amounts {
         }
     }
 
-    /// Adds to what a name has.
+    /// Adds to a quantity, saturating.
     pub fn add(&mut self, name: &Arc<str>, more: Amount) {
         let have = self.get(name).unwrap_or_default();
         self.set(name, Amount(have.0.saturating_add(more.0)));
     }
 
-    /// All of them, in order of name.
+    /// Sorted by name.
     pub fn iter(&self) -> impl Iterator<Item = (&Arc<str>, Amount)> {
         self.0.iter().map(|(name, amount)| (name, *amount))
     }
 
-    /// How many names there are.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -123,7 +114,7 @@ impl fmt::Display for Amounts {
     }
 }
 
-/// What a role at the top is guaranteed, and what it must not exceed together with all roles below it.
+/// The guarantees and limits of a top-level role, including its descendants.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Quota {
     /// Held back for the role while it has less.
@@ -133,7 +124,7 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// Whether it says nothing: no limit, and no guarantee of anything.
+    /// Whether it has no limit and no positive guarantee.
     pub fn is_default(&self) -> bool {
         self.limits.is_empty() && self.guarantees.iter().all(|(_, amount)| amount.0 == 0)
     }

@@ -1,8 +1,7 @@
 //! Resources: named scalars in thousandths, ranges and sets, with exact arithmetic.
 //!
-//! What can be used by anybody has a name and a value only. On what [`Terms`] the rest is used
-//! (reserved, a volume, shared, revocable) is part of its identity: amounts of one name combine only on
-//! equal terms. Texts are read and written in `resource_text`.
+//! An unreserved resource has only a name and a value. Others also have [`Terms`] (reservations, a volume, shared,
+//! revocable), which are part of their identity: amounts combine only if both the names and the terms are equal.
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
@@ -25,7 +24,6 @@ use crate::terms::Terms;
 pub struct Amount(pub i64);
 
 impl Amount {
-    /// Nothing.
     pub const ZERO: Amount = Amount(0);
 
     /// Rounds to three decimals; `None` for NaN, infinities and what does not fit.
@@ -34,7 +32,6 @@ impl Amount {
         (milli.is_finite() && milli.abs() < 9.0e15).then_some(Amount(milli as i64))
     }
 
-    /// The value with its decimals.
     pub fn as_f64(self) -> f64 {
         self.0 as f64 / 1000.0
     }
@@ -46,39 +43,36 @@ impl fmt::Display for Amount {
     }
 }
 
-/// Both ends are inside; `begin <= end`.
+/// An inclusive range: `begin <= end`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Range {
-    /// The first number.
     pub begin: u64,
-    /// The last number.
     pub end: u64,
 }
 
-/// How much of a resource.
+/// The quantity of a resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Value {
-    /// An amount that can be cut anywhere.
+    /// A divisible amount.
     Scalar(Amount),
     /// Numbers: sorted, not overlapping, not adjacent.
     Ranges(Vec<Range>),
-    /// Words: sorted, each once.
+    /// Sorted and unique.
     Set(Vec<Arc<str>>),
 }
 
 /// One named resource.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Resource {
-    /// `cpus`, `mem` (MB), `disk` (MB), `gpus`, `ports`, or any other word.
+    /// `cpus`, `mem` (MB), `disk` (MB), `gpus`, `ports`, or a custom name.
     pub name: Arc<str>,
-    /// How much of it.
     pub value: Value,
-    /// On what terms it is used; absent where anybody may use it for anything. Never plain terms.
+    /// Default terms are always stored as `None`.
     pub terms: Option<Arc<Terms>>,
 }
 
 impl Resource {
-    /// One that anybody may use.
+    /// A resource without terms.
     pub fn plain(name: &str, value: Value) -> Resource {
         Resource {
             name: Arc::from(name),
@@ -87,7 +81,7 @@ impl Resource {
         }
     }
 
-    /// One on terms; those that say nothing are none.
+    /// A resource with terms. Default terms are normalized to `None`.
     pub fn on(name: Arc<str>, value: Value, terms: Terms) -> Resource {
         Resource {
             name,
@@ -96,23 +90,22 @@ impl Resource {
         }
     }
 
-    /// Whether it is used up by who takes it: all but shared volumes.
+    /// Whether allocating it consumes it. Only shared volumes are not consumed.
     pub fn is_used_up(&self) -> bool {
         !self.terms.as_ref().is_some_and(|terms| terms.shared)
     }
 
-    /// Whether it can be taken back at any time.
     pub fn is_revocable(&self) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.revocable)
     }
 
-    /// Whether it is taken as a whole or not at all.
+    /// Whether it is indivisible.
     fn is_whole(&self) -> bool {
         self.terms.as_ref().is_some_and(|terms| terms.is_whole())
     }
 
     fn order(&self, other: &Resource) -> Ordering {
-        // Names that are read mostly share their memory.
+        // Decoded names are usually interned.
         let names = match Arc::ptr_eq(&self.name, &other.name) {
             true => Ordering::Equal,
             false => self.name.cmp(&other.name),
@@ -131,7 +124,7 @@ impl Resource {
 /// Why resources cannot be combined. Nothing changed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum ResourceError {
-    /// More was to be taken than there is.
+    /// A subtraction exceeds the available amount.
     #[error("resource '{name}' has less than what is to be taken")]
     NotContained { name: Arc<str> },
     /// One name is used with two types.
@@ -147,29 +140,28 @@ pub enum ResourceError {
 
 /// A set of resources, at most one per name and terms, sorted by both, none of them empty.
 ///
-/// A shared volume is not used up: adding it again changes nothing, and taking it away leaves it.
-/// Volumes and whole disks are neither cut nor joined. A clone takes no memory until it changes.
+/// A shared volume is not consumed: adding it again or subtracting it changes nothing. Volumes and whole disks are
+/// neither split nor merged. Clones are copy-on-write.
 ///
 /// # Invariants
 /// - names and terms strictly ascend, those without terms before others of the name;
 /// - scalars are positive, ranges are sorted, disjoint and not adjacent, set items strictly ascend;
 /// - no value is empty.
 ///
-/// What is decoded is held to them, too: bytes that break one are refused.
+/// Decoding rejects input that violates them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(try_from = "Vec<Resource>")]
 pub struct Resources(List<Resource>);
 
 impl Resources {
-    /// No resources.
     pub const fn new() -> Resources {
         Resources(List::new())
     }
 
-    /// Combines what is listed; the order does not matter and zero amounts vanish.
+    /// Sums resources in any order, and drops empty ones.
     ///
     /// # Errors
-    /// A negative scalar, a reversed or overlapping range, a word twice, or one name with two types.
+    /// A negative scalar, a reversed or overlapping range, a duplicate item, or one name with two types.
     pub fn from_list(list: impl IntoIterator<Item = Resource>) -> Result<Resources, ResourceError> {
         let mut all = Resources::new();
         for resource in list {
@@ -190,34 +182,33 @@ impl Resources {
         Resources(vec![Resource::plain(name, Value::Scalar(amount))].into())
     }
 
-    /// All of them, in order of name.
+    /// Sorted by name.
     pub fn iter(&self) -> std::slice::Iter<'_, Resource> {
         self.0.iter()
     }
 
-    /// How many there are, by name and terms.
+    /// The number of distinct pairs of name and terms.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The resource of that name that anybody may use.
+    /// The value of the resource that has this name and no terms.
     pub fn get(&self, name: &str) -> Option<&Value> {
         let first = self.named(name).next()?;
         first.terms.is_none().then_some(&first.value)
     }
 
-    /// All of that name, on whatever terms.
+    /// The resources with this name, with any terms.
     pub fn named(&self, name: &str) -> impl Iterator<Item = &Resource> {
         let begin = self.0.partition_point(|r| *r.name < *name);
         self.0[begin..].iter().take_while(move |r| *r.name == *name)
     }
 
-    /// The sum of the scalars of that name, on whatever terms; zero if absent or of another type.
+    /// The sum of the scalars with this name, with any terms. Zero if there are none.
     pub fn scalar(&self, name: &str) -> Amount {
         let sum = self.named(name).map(|r| match r.value {
             Value::Scalar(amount) => amount.0,
@@ -226,31 +217,29 @@ impl Resources {
         Amount(sum.fold(0, i64::saturating_add))
     }
 
-    /// Whether anybody may use all of it for anything.
+    /// Whether no resource has terms.
     pub fn is_plain(&self) -> bool {
         self.0.iter().all(|r| r.terms.is_none())
     }
 
-    /// Those that meet a condition.
     #[must_use]
     pub fn filter(&self, keep: impl Fn(&Resource) -> bool) -> Resources {
         let kept: Vec<Resource> = self.0.iter().filter(|r| keep(r)).cloned().collect();
         Resources(kept.into())
     }
 
-    /// What of it can be taken back at any time.
     #[must_use]
     pub fn revocable(&self) -> Resources {
         self.filter(Resource::is_revocable)
     }
 
-    /// What of it stays with whoever holds it.
+    /// The non-revocable part.
     #[must_use]
     pub fn lasting(&self) -> Resources {
         self.filter(|r| !r.is_revocable())
     }
 
-    /// The same, each on the terms that `change` makes of its own; what meets on equal terms joins.
+    /// Replaces the terms of each resource, and merges those that become equal.
     ///
     /// # Errors
     /// Those of [`Resources::from_list`].
@@ -264,7 +253,7 @@ impl Resources {
         }))
     }
 
-    /// The same, with each volume that is written without its number as the one among `others`.
+    /// Fills in the `created` number of each volume that lacks one, from the matching volume in `others`.
     #[must_use]
     pub fn resolved(&self, others: &Resources) -> Resources {
         let list = self.0.iter().map(|resource| {
@@ -286,7 +275,7 @@ impl Resources {
         Resources(list.into())
     }
 
-    /// What is used up of it, as an agent's configuration says it.
+    /// The consumable part, [as configured](Resources::as_configured).
     pub fn taken(&self) -> Cow<'_, Resources> {
         if self.0.iter().all(Resource::is_used_up) {
             return self.as_configured();
@@ -295,7 +284,7 @@ impl Resources {
         Cow::Owned(used_up.as_configured().into_owned())
     }
 
-    /// The same as an agent's configuration said it, before any operation.
+    /// These resources as the agent's configuration declares them: without dynamic reservations and volumes.
     pub fn as_configured(&self) -> Cow<'_, Resources> {
         let by_operations = |r: &Resource| {
             let terms = r.terms.as_ref();
@@ -311,7 +300,7 @@ impl Resources {
         Cow::Owned(configured.expect("resources of one agent do not overlap on any terms"))
     }
 
-    /// Whether all of `other` is in here.
+    /// Whether it is a superset of `other`.
     pub fn contains(&self, other: &Resources) -> bool {
         other.iter().all(|r| self.has(r))
     }
@@ -350,7 +339,7 @@ impl Resources {
         Ok(())
     }
 
-    /// Takes `other` away.
+    /// Subtracts `other`. Shared volumes stay.
     ///
     /// # Errors
     /// [`ResourceError::NotContained`]; `self` is then unchanged.
@@ -366,7 +355,7 @@ impl Resources {
         Ok(())
     }
 
-    /// Takes `other` away for good, shared volumes too.
+    /// Subtracts `other`, including its shared volumes.
     ///
     /// # Errors
     /// [`ResourceError::NotContained`]; `self` is then unchanged.
@@ -456,7 +445,7 @@ impl<'a> IntoIterator for &'a Resources {
     }
 }
 
-/// Brings one resource into the form of the invariants; `None` if it is empty.
+/// Converts a resource to its canonical form. `None` if it is empty.
 fn normalise(resource: Resource) -> Result<Option<Resource>, ResourceError> {
     let Resource { name, value, terms } = resource;
     let invalid = |why| ResourceError::Invalid {
@@ -585,7 +574,7 @@ fn value_add(name: &Arc<str>, have: &mut Value, more: &Value) -> Result<(), Reso
     }
 }
 
-/// Takes a contained value away; true if nothing is left.
+/// Subtracts a contained value. Returns whether the result is empty.
 fn value_subtract(have: &mut Value, less: &Value) -> bool {
     match (have, less) {
         (Value::Scalar(have), Value::Scalar(less)) => {

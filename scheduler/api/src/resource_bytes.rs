@@ -1,5 +1,4 @@
-//! How one resource is encoded in entries, snapshots and frames. What a list of them must keep to stands
-//! with the list.
+//! The binary encoding of one resource. `Resources` validates the invariants of a list.
 
 use std::sync::Arc;
 
@@ -8,8 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::resource::{Amount, Range, Resource, Value};
 use crate::terms::Terms;
 
-/// How a resource is encoded: what is on terms is one more kind of value, so that the rest has the
-/// bytes that it had before there were terms.
+/// A resource with terms is one more variant of its value, so resources without terms keep their original encoding.
 #[derive(Serialize)]
 enum Encoded<'a> {
     Scalar(&'a Amount),

@@ -1,4 +1,4 @@
-//! Resources as text: the form of flags, and the form of messages for people.
+//! Parses and displays resources in Mesos' text format.
 
 use std::fmt;
 use std::sync::Arc;

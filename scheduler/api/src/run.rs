@@ -1,4 +1,4 @@
-//! One-off work: what `shoal run` asks for, and where it stands.
+//! One-off runs (`shoal run`): their definitions and the states of their tasks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,10 +25,9 @@ impl fmt::Display for RunId {
     }
 }
 
-/// One task of a run: the same command, told apart by its slot.
+/// Identifies one task of a run. All tasks of a run have the same command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Slot {
-    /// Which run.
     pub run: RunId,
     /// From 0 to the run's count.
     pub number: u32,
@@ -54,26 +53,26 @@ impl Slot {
     }
 }
 
-/// What a run wants.
+/// The definition of a one-off run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunSpec {
-    /// For people, and the first part of its tasks' ids.
+    /// A display name, and the prefix of its task ids.
     pub name: Arc<str>,
-    /// What each task runs.
     pub command: Command,
-    /// In order; a later name wins.
+    /// The last value of a name wins.
     pub environment: Vec<(Arc<str>, Arc<str>)>,
     /// What each task uses; never empty.
     pub resources: Resources,
-    /// Under which user; the agent's own where absent.
+    /// The default is the agent's user.
     pub user: Option<Arc<str>>,
     /// Between TERM and KILL.
     pub kill_grace: Option<Duration>,
     /// How many tasks, 1 to [`RunSpec::COUNT_MAX`].
     pub count: u32,
-    /// The image whose files each task sees; those of its machine without.
+    /// Without an image, tasks use the host's file system.
     pub image: Option<Image>,
-    /// Services of a higher priority may have its tasks end, which nobody starts again; none may without.
+    /// Services with a higher priority may preempt its tasks, which are not restarted. With `None`, they are never
+    /// preempted.
     pub priority: Option<i16>,
 }
 
@@ -92,7 +91,6 @@ pub enum RunRefusal {
     /// Too many runs are unfinished.
     #[error("this run plus the {0} unfinished tasks of other runs would exceed the limit of {max} tasks", max = RunSpec::ACTIVE_MAX)]
     TooMany(u64),
-    /// No such run.
     #[error("run {0} does not exist")]
     NotFound(RunId),
 }
@@ -102,13 +100,13 @@ impl RunSpec {
     pub const COUNT_MAX: u32 = crate::limits::TASKS_PER_RUN;
     /// The most unfinished tasks of all runs together. Ours.
     pub const ACTIVE_MAX: u64 = crate::limits::ACTIVE_RUN_TASKS;
-    /// Bytes in a run's name, so that its tasks' ids stay within their bound. Ours.
+    /// The maximum length of a name, which keeps task ids within their limit. Ours.
     pub const NAME_BYTES: usize = crate::limits::RUN_NAME_BYTES;
 
-    /// Says what is wrong with it, if anything is.
+    /// Validates the definition.
     ///
     /// # Errors
-    /// [`RunRefusal`] names the first thing that is wrong.
+    /// The first problem found.
     pub fn check(&self) -> Result<(), RunRefusal> {
         if self.name.len() > RunSpec::NAME_BYTES
             || (Slot {
@@ -130,14 +128,13 @@ impl RunSpec {
     }
 }
 
-/// Where one task of a run stands.
+/// The state of one task of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SlotState {
     /// No offer was accepted for it yet.
     Waiting,
     /// The ledger has a task for it.
     Placed {
-        /// Where.
         agent: AgentId,
         /// Its latest state.
         state: TaskState,
@@ -146,13 +143,12 @@ pub enum SlotState {
     Ended {
         /// Where it ran, if it ran.
         agent: Option<AgentId>,
-        /// How, as a task's state.
         state: TaskState,
         /// How its process ended, if it had one.
         exit: Option<Exit>,
-        /// For people; may be empty.
+        /// Human-readable. May be empty.
         message: Arc<str>,
-        /// When, by the leader's calendar.
+        /// By the leader's wall clock.
         at: Timestamp,
     },
 }

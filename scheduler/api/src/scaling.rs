@@ -1,66 +1,64 @@
-//! Services that give themselves as many instances as they need: by what, within which bounds, and how calmly.
+//! Autoscaling policies, and the formula for the desired number of instances.
 //!
-//! What deliberately does not live here: measuring, which leaders have done, and when a service may change at all,
-//! which the ledger knows.
+//! The leader collects the metrics, and the ledger decides whether a service may be scaled.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How a service finds out how many instances it needs.
+/// A service's autoscaling policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scaling {
-    /// At least so many; one or more.
+    /// The minimum number of instances. At least 1.
     pub least: u32,
-    /// At most so many, which are not fewer.
+    /// The maximum number of instances. At least `least`.
     pub most: u32,
-    /// What is measured. What needs most instances decides. Never empty.
+    /// The metric that needs the most instances decides. Never empty.
     pub measures: Vec<Measure>,
-    /// It gets more instances once it has needed more for that long.
+    /// The stabilization window: how long more instances must be needed before a scale-up.
     pub window: Duration,
-    /// So many thousandths of its instances too few or too many are enough.
+    /// The deviation that causes no scaling, in thousandths of the current count.
     pub tolerance: u16,
-    /// By so many thousandths its number grows at once, at most; as slowly it shrinks.
+    /// The largest growth per step, in thousandths. A scale-down divides by the same factor.
     pub pace: u32,
 }
 
-/// What says how many instances are needed.
+/// A metric and its target.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Measure {
-    /// Of the processors that an instance asked for, it uses so many thousandths.
+    /// The target CPU utilization, in thousandths of the request.
     Cpu(u32),
-    /// The same of its memory.
+    /// The target memory utilization, in thousandths of the request.
     Memory(u32),
-    /// An expression of Prometheus.
+    /// A Prometheus query.
     Query {
-        /// It; its value is for all instances together.
+        /// Its result is the total for all instances.
         text: Arc<str>,
-        /// So many thousandths of that are for one instance; never 0.
+        /// The target value per instance, in thousandths. Never 0.
         each: u64,
     },
 }
 
-/// What a measure said.
+/// The evaluation of one metric.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Measured {
-    /// So much is needed, in thousandths of an instance. The two differ where some instances were not heard.
+    /// The required capacity, in thousandths of an instance. The bounds differ if some instances have no sample.
     Need {
-        /// If those do nothing.
+        /// Assumes that those instances are idle.
         least: u64,
-        /// If each of them uses all that it asked for.
+        /// Assumes that they use their full request.
         most: u64,
     },
-    /// Nothing, for this reason.
+    /// The metric is unavailable, for this reason.
     Unknown(Arc<str>),
 }
 
 impl Scaling {
-    /// For how many windows fewer must have been needed until there are fewer. Ours: one that is missing costs more
-    /// than one too many.
+    /// The number of windows before a scale-down. Ours: a missing instance costs more than a surplus one.
     pub const CALM: u32 = 5;
 
-    /// For how long a service that has so many instances must have needed another number.
+    /// The stabilization window for scaling from `has` to `needs` instances.
     pub fn patience(&self, has: u32, needs: u32) -> Duration {
         match needs > has {
             true => self.window,
@@ -68,11 +66,11 @@ impl Scaling {
         }
     }
 
-    /// How many instances there should be, as far as their number may go at once; `None` if it will do.
+    /// The desired count, limited to one step. `None` if it equals `has`.
     pub fn wanted(&self, has: u32, measured: &[Measured]) -> Option<u32> {
         let needs = measured.iter().map(|measured| match measured {
             Measured::Need { least, most } => (*least, *most),
-            // It may need any number of them.
+            // An unavailable metric prevents a scale-down, but not a scale-up.
             Measured::Unknown(_) => (0, u64::MAX),
         });
         let (least, most) = needs.fold((0, 0), |all, one| (all.0.max(one.0), all.1.max(one.1)));
@@ -91,7 +89,7 @@ impl Scaling {
         (wanted != has).then_some(wanted)
     }
 
-    /// The numbers that are one step away.
+    /// The lowest and highest counts that one step can reach.
     fn reach(&self, has: u32) -> (u32, u32) {
         let (own, pace) = (u64::from(has), u64::from(self.pace));
         let up = (own * (1000 + pace)).div_ceil(1000);

@@ -11,7 +11,6 @@ use crate::task::{Demand, TaskSpec};
 pub struct Secret {
     /// Its path, without a leading slash.
     pub name: Arc<str>,
-    /// Where the task finds it.
     pub place: SecretPlace,
 }
 
@@ -81,7 +80,6 @@ impl Secret {
 }
 
 impl TaskSpec {
-    /// The secrets that it has by name.
     pub fn secrets(&self) -> impl Iterator<Item = &Secret> {
         self.demands.iter().flat_map(|demand| {
             let Demand::Secrets(secrets) = demand else {

@@ -1,7 +1,7 @@
-//! Services: tasks that are to run for ever, so many of each, and how one is replaced by a newer one.
+//! Services: replicated long-running tasks, and their update policies.
 //!
-//! What lives here is what a scheduler must understand of a service. The rest of its definition is kept in
-//! the words of the dialect that it was written in, which only the border reads.
+//! These types hold what the scheduler needs. The rest of a definition is stored in its original format, which only the
+//! API layer reads.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -30,13 +30,13 @@ use crate::time::Timestamp;
 pub struct ServiceId(Arc<str>);
 
 impl ServiceId {
-    /// Bytes in it, so that its tasks' ids stay within their bound. Ours.
+    /// The maximum length, which keeps task ids within their limit. Ours.
     pub const BYTES: usize = crate::limits::SERVICE_ID_BYTES;
 
-    /// Reads a path from the root.
+    /// Validates an absolute path.
     ///
     /// # Errors
-    /// What is wrong with it, for people.
+    /// A message for the user.
     pub fn new(path: &str) -> Result<ServiceId, String> {
         if path.len() > ServiceId::BYTES {
             return Err(format!("is longer than {} bytes", ServiceId::BYTES));
@@ -51,20 +51,19 @@ impl ServiceId {
         }
     }
 
-    /// The service that a task is of, by the task's id.
+    /// Extracts the service from a task id.
     pub fn of_task(task: &str) -> Option<ServiceId> {
         let (instance, _) = parts(task);
         let (path, _) = instance.rsplit_once(".instance-")?;
-        // A path has no such line, so that each stands for a slash.
+        // A path cannot contain an underscore, so each one encodes a slash.
         ServiceId::new(&format!("/{}", path.replace('_', "/"))).ok()
     }
 
-    /// The path.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// The group that it is in; none where that is the root.
+    /// Its group. `None` in the root group.
     pub fn parent(&self) -> Option<ServiceId> {
         let (group, _) = self.0.rsplit_once('/')?;
         (!group.is_empty()).then(|| ServiceId(Arc::from(group)))
@@ -73,7 +72,7 @@ impl ServiceId {
     /// The ids of everything below a group; the root is an empty path.
     pub fn below(group: &str) -> Range<ServiceId> {
         let group = group.trim_end_matches('/');
-        // The character after a slash is a zero.
+        // In ASCII, `0` follows `/`.
         let bound = |end: char| ServiceId(Arc::from(format!("{group}{end}")));
         bound('/')..bound('0')
     }
@@ -118,17 +117,17 @@ impl fmt::Display for ServiceId {
     }
 }
 
-/// One instance of a service, in one life: whoever takes its place is another one.
+/// Identifies an instance. A replacement gets a new id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct InstanceId {
-    /// The service's number, which is never given twice.
+    /// The service's number, which is never reused.
     pub service: u64,
     /// From 1.
     pub number: u64,
 }
 
 impl InstanceId {
-    /// The id in the form of Marathon: the service's path, and what looks like a UUID.
+    /// The id in Marathon's format: the service's path, then both numbers as a UUID.
     pub fn name(self, service: &ServiceId) -> String {
         let mut name = String::with_capacity(service.as_str().len() + 64);
         let path = service.as_str().trim_start_matches('/').chars();
@@ -156,8 +155,8 @@ impl InstanceId {
     }
 }
 
-/// The id of an instance, and which of its tasks is meant, by the id of either. A container may have the name of what
-/// stands before an instance's numbers.
+/// Splits a task id into the instance id and the container name, and returns an instance id unchanged. It splits from
+/// the end, because a container name may start with `instance-`.
 pub(crate) fn parts(id: &str) -> (&str, Option<&str>) {
     let task = id.strip_suffix(".1").and_then(|id| id.rsplit_once('.'));
     task.map_or((id, None), |(instance, name)| (instance, Some(name)))
@@ -192,93 +191,85 @@ pub fn parse_uuid(text: &str) -> Option<(u64, u64)> {
     (text.len() == 36 && digits == 32).then_some(((bits >> 64) as u64, bits as u64))
 }
 
-/// What each task of a service or a job is.
+/// The template for the tasks of a service or a job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskTemplate {
-    /// What it runs.
     pub command: Command,
-    /// What the dialect says of the service; the ports' variables win over these.
+    /// The variables that Marathon or Chronos would set. Port variables override them.
     pub context: Vec<(Arc<str>, Arc<str>)>,
-    /// What its author wrote, which wins over everything.
+    /// The user's variables. In a service, they override all others.
     pub environment: Vec<(Arc<str>, Arc<str>)>,
-    /// Under which user; the agent's own where absent.
+    /// The default is the agent's user.
     pub user: Option<Arc<str>>,
-    /// What it uses beside its ports; never empty.
+    /// Excludes a service's ports. Never empty.
     pub resources: Resources,
     /// Fetched into its sandbox.
     pub uris: Vec<Uri>,
-    /// Where it may be.
     pub constraints: Vec<Constraint>,
     /// Between TERM and KILL.
     pub kill_grace: Option<Duration>,
-    /// The image whose files it sees; those of its machine without.
+    /// Without an image, tasks use the host's file system.
     pub image: Option<Image>,
 }
 
-/// What a service wants.
+/// The compiled definition of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSpec {
-    /// How many instances.
     pub instances: u32,
-    /// What each is. Of a pod: what all of its containers are together, which run other commands than this one.
+    /// For a pod, the total of its containers, each of which has its own command.
     pub task: TaskTemplate,
     /// Ports on the agent's machine, in order.
     pub ports: Vec<ServicePort>,
-    /// Where that number comes from.
     pub kind: ServiceKind,
-    /// How an instance is known to be healthy: by all of these. A running one is where there are none.
+    /// An instance is healthy if all of these pass. Without any, a running instance is healthy.
     pub health: Vec<ServiceHealth>,
-    /// What an instance must show once before a deployment counts it.
+    /// Must pass once before a deployment counts the instance.
     pub readiness: Option<Readiness>,
-    /// What is told of each instance, and nothing follows from; not beside `readiness`.
+    /// An informational check. Mutually exclusive with `readiness`.
     pub check: Option<ServiceCheck>,
-    /// How instances are replaced by those of a newer definition.
+    /// The bounds of a rolling update.
     pub upgrade: Upgrade,
-    /// When that has failed, and where it stops.
+    /// The failure criteria and canary steps of an update.
     pub trial: Trial,
-    /// How long a service waits that fails again and again.
     pub backoff: Backoff,
-    /// What to do about an instance whose agent cannot be reached.
     pub unreachable: Unreachable,
-    /// Which instance goes first when there are too many.
     pub victim: Victim,
     /// Services, and groups of them, that are deployed before it.
     pub dependencies: Vec<Arc<str>>,
-    /// Stands for all of it but the number of instances and the trial: where it is another, instances are replaced.
+    /// A hash of the definition without `instances` and `trial`. If it changes, the instances are replaced.
     pub config: u64,
-    /// All of it, in the words that it was written in.
+    /// The whole definition, in its original format.
     pub definition: Bytes,
     /// Caches the decoded `definition`.
     #[serde(skip)]
     pub decoded: crate::memo::Memo,
-    /// What runs together, if an instance is more than one task.
+    /// The containers, if it is a pod.
     pub pod: Option<Box<Pod>>,
-    /// Networks that each instance has for itself, without ports; it is in that of its machine if there are none.
+    /// The container networks, without port mappings. Empty for the host's network.
     pub networks: Vec<Network>,
-    /// On what terms instances have what they use.
+    /// Its role, reservations and persistent volumes.
     pub holding: Holding,
-    /// What else each asks of its agent, unless it is a pod.
+    /// The optional settings of its task. The containers of a pod have their own.
     pub demands: Vec<Demand>,
-    /// Who makes room for its instances, and for whom these do; nobody without.
+    /// Without a priority, it neither preempts nor is preempted.
     pub priority: Option<Priority>,
-    /// When what has ended is not started again.
     pub restarts: Restarts,
 }
 
 impl ServiceSpec {
-    /// Whether its instances come back to volumes that wait for them.
+    /// Whether its instances have persistent volumes. Marathon calls such a service resident.
     pub fn is_resident(&self) -> bool {
         !self.holding.volumes.is_empty()
     }
 
-    /// What has the agent of an instance start that again by itself, if it is to.
+    /// The demand that lets a disconnected agent restart an instance, if the policy allows that.
     pub fn restart_demand(&self) -> Option<Demand> {
         let (restarts, backoff) = (self.restarts, self.backoff);
         let demand = || Demand::Restart(Arc::new(RestartPolicy { restarts, backoff }));
         (restarts.offline != Offline::Wait).then(demand)
     }
 
-    /// The higher it is the sooner its instances have a place.
+    /// Its priority, 0 by default. Higher priorities are placed first.
     pub fn level(&self) -> i16 {
         self.priority.map_or(0, |priority| priority.level)
     }
@@ -287,18 +278,18 @@ impl ServiceSpec {
 /// A port of each instance.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServicePort {
-    /// By which others find the service; the port on the machine, too, where that is `fixed`.
+    /// The service port, for discovery. With `fixed`, it is also the host port.
     pub port: u16,
-    /// For people and variables.
+    /// Used for display and in the names of variables.
     pub name: Option<Arc<str>>,
-    /// Whether the machine's port has that number; any free one otherwise.
+    /// Whether the host port is `port`. Otherwise it is dynamic.
     pub fixed: bool,
-    /// How it is had in networks of the instance's own; absent where that is in its machine's.
+    /// `None` on the host's network.
     pub mapping: Option<Mapping>,
 }
 
 impl ServicePort {
-    /// The port of the machine that it wants.
+    /// The host port that it requests.
     pub fn outside(&self) -> Outside {
         match &self.mapping {
             Some(mapping) => mapping.outside,
@@ -307,22 +298,18 @@ impl ServicePort {
         }
     }
 
-    /// Whether it has a port of the machine.
+    /// Whether it uses a host port.
     pub fn is_of_machine(&self) -> bool {
         self.outside() != Outside::Nothing
     }
 }
 
-/// What of an agent a constraint looks at.
+/// The property of an agent that a constraint tests.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Field {
-    /// The name of its machine.
     Hostname,
-    /// Its region.
     Region,
-    /// Its zone.
     Zone,
-    /// The attribute of that name.
     Attribute(Arc<str>),
 }
 
@@ -338,116 +325,103 @@ impl Field {
     }
 }
 
-/// Where an instance may be. Source: Marathon.
+/// A placement constraint. Source: Marathon.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Constraint {
-    /// What is looked at.
     pub field: Field,
-    /// How.
     pub rule: Rule,
 }
 
-/// How a value is held against those of the other instances, or against a text.
+/// A constraint's operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Rule {
-    /// Each instance has another one.
+    /// No two instances share a value.
     Unique,
-    /// All have this one, or that of the first.
+    /// All instances have this value, or by default that of the first instance.
     Cluster(Option<Arc<str>>),
-    /// The instances are spread evenly over so many values at least.
+    /// Instances are spread evenly over at least this many values.
     GroupBy(u32),
-    /// It matches the pattern as a whole.
+    /// The pattern matches the whole value.
     Like(Arc<str>),
-    /// It does not.
+    /// The pattern does not match the whole value.
     Unlike(Arc<str>),
-    /// At most so many instances have one value.
+    /// At most this many instances share a value.
     MaxPer(u32),
-    /// It is this one.
+    /// The value equals this one.
     Is(Arc<str>),
 }
 
-/// Where an instance listens.
+/// The port that a probe connects to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ProbePort {
-    /// At its port of that place in the list.
+    /// An index into the service's ports.
     Index(u16),
-    /// At this one.
     Number(u16),
 }
 
-/// How an instance is looked at.
+/// A probe whose port is resolved when the instance is placed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceProbe {
-    /// By a command in its sandbox.
+    /// Runs in the instance's sandbox.
     Command(Command),
-    /// By HTTP.
     Http {
-        /// Where.
         port: ProbePort,
         /// Begins with a slash.
         path: Arc<str>,
     },
-    /// By a connection.
     Tcp {
-        /// Where.
         port: ProbePort,
     },
-    /// By HTTP over TLS; any certificate will do.
+    /// The certificate is not verified.
     Https {
-        /// Where.
         port: ProbePort,
         /// Begins with a slash.
         path: Arc<str>,
     },
 }
 
-/// When an instance is healthy, and how often it may not be.
+/// A health check of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceHealth {
-    /// How.
     pub probe: ServiceProbe,
-    /// By which address of its own its machine is asked.
+    /// The address of its own host that the agent connects to.
     pub host: IpAddr,
-    /// When.
     pub pace: crate::check::Pace,
-    /// Failures so soon after its start do not count.
+    /// Failures within this time of the start are ignored.
     pub grace: Duration,
-    /// After so many in a row it is replaced; never with 0.
+    /// The number of consecutive failures after which the instance is replaced. With 0, it never is.
     pub failures: u32,
 }
 
-/// How an instance is looked at for those who want to know.
+/// An informational check: its result is reported, and never kills the task.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceCheck {
-    /// How.
     pub probe: ServiceProbe,
-    /// When.
     pub pace: crate::check::Pace,
 }
 
-/// What an instance answers once it is ready.
+/// A readiness check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Readiness {
-    /// How it is asked: by HTTP, or by HTTPS.
+    /// HTTP or HTTPS.
     pub probe: ServiceProbe,
-    /// When.
     pub pace: crate::check::Pace,
-    /// Any of these.
+    /// The HTTP statuses that mean ready.
     pub statuses: Vec<u16>,
 }
 
-/// How instances are replaced, in thousandths of their number.
+/// The bounds of a rolling update, in thousandths of the instance count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upgrade {
-    /// So many stay healthy.
+    /// The minimum healthy capacity.
     pub minimum: u16,
-    /// There are at most so many more.
+    /// The maximum surge.
     pub surplus: u16,
 }
 
 impl Upgrade {
-    /// At least so many are healthy, and at most so many there, while instances are replaced. Where the two
-    /// leave no room to begin, there is one more.
+    /// The minimum number of healthy instances and the maximum total during an update. The maximum always exceeds the
+    /// minimum, so that the update can progress.
     pub fn bounds(self, instances: u32) -> (u32, u32) {
         let part = |share: u16| u64::from(instances) * u64::from(share.min(1000));
         let least = part(self.minimum).div_ceil(1000) as u32;
@@ -455,7 +429,7 @@ impl Upgrade {
         (least, most.max(least.saturating_add(1)).max(1))
     }
 
-    /// Whether there are never more than are wanted, not even while one ends.
+    /// Whether the desired count is never exceeded, even by instances that are stopping.
     pub fn is_strict(self) -> bool {
         self.minimum == 0 && self.surplus == 0
     }
@@ -464,16 +438,16 @@ impl Upgrade {
 /// Where the number of instances of a service comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServiceKind {
-    /// Its author says it.
+    /// The definition sets the count.
     Counted,
-    /// There is one on each agent that its constraints allow; none where its author wants none.
+    /// A system service: one instance on each matching agent, or none if it is scaled to 0.
     Everywhere,
-    /// There are as many as it needs; none where its author wants none.
+    /// The autoscaler sets the count, unless the service is scaled to 0.
     Scaled(Arc<Scaling>),
 }
 
 impl ServiceKind {
-    /// By what it scales itself, if it does.
+    /// Its autoscaling policy.
     pub fn scaling(&self) -> Option<&Arc<Scaling>> {
         match self {
             ServiceKind::Scaled(scaling) => Some(scaling),
@@ -482,30 +456,29 @@ impl ServiceKind {
     }
 }
 
-/// By what an update is judged, and where it stops. The default judges nothing, as Marathon does.
+/// The failure criteria and canary steps of an update. By default an update never fails, as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Trial {
-    /// So many instances of the newer definition may fail; any number where absent.
+    /// How many new instances may fail. `None` is unlimited.
     pub failures: Option<u32>,
-    /// It takes that long at most.
+    /// The time limit of the update.
     pub limit: Option<Duration>,
-    /// An instance counts once it has served for that long without a break.
+    /// How long an instance must be continuously healthy to count as updated.
     pub watch: Duration,
-    /// What becomes of an update that has failed.
     pub verdict: Verdict,
-    /// So many are replaced at first; it goes on when somebody says so. Each is more than the one before.
+    /// The canary steps, in ascending order. The update pauses after each until it is promoted.
     pub stops: Vec<Share>,
-    /// So many are replaced at once, and the next follow by themselves when all of these have proved themselves.
+    /// The batch size. The next batch starts automatically when all of this one have passed `watch`.
     pub batch: Option<Share>,
 }
 
-/// What becomes of an update that has failed.
+/// The action after a failed update.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
-    /// Everything that its deployment changes is made what it was.
+    /// Rolls back the whole deployment.
     #[default]
     Undo,
-    /// It stops where it is until somebody says more.
+    /// Pauses the deployment until an operator acts.
     Pause,
     /// An update fails at the first failure of a new instance. Creating and scaling the service are not watched.
     /// Requires format level 2.
@@ -528,17 +501,16 @@ impl Verdict {
     }
 }
 
-/// A part of the instances of a service.
+/// An absolute or relative number of instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Share {
-    /// So many.
     Count(u32),
-    /// So many thousandths, and one at least.
+    /// In thousandths. Rounds down, to at least one instance.
     Part(u16),
 }
 
 impl Share {
-    /// How many of so many.
+    /// Resolves it against a total, which it never exceeds.
     pub fn of(self, instances: u32) -> u32 {
         match self {
             Share::Count(count) => count.min(instances),
@@ -551,13 +523,13 @@ impl Share {
 }
 
 impl Trial {
-    /// How many are to be of the newer definition when so many of them have proved themselves; `None` is all.
+    /// The next canary step after `proved` updated instances. `None` if no step is left.
     pub fn stop_after(&self, proved: u32, instances: u32) -> Option<u32> {
         let mut stops = self.stops.iter().map(|share| share.of(instances));
         stops.find(|stop| *stop > proved && *stop < instances)
     }
 
-    /// The same with the end of the next batch, whichever comes first.
+    /// The next canary step or the end of the next batch, whichever comes first.
     pub fn next_after(&self, proved: u32, instances: u32) -> Option<u32> {
         let batch = self.batch.map(|share| share.of(instances).max(1));
         let batch = batch.map(|batch| proved.saturating_add(batch));
@@ -565,26 +537,26 @@ impl Trial {
         next.min().filter(|next| *next < instances)
     }
 
-    /// Whether it goes on by itself once so many are of the newer definition.
+    /// Whether the update continues without promotion once `count` instances are updated.
     pub fn goes_on(&self, count: u32, instances: u32) -> bool {
         let mut stops = self.stops.iter().map(|share| share.of(instances));
         self.batch.is_some() && !stops.any(|stop| stop == count)
     }
 }
 
-/// How long a service waits after a failure.
+/// Exponential backoff after failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backoff {
-    /// After the first.
+    /// The initial delay.
     pub first: Duration,
-    /// After each further one so many thousandths of the last wait.
+    /// The multiplier, in thousandths.
     pub factor: u32,
-    /// At most.
+    /// The maximum delay.
     pub most: Duration,
 }
 
 impl Backoff {
-    /// The wait that follows one of `last`; zero is none so far.
+    /// The delay that follows `last`, which is zero before the first failure.
     pub fn after(self, last: Duration) -> Duration {
         if last.is_zero() {
             return self.first.min(self.most);
@@ -598,18 +570,18 @@ impl Backoff {
 /// What to do about an instance whose agent cannot be reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Unreachable {
-    /// Wait until it can.
+    /// Waits for the agent indefinitely.
     Wait,
-    /// Start another one, and end it should it come back.
+    /// Starts a replacement, and kills the surplus instance if the agent returns.
     Replace {
-        /// After that long another one is started.
+        /// The time until the replacement starts.
         inactive: Duration,
-        /// After that long it is given up.
+        /// The time until the instance is expunged.
         expunge: Duration,
     },
 }
 
-/// Which instance goes first when there are too many.
+/// Which instance a scale-down kills first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Victim {
     /// The one that was placed last.
@@ -623,7 +595,7 @@ pub enum Victim {
 pub struct DeploymentId(pub u64);
 
 impl DeploymentId {
-    /// Reads what its display writes.
+    /// Parses the `Display` format.
     pub fn parse(text: &str) -> Option<DeploymentId> {
         let (high, low) = parse_uuid(text)?;
         (high == 0).then_some(DeploymentId(low))
@@ -636,45 +608,40 @@ impl fmt::Display for DeploymentId {
     }
 }
 
-/// What a change of services brought.
+/// The result of a change to services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deployed {
-    /// What brings it about.
     pub deployment: DeploymentId,
-    /// The version of all that was changed.
+    /// The new version of every changed service.
     pub version: Timestamp,
 }
 
-/// Why services are not changed. Nothing was.
+/// Why a services command was refused. The state is unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, Error)]
 pub enum ServiceRefusal {
-    /// There is no such service.
     #[error("service {0} does not exist")]
     NotFound(ServiceId),
-    /// There is no such deployment.
     #[error("deployment {0} does not exist")]
     NoDeployment(DeploymentId),
-    /// Somebody else changed it at the same time.
+    /// A concurrent request changed the service.
     #[error("service '{0}' was just changed by another request")]
     Changed(ServiceId),
     /// A service and a group of others would have one path.
     #[error("{0} cannot be both a service and a group of services; rename one of them")]
     Clash(ServiceId),
-    /// A deployment that goes on by itself is to go on, or one that has stopped is to stop.
+    /// A request to resume a running deployment, or to pause a paused one.
     #[error("deployment {0} {state}", state = deployment_state(.1))]
     NotSo(DeploymentId, Arc<str>),
     /// Other deployments are under way for the same services.
     #[error("deployments are in progress for the same services")]
     Locked(Vec<DeploymentId>),
-    /// Services wait for each other.
     #[error("services have cyclic dependencies: {0}")]
     Cycle(Arc<str>),
-    /// There are too many of something.
+    /// The change would exceed a limit.
     #[error("the existing {what} plus those of this change would exceed the limit of {limit}")]
     TooMany {
-        /// Of what.
+        /// The kind of object, in the plural.
         what: Arc<str>,
-        /// How many there may be.
         limit: u64,
     },
     /// An app would become a pod, or a pod an app.
@@ -704,7 +671,7 @@ fn deployment_state(stored: &str) -> &str {
 }
 
 impl ServiceRefusal {
-    /// Whether somebody else was faster, so that the same may be asked again of what there is then.
+    /// Whether the request lost a race, and can be retried against the current state.
     pub fn is_race(&self) -> bool {
         matches!(self, ServiceRefusal::Changed(_))
     }

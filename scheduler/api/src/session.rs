@@ -1,8 +1,7 @@
 //! The session between an agent and the master that commands it.
 //!
-//! A session is an ordered, reliable stream that may break at any point. Both sides are
-//! level-triggered: after a break the agent says what it runs, the master what should run, and only
-//! the difference travels.
+//! A session is an ordered, reliable stream that may break at any point. Both sides are level-triggered: after a
+//! reconnect, the agent reports its tasks, and the master sends only the difference from the desired state.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,17 +21,15 @@ use crate::trash::{OwnedVolume, VolumeKey};
 /// The agent's first message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Who it is and what it has.
     pub info: AgentInfo,
-    /// Its life.
     pub generation: Generation,
-    /// Rises with every hello of one life: what an older one tells, a newer one has overtaken.
+    /// Increases with each hello of a generation. A higher number supersedes a lower one.
     pub number: u64,
     /// The cluster it belongs to; absent before its first session ever.
     pub cluster: Option<ClusterId>,
     /// The id it was given; absent before its first session ever.
     pub agent: Option<AgentId>,
-    /// The highest fence that it obeyed.
+    /// The highest fence that it has accepted.
     pub fence: Fence,
     /// Every task that it knows and that has not been forgotten.
     pub tasks: Vec<TaskReport>,
@@ -41,7 +38,7 @@ pub struct Hello {
 /// One task in a hello.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskReport {
-    /// Which, with all that is needed to give it a row if the ledger has none.
+    /// Complete, so that the ledger can recreate a missing row.
     pub assignment: Arc<Assignment>,
     /// Its latest state at the agent.
     pub state: TaskState,
@@ -52,37 +49,38 @@ pub struct TaskReport {
 /// From agent to master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AgentMessage {
-    /// Once, first.
+    /// The first message of a session.
     Hello(Box<Hello>),
     /// A task's state changed; sent again until [`MasterMessage::UpdateDurable`].
     Update(StatusUpdate),
-    /// Proof of life, and an answer to [`MasterMessage::Ping`].
+    /// A heartbeat, and the reply to [`MasterMessage::Ping`].
     Pong,
-    /// A command was not obeyed because it was older than the fence.
+    /// A command was rejected because its fence was too low.
     Stale {
-        /// What the agent has.
+        /// The agent's fence.
         fence: Fence,
     },
-    /// The agent stops on purpose and wants its lease kept for that much longer.
+    /// The agent is restarting on purpose, and requests an extension of its lease.
     Restarting {
         /// At most 60 s.
         back_within: Duration,
     },
-    /// A piece of a file, or why not.
+    /// The reply to [`MasterMessage::ReadFile`].
     FilePiece {
-        /// Of the request.
+        /// Echoes [`FileRead::request`].
         request: u64,
         /// The bytes at the offset, empty at the end of the file.
         piece: Result<FilePiece, FileError>,
     },
-    /// Whether it can write to its disk; a session begins as one of an agent that can.
+    /// Whether it can start tasks. Each session starts with [`Room::Free`].
     Room(Room),
-    /// How much it lends out of what its tasks hold and do not use. A new life begins with nothing.
+    /// The oversubscription estimate: allocated but unused resources, to be offered as revocable. Each generation
+    /// starts with none.
     Lends {
-        /// Scalars, on no terms; what of it is out already counts, too.
+        /// Scalars without terms, including the revocable resources already in use.
         resources: Resources,
     },
-    /// An executor says something to its framework.
+    /// A framework message from an executor.
     Words(Words),
     /// Confirms [`MasterMessage::TrashVolume`]: the move is on disk.
     VolumeTrashed(VolumeKey),
@@ -130,12 +128,12 @@ impl AgentMessage {
     }
 }
 
-/// A piece of a sandbox file.
+/// A chunk of a sandbox file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FilePiece {
     /// At most [`crate::limits::FILE_PIECE_BYTES`].
     pub bytes: Bytes,
-    /// Where they begin: at the offset that was asked for, or where the oldest are that are still there.
+    /// The requested offset, or that of the oldest retained byte if it is higher.
     pub offset: u64,
     /// The size of the file at the time of reading.
     pub size: u64,
@@ -165,13 +163,13 @@ pub enum FileError {
 pub struct FileRead {
     /// Echoed in the answer.
     pub request: u64,
-    /// Whose sandbox.
+    /// The task that owns the sandbox.
     pub task: TaskKey,
     /// `stdout` or `stderr`; nothing else is relayed.
     pub file: Arc<str>,
-    /// From where, in bytes.
+    /// In bytes.
     pub offset: u64,
-    /// At most so many bytes.
+    /// The maximum number of bytes.
     pub length: u32,
 }
 
@@ -180,73 +178,66 @@ pub struct FileRead {
 pub enum MasterMessage {
     /// The session is open: `SessionOpened` is committed.
     Welcome {
-        /// The agent's cluster.
         cluster: ClusterId,
-        /// The agent's id.
         agent: AgentId,
         /// The fence of this session.
         fence: Fence,
     },
     /// The session is not opened.
     Refused(SessionRefusal),
-    /// Run this, unless it was reported or launched before.
+    /// Launches a task, unless the agent has already launched or reported it.
     Launch {
         /// Checked before anything else.
         fence: Fence,
-        /// What to run.
         assignment: Arc<Assignment>,
     },
-    /// End this; once more shortens the grace at most.
+    /// Kills a task. A repeated kill can only shorten the grace period.
     Kill {
         /// Checked before anything else.
         fence: Fence,
-        /// Which.
         task: TaskKey,
-        /// Overrides the task's own.
+        /// Overrides the task's grace period.
         grace: Option<Duration>,
     },
     /// The ledger has this update: the agent may forget it.
     UpdateDurable {
-        /// Which task.
         task: TaskKey,
-        /// All up to this one.
+        /// Confirms all updates up to this one.
         sequence: u64,
     },
-    /// The ledger has the end of this task and its framework acknowledged it: forget the task.
+    /// The task's terminal update is committed and acknowledged, so the agent can drop its record.
     Forget {
         /// Checked before anything else.
         fence: Fence,
-        /// Which.
         task: TaskKey,
     },
-    /// Are you there?
+    /// Requests an [`AgentMessage::Pong`].
     Ping,
-    /// Dial this master instead; the session stays until the other one can be told a hello.
+    /// Redirects the agent to another master. It keeps this session until it can send a hello there.
     Move {
-        /// Where its peer port is.
+        /// That master's peer address.
         peer: HostPort,
     },
-    /// Send a piece of a file.
+    /// Requests a chunk of a sandbox file.
     ReadFile(FileRead),
     /// A volume was destroyed: remove its data.
     RemoveVolume {
         /// Checked before anything else.
         fence: Fence,
-        /// On what terms it was had.
+        /// Locates the volume.
         terms: Arc<Terms>,
     },
-    /// As `Kill`, for a framework that wants to be told TASK_KILLING when a running task is to end.
+    /// As `Kill`, and the agent reports TASK_KILLING for a running task.
     KillAloud {
         /// Checked before anything else.
         fence: Fence,
-        /// Which.
         task: TaskKey,
-        /// Overrides the task's own.
+        /// Overrides the task's grace period.
         grace: Option<Duration>,
     },
-    /// A framework says something to one of its executors.
+    /// A framework message to an executor.
     Words(Words),
-    /// Open a connection by which a master asks this agent what only it knows.
+    /// Requests a reverse connection, over which a master can query the agent.
     OpenTunnel(Tunnel),
     /// Move a destroyed volume to the trash. Repeated until [`AgentMessage::VolumeTrashed`].
     TrashVolume {
@@ -310,43 +301,40 @@ impl MasterMessage {
     }
 }
 
-/// A connection that an agent is to open to a master.
+/// A reverse connection from an agent to a master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tunnel {
-    /// Where that master's peer port is.
+    /// That master's peer address.
     pub to: HostPort,
-    /// What to say there first.
+    /// The token that the agent sends first.
     pub number: u128,
 }
 
 /// Why a master does not open a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum SessionRefusal {
-    /// There is no leader, or this master lags: dial again, another master perhaps.
+    /// There is no leader, or this master lags. The agent retries, possibly with another master.
     #[error("no leader can be reached at the moment")]
     Unavailable,
-    /// The agent's data directory is of another cluster.
     #[error("the agent belongs to cluster {theirs}, this is cluster {ours}")]
     OtherCluster {
-        /// Of the agent.
+        /// The agent's cluster.
         theirs: ClusterId,
-        /// Of the master.
+        /// The master's cluster.
         ours: ClusterId,
     },
     /// The ledger has a newer session of that node.
     #[error("a newer session of this agent is open, epoch {0}")]
     Superseded(Epoch),
-    /// Less resources than its tasks hold.
     #[error("the agent has fewer resources than its reservations and tasks use: {0}")]
     ResourcesShrunk(Arc<str>),
-    /// The hello makes no sense.
     #[error("the hello is not valid: {0}")]
     Invalid(Arc<str>),
-    /// An operator said that this agent is gone for ever: it ends its tasks.
+    /// An operator marked the agent as permanently gone. It kills its tasks.
     #[error("agent {0} was marked gone by an operator")]
     Gone(AgentId),
-    /// The agent's machine is down for maintenance, or the agent still runs what was lost by one: it ends
-    /// its tasks and dials again.
+    /// The agent's machine is down for maintenance, or the agent still runs tasks that a maintenance marked as lost. It
+    /// kills its tasks and reconnects.
     #[error("the agent's machine is down for maintenance")]
     MachineDown,
     /// The ledger was restored to a format level that cannot merge the agent's reservations or volumes. The agent

@@ -97,7 +97,6 @@ pub struct SitePolicy {
 /// What an agent needs to report one instance or standby of a site service to its neighbours.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SiteTask {
-    /// The service.
     pub service: ServiceId,
     /// Identifies the definition that the task runs. Later is newer.
     pub configured: Timestamp,

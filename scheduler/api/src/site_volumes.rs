@@ -98,10 +98,8 @@ pub struct VolumeMove {
     /// The id of the transfer.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// The source.
     #[prost(message, required, tag = "2")]
     pub from: Node,
-    /// The target.
     #[prost(message, required, tag = "3")]
     pub to: Node,
 }

@@ -12,7 +12,7 @@ const UNITS: [(&str, u64); 5] = [
 /// Reads an amount: a whole number with its unit.
 ///
 /// # Errors
-/// What is wrong with it, for people.
+/// A message for the user.
 pub fn parse(text: &str) -> Result<u64, String> {
     let units = UNITS.iter();
     let mut read = units.filter_map(|(name, unit)| {
@@ -25,7 +25,7 @@ pub fn parse(text: &str) -> Result<u64, String> {
     })
 }
 
-/// Writes an amount in the largest unit that loses nothing of it.
+/// Formats an amount in the largest unit that divides it.
 pub fn write(bytes: u64) -> String {
     let fits = |(_, unit): &&(&str, u64)| bytes > 0 && bytes.is_multiple_of(*unit);
     let (name, unit) = UNITS.iter().find(fits).unwrap_or(&("B", 1));

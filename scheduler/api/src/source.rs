@@ -1,4 +1,4 @@
-//! Who made a status update, and what it knew beside the task's state.
+//! The source of a status update, with the details that it adds to the task's state.
 
 use std::sync::Arc;
 
@@ -11,24 +11,23 @@ use crate::local::LocalReport;
 use crate::network::{Attached, Joined};
 use crate::usage::{Measured, Used};
 
-/// Who made a status update.
+/// The component that generated a status update.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Source {
-    /// A master.
     Master,
     /// The agent itself.
     Agent,
-    /// The part of the agent that runs the command.
+    /// The agent's built-in command executor.
     Executor,
-    /// The same, of a task that it checks: with what it found last.
+    /// The command executor, with the results of the task's checks.
     Checked(Findings),
-    /// An executor of the task's framework, with all that it said.
+    /// A custom executor, with its whole update.
     Told(Arc<Told>),
-    /// The part of the agent that runs the command, of a task in networks of its own.
+    /// The command executor, for a task in container networks.
     Attached(Arc<Attached>),
-    /// The agent, of a job that it runs by itself: what became of one of its times.
+    /// The agent, with the result of a local job's run.
     Ran(Arc<LocalReport>),
-    /// The agent, or the part of it that runs the command, of a task that has ended: with what it used.
+    /// The agent or the command executor, with the resource usage of a terminated task.
     Measured(Arc<Measured>),
     /// An executor, with the id of its first process. Needs format level 2.
     Process(Arc<ProcessSource>),
@@ -67,7 +66,7 @@ impl Source {
         }
     }
 
-    /// What the task's checks found.
+    /// The latest results of the task's checks.
     pub fn findings(&self) -> Findings {
         match self {
             Source::Checked(findings) => *findings,
@@ -86,7 +85,7 @@ impl Source {
         }
     }
 
-    /// The networks that the task is in, if it has any of its own.
+    /// The task's container networks.
     pub fn networks(&self) -> &[Joined] {
         match self {
             Source::Attached(attached) => &attached.networks,
@@ -162,7 +161,7 @@ impl Source {
         }
     }
 
-    /// The same for people, without what only a framework reads.
+    /// A copy for display, without the data that only a framework reads.
     #[must_use]
     pub fn brief(&self) -> Source {
         match self {

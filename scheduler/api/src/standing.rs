@@ -1,4 +1,4 @@
-//! How a service stands among others: who makes room for whom, and when what has ended is not started again.
+//! The priority and the restart policy of a service.
 
 use std::time::Duration;
 
@@ -11,54 +11,50 @@ use crate::task::{Demand, TaskSpec};
 /// unless a master confirms that update in time. Released agents send the same text.
 pub const PROCESS_EXITED: &str = "the task's process ended: ";
 
-/// Which of several services has a place where there is none for all. Ours.
+/// Orders services for placement and preemption. Ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Priority {
-    /// Higher ones come first, from -1000 to 1000; a service without a priority waits in line like one of 0.
+    /// From -1000 to 1000; higher is placed first. A service without a priority is queued at 0.
     pub level: i16,
-    /// So many of its instances that serve are ended for nobody.
+    /// The disruption budget: this many healthy instances are never preempted.
     pub keep: Share,
 }
 
 impl Priority {
-    /// The highest level, and without its sign the lowest one. Ours.
+    /// The largest magnitude of a level. Ours.
     pub const MOST: i16 = 1_000;
 }
 
-/// When what has ended is not started again. The default is never, as in Marathon.
+/// When instances are restarted. The default is always, as in Marathon.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restarts {
-    /// What becomes of the place of an instance that finished well.
     pub finished: Finished,
-    /// When the service is given up.
+    /// `None` is unlimited.
     pub limit: Option<Attempts>,
-    /// What an agent starts again that reaches no master.
     pub offline: Offline,
 }
 
-/// What an agent starts again by itself while no master hears it. Ours.
+/// Which processes an agent restarts while it has no master. Ours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Offline {
-    /// Nothing.
+    /// None.
     Wait,
-    /// What ends while its machine runs.
+    /// Those that exit while the host is up.
     #[default]
     Keep,
-    /// That, and what ended with its machine.
+    /// Also those that a reboot ended.
     Restart,
 }
 
-/// By which rules an agent starts the process of a task again while no master hears it.
+/// The rules by which a disconnected agent restarts a task's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
-    /// What is started again, and how often.
     pub restarts: Restarts,
-    /// How soon.
     pub backoff: Backoff,
 }
 
 impl TaskSpec {
-    /// By which rules its agent starts it again, if it does.
+    /// `None` if a disconnected agent does not restart it.
     pub fn restart_policy(&self) -> Option<&RestartPolicy> {
         self.demands.iter().find_map(|demand| {
             let Demand::Restart(policy) = demand else {
@@ -69,21 +65,21 @@ impl TaskSpec {
     }
 }
 
-/// What becomes of the place of an instance that finished well.
+/// What follows when an instance exits with 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finished {
-    /// Another one takes it.
+    /// It is replaced.
     #[default]
     Again,
-    /// The service has one fewer from then on.
+    /// It is not replaced, so the service has one instance fewer.
     Done,
 }
 
-/// How often instances may end by themselves before nothing is started any more.
+/// The restart limit, after which a service starts no more instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attempts {
-    /// So often; those of one moment are one. At least 1.
+    /// Simultaneous exits count as one. At least 1.
     pub failures: u32,
-    /// Within that long from the first of them on.
+    /// The window, which starts at the first failure.
     pub within: Duration,
 }

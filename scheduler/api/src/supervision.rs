@@ -159,7 +159,6 @@ impl Probe {
 }
 
 impl TaskSpec {
-    /// Its rules.
     pub fn supervision(&self) -> Supervision<'_> {
         Supervision::of(&self.demands)
     }

@@ -1,4 +1,4 @@
-//! Tasks: what is to run, the states they go through, and the reports of that.
+//! Task definitions, task states and status updates.
 
 use std::fmt;
 use std::sync::Arc;
@@ -29,98 +29,96 @@ use crate::time::Timestamp;
 pub enum Command {
     /// `sh -c VALUE`.
     Shell(#[serde(deserialize_with = "crate::text::command")] Arc<str>),
-    /// The program itself; `arguments[0]` is what it sees as its own name.
+    /// Executes a program without a shell.
     Exec {
-        /// A path, or a word looked up in PATH.
+        /// A path, or a name to look up in `PATH`.
         #[serde(deserialize_with = "crate::text::repeated")]
         program: Arc<str>,
-        /// With `arguments[0]`; may be empty, then the program's path stands for it.
+        /// Includes `argv[0]`. If it is empty, `argv[0]` is `program`.
         arguments: Vec<Arc<str>>,
     },
-    /// What the task's image runs, with these arguments in place of its own; with its own where there are none.
+    /// The image's entrypoint. Arguments, if there are any, replace those of the image.
     Image {
-        /// Without the program's own name.
+        /// Excludes `argv[0]`.
         arguments: Vec<Arc<str>>,
     },
 }
 
-/// What a framework wants to run: the part Shoal understands, and what else was sent.
+/// The definition of a task. Source: Mesos, `TaskInfo`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskSpec {
     /// The framework's id for it.
     pub id: TaskId,
-    /// For people.
+    /// A display name.
     #[serde(deserialize_with = "crate::text::repeated")]
     pub name: Arc<str>,
-    /// Never empty, but of an executor.
+    /// Only an executor may have none.
     #[serde(deserialize_with = "crate::text::resources")]
     pub resources: Resources,
-    /// Absent if an executor of its framework runs it, and of an executor that its agent stands for.
+    /// `None` for a task of a custom executor, and for the default executor, which the agent implements.
     pub command: Option<Command>,
-    /// In order; a later name wins.
+    /// The last value of a name wins.
     pub environment: Environment,
-    /// Under which it runs; the framework's user where absent.
+    /// The default is the framework's user.
     #[serde(deserialize_with = "crate::text::repeated_if_any")]
     pub user: Option<Arc<str>>,
     /// Between TERM and KILL; the agent's default where absent.
     pub kill_grace: Option<Duration>,
-    /// What the task asks for that this version cannot give, for people: refused at launch, so no task that runs
-    /// has it.
+    /// Describes a requested feature that this version lacks. Such a task is rejected at launch.
     pub unsupported: Option<Arc<String>>,
-    /// What else the framework sent, in the border's own encoding; may be empty. Of a task that an executor of its
-    /// framework reads, and of such an executor, it is everything.
+    /// The fields that Shoal does not interpret, in the API layer's encoding. For a custom executor and its tasks, it
+    /// is the whole message.
     pub raw: Bytes,
-    /// What most tasks do not ask for. Ledgers and checkpoints of versions without this have an absent
-    /// value in its place, which reads as an empty list.
+    /// Its optional settings. Older ledgers and checkpoints have a `None` here, which decodes as an empty list.
     pub demands: Demands,
 }
 
-/// Something that a task asks for beside its command. Variants are only ever appended.
+/// An optional setting of a task. Variants are only ever appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Demand {
-    /// End it when it is not healthy.
+    /// Kill it if this check keeps failing.
     HealthCheck(HealthCheck),
-    /// Tell how it is.
+    /// An informational check.
     Check(Check),
-    /// Let it fail when it runs for longer.
+    /// Fail it if it runs for longer.
     CompletionTime(Duration),
     /// Fetch these into its sandbox, in order, before it starts.
     Uris(Vec<Uri>),
-    /// Let the kernel hold each of its processes to these.
+    /// Set these rlimits.
     Limits(Vec<ProcessLimit>),
-    /// Run it under this executor. The ledger says which, as it launches the task.
+    /// Run it under this executor. The ledger adds this at launch.
     Host(Host),
-    /// Share these folders with the others of its executor, which is its agent.
+    /// Share these directories with the other tasks of its default executor.
     Shared(Vec<SharedFolder>),
-    /// It is an executor: tell it this of its framework, in the border's own encoding.
+    /// For an executor: the `FrameworkInfo` to send to it, in the API layer's encoding.
     Framework(Bytes),
-    /// Let all of its processes together use no more than this.
+    /// Limit the total usage of its processes.
     ResourceLimits(ResourceLimits),
-    /// Let it have these rights of root.
+    /// Set its Linux capabilities.
     Capabilities(Capabilities),
-    /// Let it make these system calls.
+    /// Set its seccomp mode.
     SystemCalls(SystemCalls),
-    /// Let it find these at paths of its own.
+    /// Add these mounts.
     Mounts(Vec<Mounted>),
-    /// Let it have no network but its own loopback.
+    /// Give it only a loopback interface.
     NoNetwork,
-    /// Its agent may keep what it fetches from these URIs for later tasks.
+    /// The agent may keep these URIs in its fetcher cache.
     Kept(Vec<Arc<str>>),
-    /// Let it see the files of this image, and none of its machine.
+    /// Use this image as its root file system.
     Image(Image),
-    /// Let it be in these networks, and not in that of its machine. The tasks of one executor share theirs.
+    /// Join these container networks. The tasks of one executor share them.
     Networks(Vec<Network>),
-    /// Let it find this as the name of its machine, if it has networks of its own.
+    /// Set its hostname, if it uses container networks.
     Hostname(Arc<str>),
-    /// It has no process, and is the pin of this job: begin the job's runs.
+    /// It has no process, and is the pin of this local job.
     Pin(Arc<LocalJob>),
-    /// It is one of these runs.
+    /// It is a run of a local job.
     Run(Arc<LocalRun>),
-    /// Let it have these of its agent's secrets.
+    /// Provide these secrets.
     Secrets(Vec<Secret>),
-    /// Let it not be held together with the others of its executor. All tasks of one executor say so, or none.
+    /// Give it cgroups separate from its executor's. Either all tasks of an executor set this, or none.
     Apart,
-    /// Start its process again if that ends while no master hears of it.
+    /// Restart its process if that exits while the agent has no master.
     Restart(Arc<RestartPolicy>),
     /// Connect its standard streams to a pseudo-terminal.
     Terminal(Terminal),
@@ -155,34 +153,33 @@ pub enum Demand {
     Fallback(Bytes),
 }
 
-/// A folder in the sandbox of an executor, which its tasks have in common.
+/// A directory in an executor's sandbox that its tasks share.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedFolder {
-    /// Its path there. If the executor has a volume at this path, it is that.
+    /// Relative to the executor's sandbox. It may be the path of one of the executor's volumes.
     pub path: Arc<str>,
     /// Where the task sees it in its own sandbox.
     pub at: Arc<str>,
 }
 
-/// A limit of the kernel on each process of a task, in the unit of the kernel.
+/// An rlimit, in the kernel's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProcessLimit {
-    /// What is limited.
     pub of: Limited,
-    /// What holds; no limit without it.
+    /// The enforced limit. `None` is unlimited.
     pub soft: Option<u64>,
-    /// Up to where the process may raise that itself.
+    /// The ceiling for the soft limit. `None` is unlimited.
     pub hard: Option<u64>,
 }
 
-/// What the kernel limits. Source: getrlimit(2).
+/// The resource of an rlimit. Source: getrlimit(2).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limited {
     /// Bytes of address space.
     AddressSpace,
     /// Bytes of a core dump.
     Core,
-    /// Seconds of a processor.
+    /// Seconds of CPU time.
     Cpu,
     /// Bytes of data.
     Data,
@@ -192,9 +189,9 @@ pub enum Limited {
     Locks,
     /// Bytes that cannot be swapped out.
     LockedMemory,
-    /// Bytes in queues of messages.
+    /// Bytes in POSIX message queues.
     MessageQueues,
-    /// How nice it must be.
+    /// The ceiling for its nice priority.
     Nice,
     /// Open files.
     OpenFiles,
@@ -202,11 +199,11 @@ pub enum Limited {
     Processes,
     /// Bytes of memory in use.
     ResidentSet,
-    /// Its priority in real time.
+    /// The ceiling for its real-time priority.
     RealtimePriority,
-    /// Microseconds of a processor without a rest in real time.
+    /// Microseconds of real-time CPU time without a blocking call.
     RealtimeTime,
-    /// Signals that wait for it.
+    /// Queued signals.
     PendingSignals,
     /// Bytes of its stack.
     Stack,
@@ -215,18 +212,18 @@ pub enum Limited {
 /// A file to fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Uri {
-    /// From where: `http://`, `file://` or an absolute path; with `#sha256=` and the digest at its end, if that is known.
+    /// An `http://` or `file://` URL or an absolute path, optionally followed by `#sha256=DIGEST`.
     pub value: Arc<str>,
-    /// Its name in the sandbox, perhaps with folders.
+    /// The destination, relative to the sandbox.
     pub file: Arc<str>,
-    /// It is a program, and no archive.
+    /// Whether to make it executable. It is then never extracted.
     pub executable: bool,
-    /// An archive is unpacked beside itself.
+    /// Whether to extract an archive into its directory.
     pub extract: bool,
 }
 
 impl TaskSpec {
-    /// The checks that decide over its health: it is healthy by all of them.
+    /// The task is healthy if all of these pass.
     pub fn health_checks(&self) -> impl Iterator<Item = &HealthCheck> {
         self.demands.iter().filter_map(|demand| {
             let Demand::HealthCheck(check) = demand else {
@@ -236,14 +233,14 @@ impl TaskSpec {
         })
     }
 
-    /// All of its checks.
+    /// Its health checks, then its informational check.
     pub fn checks(&self) -> impl Iterator<Item = CheckKind> {
         let health = (0..=u8::MAX).zip(self.health_checks());
         let health = health.map(|(place, _)| CheckKind::Health(place));
         health.chain(self.check().map(|_| CheckKind::State))
     }
 
-    /// The check whose result is only told.
+    /// Its informational check.
     pub fn check(&self) -> Option<&Check> {
         self.demands.iter().find_map(|demand| {
             let Demand::Check(check) = demand else {
@@ -253,7 +250,7 @@ impl TaskSpec {
         })
     }
 
-    /// For how long it may run.
+    /// Its time limit.
     pub fn completion_time(&self) -> Option<Duration> {
         self.demands.iter().find_map(|demand| {
             let Demand::CompletionTime(most) = demand else {
@@ -263,7 +260,7 @@ impl TaskSpec {
         })
     }
 
-    /// What is fetched before it starts.
+    /// The files to fetch before it starts.
     pub fn uris(&self) -> &[Uri] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Uris(uris) = demand else {
@@ -274,7 +271,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// The URIs of which its agent may keep what it fetches.
+    /// The URIs that agents may keep in their fetcher cache.
     pub fn kept_uris(&self) -> &[Arc<str>] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Kept(uris) = demand else {
@@ -285,7 +282,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// What each of its processes is held to.
+    /// Its rlimits.
     pub fn limits(&self) -> &[ProcessLimit] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Limits(limits) = demand else {
@@ -296,7 +293,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// What all of its processes together may use at most, where that is other than its resources.
+    /// Its limits, where they differ from its requests.
     pub fn resource_limits(&self) -> ResourceLimits {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::ResourceLimits(limits) = demand else {
@@ -307,7 +304,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// Which rights of root it asks for.
+    /// Its Linux capabilities.
     pub fn capabilities(&self) -> Capabilities {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Capabilities(capabilities) = demand else {
@@ -318,7 +315,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// Which system calls it asks for, if it says.
+    /// Its seccomp mode, if it sets one.
     pub fn system_calls(&self) -> Option<SystemCalls> {
         self.demands.iter().find_map(|demand| {
             let Demand::SystemCalls(calls) = demand else {
@@ -328,7 +325,6 @@ impl TaskSpec {
         })
     }
 
-    /// What it finds at paths of its own.
     pub fn mounts(&self) -> &[Mounted] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Mounts(mounts) = demand else {
@@ -339,7 +335,6 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// The image whose files it sees.
     pub fn image(&self) -> Option<&Image> {
         self.demands.iter().find_map(|demand| {
             let Demand::Image(image) = demand else {
@@ -349,17 +344,17 @@ impl TaskSpec {
         })
     }
 
-    /// Whether it wants no network.
+    /// Whether it has only a loopback interface.
     pub fn has_no_network(&self) -> bool {
         self.demands.contains(&Demand::NoNetwork)
     }
 
-    /// Whether it is not to be held together with the others of its executor.
+    /// Whether its cgroups are separate from its executor's.
     pub fn is_apart(&self) -> bool {
         self.demands.contains(&Demand::Apart)
     }
 
-    /// The networks that it wants to be in; none if that of its machine will do.
+    /// Its container networks. Empty on the host's network.
     pub fn networks(&self) -> &[Network] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Networks(networks) = demand else {
@@ -370,7 +365,6 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// What it wants to be the name of its machine.
     pub fn hostname(&self) -> Option<&Arc<str>> {
         self.demands.iter().find_map(|demand| {
             let Demand::Hostname(name) = demand else {
@@ -380,7 +374,7 @@ impl TaskSpec {
         })
     }
 
-    /// The folders that it shares.
+    /// The directories that it shares with the other tasks of its executor.
     pub fn shared(&self) -> &[SharedFolder] {
         let found = self.demands.iter().find_map(|demand| {
             let Demand::Shared(folders) = demand else {
@@ -391,7 +385,7 @@ impl TaskSpec {
         found.unwrap_or_default()
     }
 
-    /// The executor that runs it; none of a command task.
+    /// Its executor. `None` for a command task.
     pub fn host(&self) -> Option<&Host> {
         self.demands.iter().find_map(|demand| {
             let Demand::Host(host) = demand else {
@@ -401,7 +395,7 @@ impl TaskSpec {
         })
     }
 
-    /// Of an executor, what it is told of its framework, in the border's own encoding.
+    /// For an executor: its `FrameworkInfo`, in the API layer's encoding.
     pub fn framework(&self) -> Option<&Bytes> {
         self.demands.iter().find_map(|demand| {
             let Demand::Framework(framework) = demand else {
@@ -411,7 +405,7 @@ impl TaskSpec {
         })
     }
 
-    /// How and when a check looks at it.
+    /// The probe and the timing of one check.
     pub fn probe(&self, kind: CheckKind) -> Option<(&Probe, Pace)> {
         match kind {
             CheckKind::Health(place) => {
@@ -423,7 +417,7 @@ impl TaskSpec {
     }
 }
 
-/// Where a task stands, in the terms of Mesos.
+/// The state of a task. Source: Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum TaskState {
     /// In the ledger; the agent has not reported yet.
@@ -432,32 +426,31 @@ pub enum TaskState {
     Starting,
     /// Its process runs.
     Running,
-    /// It was told to end.
+    /// A kill is in progress.
     Killing,
     /// Exit code 0.
     Finished,
-    /// Ended otherwise.
+    /// It terminated unsuccessfully.
     Failed,
-    /// Ended because it was told to.
+    /// It terminated because of a kill request.
     Killed,
-    /// It can never run as it is.
+    /// The task's definition is invalid.
     Error,
-    /// How the partition states look to a framework that does not know them.
+    /// Replaces the partition states for a framework that is not partition-aware.
     Lost,
     /// It never reached a running executor.
     Dropped,
     /// Its agent cannot be reached; it may come back.
     Unreachable,
-    /// Its agent says that it does not run.
+    /// Its agent reports that it is not running.
     Gone,
     /// Its agent was declared gone by an operator.
     GoneByOperator,
-    /// Nobody knows it: an answer to reconciliation only.
+    /// The master has no record of it. Only reconciliation returns this.
     Unknown,
 }
 
 impl TaskState {
-    /// All of them.
     pub const ALL: [TaskState; 14] = [
         TaskState::Staging,
         TaskState::Starting,
@@ -475,7 +468,7 @@ impl TaskState {
         TaskState::Unknown,
     ];
 
-    /// Whether nothing follows. UNREACHABLE is not terminal; LOST is.
+    /// UNREACHABLE is not terminal; LOST is.
     pub fn is_terminal(self) -> bool {
         match self {
             TaskState::Staging
@@ -551,28 +544,25 @@ impl fmt::Display for TaskState {
     }
 }
 
-/// Why a state was reached, in the terms of Mesos. A plain end has none.
+/// The cause of a state change. An ordinary exit has none. Source: Mesos.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Reason {
-    /// The task can never run as it is.
+    /// The task's definition is invalid.
     TaskInvalid,
-    /// Who asked may not.
+    /// The ACLs deny the launch.
     TaskUnauthorized,
-    /// The offers were gone, or not all of one kind.
+    /// The offers are not outstanding, or cannot be combined.
     InvalidOffers,
-    /// The agent is not there any more.
     AgentRemoved,
     /// The agent has no session at the moment.
     AgentDisconnected,
     /// An answer to a reconciliation.
     Reconciliation,
-    /// The agent is back.
     AgentReregistered,
-    /// The framework was removed.
     FrameworkRemoved,
     /// The process could not be started.
     ContainerLaunchFailed,
-    /// The process ended and nobody saw how.
+    /// The process terminated with an unknown exit status.
     ExecutorTerminated,
     /// The agent restarted in a way that ended the task.
     AgentRestarted,
@@ -580,33 +570,33 @@ pub enum Reason {
     ResourcesUnknown,
     /// It was killed before it started.
     TaskKilledDuringLaunch,
-    /// The task asks for something that this agent cannot give.
+    /// The agent lacks a feature that the task requires.
     Unsupported,
-    /// An operator said that the agent is gone.
+    /// An operator marked the agent as gone.
     AgentRemovedByOperator,
-    /// An operator wants the agent to be empty.
+    /// An operator is draining the agent.
     AgentDraining,
-    /// The group that the task is of can never run as it is.
+    /// The task's group is invalid.
     TaskGroupInvalid,
-    /// Its health check has news.
+    /// The result of a health check changed.
     HealthCheckStatusUpdated,
-    /// Its other check has news.
+    /// The result of the informational check changed.
     CheckStatusUpdated,
-    /// It ran for as long as it may.
+    /// It exceeded its time limit.
     MaxCompletionTimeReached,
-    /// It had no memory left below its limit; with what it used, in the unit of the resource `mem`.
+    /// It exceeded its memory limit. Holds its usage, in MB.
     ContainerLimitationMemory(Amount),
-    /// It held revocable resources, and whoever lent them needs them.
+    /// Its revocable resources were reclaimed.
     ContainerPreempted,
-    /// Who asked may not run one of the group that the task is of.
+    /// The ACLs deny a task of its group.
     TaskGroupUnauthorized,
     /// Its executor was started and did not subscribe in time.
     ExecutorRegistrationTimeout,
     /// Its executor did not subscribe again after the agent had restarted.
     ExecutorReregistrationTimeout,
-    /// It took more of the disk than it has; with what it has, in the unit of the resource `disk`.
+    /// It exceeded its disk quota. Holds the quota, in MB.
     ContainerLimitationDisk(Amount),
-    /// It listened on this port, which its agent offers and it does not have.
+    /// It listened on this port, which the agent offers but has not allocated to it.
     ContainerLimitationPort(u16),
 }
 
@@ -645,61 +635,54 @@ impl Reason {
     }
 }
 
-/// A durable report of a task's state, minted by an agent.
+/// A durable report of a task's state, generated by an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusUpdate {
-    /// Which task.
     pub task: TaskKey,
-    /// From 1, without gaps as minted; the ledger may skip middle ones.
+    /// Consecutive from 1. The ledger may skip intermediate updates.
     pub sequence: u64,
-    /// Minted with it; what the framework acknowledges.
+    /// The framework acknowledges the update by this id.
     pub id: UpdateId,
-    /// The state it reports.
     pub state: TaskState,
-    /// Who says so.
     pub source: Source,
-    /// Why, where there is a why.
     pub reason: Option<Reason>,
-    /// For people; may be empty.
+    /// Human-readable. May be empty.
     #[serde(deserialize_with = "crate::text::repeated")]
     pub message: Arc<str>,
-    /// When, by the agent's calendar.
+    /// By the agent's wall clock.
     pub timestamp: Timestamp,
-    /// How the process ended, once it did.
+    /// Present once the process has exited.
     pub exit: Option<Exit>,
 }
 
 /// How a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Exit {
-    /// By itself, with this code (0 to 255).
+    /// It exited with this code.
     Code(u8),
-    /// By a signal.
+    /// This signal killed it.
     Signal(u8),
 }
 
 /// A task as the ledger hands it to an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
-    /// Which task, in which use of its id.
     pub key: TaskKey,
-    /// Where it runs.
     pub agent: AgentId,
-    /// In whose name its resources are used.
+    /// The role to which its resources are allocated.
     pub role: Role,
-    /// What it is.
     #[serde(deserialize_with = "crate::text::part")]
     pub spec: Arc<TaskSpec>,
     /// The framework's user, for tasks that name none.
     #[serde(deserialize_with = "crate::text::repeated")]
     pub framework_user: Arc<str>,
-    /// The framework's name, for people.
+    /// For display.
     #[serde(deserialize_with = "crate::text::repeated")]
     pub framework_name: Arc<str>,
 }
 
 impl Assignment {
-    /// The executor that runs it, as the ledger and the agent know that; none of a command task.
+    /// The task key of its executor. `None` for a command task.
     pub fn host(&self) -> Option<TaskKey> {
         let host = self.spec.host()?;
         Some(TaskKey {
@@ -709,13 +692,13 @@ impl Assignment {
         })
     }
 
-    /// The task whose process does its work, and whose sandbox it has: itself, or its executor.
+    /// The task that owns its process and sandbox: itself, or its custom executor.
     pub fn process(&self) -> TaskKey {
         let host = self.host().filter(|_| self.spec.command.is_none());
         host.unwrap_or_else(|| self.key.clone())
     }
 
-    /// The executor that runs it, as its framework is told of it.
+    /// Its executor, as status updates name it.
     pub fn within(&self) -> Option<Within> {
         let host = self.spec.host()?;
         Some(Within {
@@ -724,7 +707,7 @@ impl Assignment {
         })
     }
 
-    /// The sandbox that it has.
+    /// The id of its sandbox.
     pub fn container(&self) -> ContainerId {
         let host = self.spec.host().filter(|_| self.spec.command.is_none());
         ContainerId::of(self.agent, host.map_or(self.key.launch, |host| host.launch))
@@ -734,10 +717,8 @@ impl Assignment {
 /// A task named in a reconciliation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TaskQuery {
-    /// Whose.
     pub framework: FrameworkId,
-    /// Which.
     pub task: TaskId,
-    /// Where it was thought to be; `Err` holds a text that is no agent id of any cluster.
+    /// The agent that the framework last knew of. A malformed id is an `Err`.
     pub agent: Option<Result<AgentId, Arc<str>>>,
 }

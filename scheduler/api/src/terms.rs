@@ -1,6 +1,6 @@
-//! On what terms a resource is used: for whom it is reserved, as which volume, shared, revocable.
+//! The metadata of a resource: reservations, disk, volume, and whether it is shared or revocable.
 //!
-//! Source: Mesos, facts 8.4 to 8.10. Whether terms make sense is checked where they come in.
+//! Source: Mesos. The API layer validates terms.
 
 use std::fmt;
 use std::sync::Arc;
@@ -12,15 +12,15 @@ use crate::id::{Principal, Role};
 /// What distinguishes a resource beyond its name. Amounts combine only on equal terms.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Terms {
-    /// From the bottom up; each role is below the one before. The last one's may use it.
+    /// The reservation stack. Each role is a descendant of the previous one, and the last may use the resource.
     pub reservations: Vec<Reservation>,
-    /// Which disk, or which volume on it; absent on the agent's own disk without a volume.
+    /// `None` for the root disk without a volume.
     pub disk: Option<Disk>,
-    /// Whether it may be taken back at any time.
+    /// Whether it is oversubscribed, and can be reclaimed at any time.
     pub revocable: bool,
     /// Whether several tasks may use it at once: a volume only.
     pub shared: bool,
-    /// The resource provider it comes from; absent for what is the agent's own.
+    /// Its resource provider. `None` for the agent's own resources.
     pub provider: Option<Arc<str>>,
 }
 
@@ -30,18 +30,17 @@ pub type Labels = Vec<(Arc<str>, Option<Arc<str>>)>;
 /// One reservation of a stack.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Reservation {
-    /// Who can undo it.
     pub kind: ReservationKind,
-    /// For whom; never `*`.
+    /// Never `*`.
     pub role: Role,
-    /// Who made it, if that was said.
+    /// Its creator, if known.
     pub principal: Option<Principal>,
-    /// What its maker wrote on it.
+    /// Chosen by its creator.
     pub labels: Labels,
 }
 
 impl Reservation {
-    /// A static one.
+    /// A static reservation.
     pub fn fixed(role: Role) -> Reservation {
         Reservation {
             kind: ReservationKind::Static,
@@ -52,49 +51,44 @@ impl Reservation {
     }
 }
 
-/// How a reservation came to be.
+/// The origin of a reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ReservationKind {
-    /// By the agent's configuration: it stays.
+    /// The agent's configuration. No operation can remove it.
     Static,
-    /// By an operation, which another one undoes.
+    /// A RESERVE operation. UNRESERVE removes it.
     Dynamic,
 }
 
 /// A disk, or a volume on one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Disk {
-    /// Which disk; absent for the one that has the agent's data directory.
+    /// `None` for the root disk, which holds the agent's data directory.
     pub source: Option<DiskSource>,
-    /// The persistent volume that it is.
     pub volume: Option<Volume>,
 }
 
-/// A disk other than the one of the agent's data directory.
+/// A disk other than the root disk.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct DiskSource {
-    /// How it can be used.
     pub kind: DiskKind,
-    /// Where it is mounted, of PATH and MOUNT.
+    /// The directory of a PATH or MOUNT disk.
     pub root: Option<Arc<str>>,
-    /// Its name, if it has one.
     pub id: Option<Arc<str>>,
-    /// What its provider wrote on it.
+    /// Set by its provider.
     pub metadata: Labels,
-    /// Its profile.
     pub profile: Option<Arc<str>>,
-    /// Its vendor.
     pub vendor: Option<Arc<str>>,
 }
 
 /// How a disk can be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum DiskKind {
-    /// A folder, cut as one likes.
+    /// A directory, whose space can be divided.
     Path,
-    /// A file system of its own, taken as a whole.
+    /// A dedicated file system, which is allocated whole.
     Mount,
-    /// A device.
+    /// A block device.
     Block,
     /// Neither formatted nor mounted.
     Raw,
@@ -102,38 +96,37 @@ pub enum DiskKind {
 
 /// A persistent volume: it outlives the tasks that use it.
 ///
-/// Within an agent and a role an id stands for one volume. What its directory is called has
-/// `created`, too, so that a volume never shows what another one of its id left.
+/// Its id is unique per agent and role. Its directory name includes `created`, so it never exposes the data of an
+/// earlier volume with the same id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volume {
-    /// Chosen by whoever created it.
+    /// Chosen by its creator.
     pub id: Arc<str>,
-    /// Who created it, if that was said.
+    /// Its creator, if known.
     pub principal: Option<Principal>,
     /// Where tasks see it: a path in their sandbox.
     pub container_path: Arc<str>,
-    /// Assigned by the ledger when it is created, never twice; 0 in what a client wrote.
+    /// A unique number that the ledger assigns at creation. 0 in a client's request.
     pub created: u64,
 }
 
 impl Terms {
-    /// For whom it is reserved at the top of the stack.
+    /// The role of the last reservation.
     pub fn role(&self) -> Option<&Role> {
         self.reservations.last().map(|top| &top.role)
     }
 
-    /// The volume that it is.
     pub fn volume(&self) -> Option<&Volume> {
         self.disk.as_ref()?.volume.as_ref()
     }
 
-    /// Whether a dynamic reservation is on top, which an operation can take off.
+    /// Whether the last reservation is dynamic.
     pub fn is_dynamic(&self) -> bool {
         let top = self.reservations.last();
         top.is_some_and(|top| top.kind == ReservationKind::Dynamic)
     }
 
-    /// Whether a framework with this role may be offered it: its own, or one reserved above it.
+    /// Whether it can be offered to `role`: it is unreserved, or reserved for that role or an ancestor.
     pub fn is_for(&self, role: &Role) -> bool {
         match self.role() {
             None => true,
@@ -141,7 +134,7 @@ impl Terms {
         }
     }
 
-    /// Whether it is neither cut nor joined. Source: Mesos, volumes, MOUNT, BLOCK and named RAW disks.
+    /// Whether it is indivisible: a volume, or a MOUNT, BLOCK or named RAW disk. Source: Mesos.
     pub fn is_whole(&self) -> bool {
         let Some(disk) = &self.disk else {
             return false;
@@ -157,7 +150,7 @@ impl Terms {
         whole || disk.volume.is_some()
     }
 
-    /// The same, of a volume as a client writes it.
+    /// A copy without the volume's `created` number, as a client sends it.
     #[must_use]
     pub fn as_written(&self) -> Terms {
         let mut terms = self.clone();
@@ -167,7 +160,7 @@ impl Terms {
         terms
     }
 
-    /// The same without the volume.
+    /// A copy without the volume and the shared flag.
     #[must_use]
     pub fn without_volume(&self) -> Terms {
         let mut terms = self.clone();
@@ -182,7 +175,7 @@ impl Terms {
         terms
     }
 
-    /// The same without the reservation on top, if there is one.
+    /// A copy without the last reservation.
     #[must_use]
     pub fn without_top(&self) -> Terms {
         let mut terms = self.clone();
@@ -190,7 +183,7 @@ impl Terms {
         terms
     }
 
-    /// What an agent's configuration said of it, before any operation.
+    /// A copy without the volume and dynamic reservations, as the agent's configuration declares it.
     #[must_use]
     pub fn as_configured(&self) -> Terms {
         let mut terms = self.without_volume();
@@ -201,7 +194,7 @@ impl Terms {
     }
 }
 
-/// Whether a role is strictly below another.
+/// Whether `role` is a strict descendant of `above`.
 pub fn is_below(role: &Role, above: &Role) -> bool {
     let rest = role.as_str().strip_prefix(above.as_str());
     rest.is_some_and(|rest| rest.starts_with('/'))

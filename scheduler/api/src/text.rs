@@ -1,9 +1,9 @@
-//! Texts and other shared parts of words, read with one allocation, or with none where everybody says
-//! the same.
+//! Deserializers that intern repeated strings and resources, for `#[serde(deserialize_with)]`. The released schemas pin
+//! their paths.
 //!
-//! For `#[serde(deserialize_with)]`: an `Arc<str>` by itself is read by way of a `String`, and any other
-//! `Arc` by way of a `Box`, which costs a second allocation and a copy on a path where most of the work
-//! is allocation. Of ids only those of frameworks are here, which are long: the others keep short texts in place.
+//! By default, serde decodes an `Arc<str>` through a `String` and any other `Arc` through a `Box`. That costs a second
+//! allocation and a copy, on a path that allocation dominates. Among ids, only those of frameworks are interned: the
+//! others are usually stored inline.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -16,12 +16,11 @@ use smol_str::SmolStr;
 
 use crate::resource::{Resource, Resources, Value};
 
-/// How many texts are kept in case that they are read again, and how many lists of resources: primes, so that they
-/// spread whatever they have in common.
+/// The slots of the string cache and of the resources cache. Primes, which spread similar keys.
 const KEPT: (usize, usize) = (251, 61);
-/// Texts with more bytes are not kept: most of them are said once.
+/// Longer strings rarely repeat, and are not cached.
 const KEPT_BYTES: usize = 64;
-/// Nor are resources with more amounts, ranges and words: a list may have tens of thousands.
+/// Resources with more scalars, ranges and items are not cached. A list can have tens of thousands.
 const KEPT_PARTS: usize = 16;
 
 /// Names of resources that nearly every task uses, each allocated once.
@@ -29,50 +28,50 @@ static RESOURCES: LazyLock<[Arc<str>; 5]> =
     LazyLock::new(|| ["cpus", "mem", "disk", "gpus", "ports"].map(Arc::from));
 
 thread_local! {
-    /// The name of the last resource that is not a usual one: the next one mostly has it, too.
+    /// The last custom resource name, which the next one usually repeats.
     static RESOURCE: RefCell<Arc<str>> = RefCell::new(Arc::from(""));
-    /// The last command, which is that of the next task if both are of one service.
+    /// The last command. Consecutive tasks of a service repeat it.
     static COMMAND: RefCell<Arc<str>> = RefCell::new(Arc::from(""));
     /// The last id of a framework.
     static FRAMEWORK: RefCell<SmolStr> = const { RefCell::new(SmolStr::new_static("")) };
-    /// Texts that were read not long ago, each where its letters say.
+    /// A direct-mapped cache of recent strings.
     static TEXTS: RefCell<[Arc<str>; KEPT.0]> =
         RefCell::new(std::array::from_fn(|_| Arc::default()));
-    /// What tasks use, each list where its amounts say.
+    /// A direct-mapped cache of recent task resources, hashed by their amounts.
     static USED: RefCell<[Resources; KEPT.1]> =
         RefCell::new(std::array::from_fn(|_| Resources::new()));
 }
 
-/// Reads a part that is shared from here on.
+/// Decodes a value directly into an `Arc`.
 ///
 /// # Errors
-/// Those of the format and of the part itself.
+/// The input is not a valid `T`.
 pub fn part<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     deserializer: D,
 ) -> Result<Arc<T>, D::Error> {
     T::deserialize(deserializer).map(Arc::new)
 }
 
-/// Reads a command; one that is repeated shares its memory.
+/// Decodes a command, and shares it with the previous one if they are equal.
 ///
 /// # Errors
-/// Those of the format: what is there is no text.
+/// The input is not a string.
 pub fn command<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     deserializer.deserialize_str(Text(|text: &str| again(&COMMAND, text)))
 }
 
-/// Reads a text that others say, too, such as the name of a variable; one that was read not long ago shares its memory.
+/// Decodes and interns a string that often repeats, such as the name of a variable.
 ///
 /// # Errors
-/// Those of the format: what is there is no text.
+/// The input is not a string.
 pub fn repeated<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     deserializer.deserialize_str(Text(recent))
 }
 
-/// The same, of a text that may be absent.
+/// As [`repeated`], for an optional string.
 ///
 /// # Errors
-/// Those of the format: what is there is no text.
+/// The input is not a string.
 pub fn repeated_if_any<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Arc<str>>, D::Error> {
@@ -80,10 +79,10 @@ pub fn repeated_if_any<'de, D: Deserializer<'de>>(
     Ok(text.map(|text| text.0))
 }
 
-/// Reads what a task uses; most tasks use the same as others, and share its memory.
+/// Decodes and interns the resources of a task.
 ///
 /// # Errors
-/// Those of the format and of [`Resources`].
+/// The input is not a valid [`Resources`].
 pub fn resources<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Resources, D::Error> {
     let list = Vec::<Resource>::deserialize(deserializer)?;
     let parts = |resource: &Resource| match &resource.value {
@@ -107,18 +106,18 @@ pub fn resources<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Resources
     })
 }
 
-/// Reads the id of a framework; one that is repeated shares its memory.
+/// Decodes a framework id, and shares it with the previous one if they are equal.
 ///
 /// # Errors
-/// Those of the format: what is there is no text.
+/// The input is not a string.
 pub fn framework<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SmolStr, D::Error> {
     deserializer.deserialize_str(Framework)
 }
 
-/// Reads the name of a resource; the usual ones share their memory, and so do those that are repeated.
+/// Decodes and interns a resource name.
 ///
 /// # Errors
-/// Those of the format: what is there is no text.
+/// The input is not a string.
 pub fn resource<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     deserializer.deserialize_str(Text(|text: &str| {
         let known = RESOURCES.iter().find(|name| ***name == *text);
@@ -126,7 +125,7 @@ pub fn resource<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, 
     }))
 }
 
-/// The last text, if it is this one; else this one is the last.
+/// Interns a string in a cache with one slot.
 fn again(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
     last.with_borrow_mut(|last| {
         if **last != *text {
@@ -136,7 +135,7 @@ fn again(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
     })
 }
 
-/// The text, if it was read not long ago; else it is from now on.
+/// Interns a short string in this thread's cache.
 pub(crate) fn recent(text: &str) -> Arc<str> {
     if text.len() > KEPT_BYTES {
         return Arc::from(text);
@@ -151,13 +150,13 @@ pub(crate) fn recent(text: &str) -> Arc<str> {
     })
 }
 
-/// One of so many places, by numbers.
+/// Hashes `numbers` to a cache slot.
 pub(crate) fn place_of(numbers: impl Iterator<Item = usize>, places: usize) -> usize {
     let mix = |sum: usize, number| sum.wrapping_mul(31).wrapping_add(number);
     numbers.fold(0, mix) % places
 }
 
-/// A text as [`repeated`] reads it.
+/// A string that [`repeated`] decodes.
 struct Repeated(Arc<str>);
 
 impl<'de> Deserialize<'de> for Repeated {

@@ -1,6 +1,6 @@
-//! The two clocks: a monotonic [`Instant`] for waiting and a calendar [`Timestamp`] for records.
+//! The two clocks: a monotonic [`Instant`] for timeouts and a wall-clock [`Timestamp`] for records.
 //!
-//! Neither can read a clock; the shell mints them, and a simulator mints its own.
+//! Neither type reads a clock. The shell or the simulator supplies the values.
 
 use std::fmt;
 use std::ops::{Add, Sub};
@@ -89,7 +89,7 @@ impl Timestamp {
         self.0
     }
 
-    /// From seconds since 1970, as Mesos writes them; the nearest that there is of what is none.
+    /// Converts Mesos' seconds since 1970, saturating.
     pub fn from_seconds(seconds: f64) -> Timestamp {
         let whole = seconds.floor();
         let rest = ((seconds - whole) * 1e9) as i64;
@@ -102,14 +102,15 @@ impl Timestamp {
 
     /// Seconds since 1970, as Mesos writes them.
     pub fn as_seconds(self) -> f64 {
-        // Whole seconds apart, since nanoseconds of this century do not fit a double.
+        // Seconds and fraction are converted separately, because current times in nanoseconds exceed the precision of
+        // an `f64`.
         let whole = self.0.div_euclid(1_000_000_000);
         let rest = self.0.rem_euclid(1_000_000_000);
         whole as f64 + rest as f64 / 1e9
     }
 }
 
-/// Days from 1970 to the first of March of the year 0, from which on leap days end each cycle.
+/// Days from 0000-03-01 to 1970-01-01. A year that starts in March has its leap day last.
 const EPOCH: i64 = 719_468;
 /// Days of 400 years.
 const CYCLE: i64 = 146_097;
@@ -118,7 +119,7 @@ const DAY: i64 = 86_400;
 impl Add<Duration> for Timestamp {
     type Output = Timestamp;
 
-    /// Ends at the last one that there is.
+    /// Saturates.
     fn add(self, later: Duration) -> Timestamp {
         let nanos = i64::try_from(later.as_nanos()).unwrap_or(i64::MAX);
         Timestamp(self.0.saturating_add(nanos))
@@ -126,17 +127,17 @@ impl Add<Duration> for Timestamp {
 }
 
 impl fmt::Display for Timestamp {
-    /// As `2026-01-31T23:59:59.123Z`: cut to milliseconds.
+    /// RFC 3339, truncated to milliseconds: `2026-01-31T23:59:59.123Z`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let millis = self.0.div_euclid(1_000_000);
         let (seconds, millis) = (millis.div_euclid(1000), millis.rem_euclid(1000));
         let (days, time) = (seconds.div_euclid(DAY), seconds.rem_euclid(DAY));
         let days = days + EPOCH;
         let (cycle, day) = (days.div_euclid(CYCLE), days.rem_euclid(CYCLE));
-        // Leap days that the cycle has had: each fourth year's, not each hundredth's.
+        // Subtracts the cycle's leap days so far: every fourth year has one, except every hundredth.
         let year = (day - day / 1460 + day / 36_524 - day / 146_096) / 365;
         let day = day - (365 * year + year / 4 - year / 100);
-        // Months from March on have 31, 30, 31, 30, 31 days, again and again.
+        // From March, month lengths repeat the pattern 31, 30, 31, 30, 31.
         let month = (5 * day + 2) / 153;
         let day = day - (153 * month + 2) / 5 + 1;
         let month = if month < 10 { month + 3 } else { month - 9 };
@@ -152,7 +153,7 @@ impl fmt::Display for Timestamp {
 impl FromStr for Timestamp {
     type Err = &'static str;
 
-    /// Reads what its display writes, with any number of decimals or none.
+    /// Parses the `Display` format, with up to nine decimals.
     fn from_str(text: &str) -> Result<Timestamp, &'static str> {
         const FORM: &str = "it is no time such as 2026-01-31T23:59:59.123Z";
         let rest = text.strip_suffix('Z').ok_or(FORM)?;

@@ -1,4 +1,4 @@
-//! What a task has used by its end, as part of its last update.
+//! The total resource usage in a task's terminal update.
 
 use std::time::Duration;
 
@@ -6,34 +6,33 @@ use serde::{Deserialize, Serialize};
 
 use crate::network::Attached;
 
-/// What all processes of a task have used together. Ours.
+/// The usage of all of a task's processes. Ours.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Used {
-    /// Of a processor, in programs.
+    /// CPU time in user mode.
     pub user: Duration,
-    /// The same, in the kernel.
+    /// CPU time in kernel mode.
     pub system: Duration,
-    /// The most memory that it had at one time.
+    /// Peak memory usage.
     pub peak_bytes: u64,
-    /// From disks; what the kernel had at hand does not count.
+    /// Disk reads, without page cache hits.
     pub read_bytes: u64,
-    /// To disks.
+    /// Disk writes.
     pub written_bytes: u64,
-    /// For how long it was kept from a processor by its quota, if it had one.
+    /// The time throttled by its CPU quota, if it had one.
     pub throttled: Option<Duration>,
-    /// For how long some of its processes had to wait for a processor, where the kernel counts that.
+    /// CPU pressure stall time (PSI `some`), if the kernel reports it.
     pub cpu_stalled: Option<Duration>,
-    /// The same, for memory.
+    /// Memory pressure stall time.
     pub memory_stalled: Option<Duration>,
-    /// The same, for a disk.
+    /// IO pressure stall time.
     pub io_stalled: Option<Duration>,
 }
 
-/// What an agent that measures its tasks says with the end of one.
+/// The details in the terminal update of a task whose usage was measured.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Measured {
-    /// What the part of the agent that runs the command knows; none if the agent itself tells of the end.
+    /// The command executor's details. `None` if the agent generated the update.
     pub executor: Option<Attached>,
-    /// What the task has used.
     pub used: Used,
 }

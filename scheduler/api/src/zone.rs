@@ -5,7 +5,7 @@
 pub struct Zone(pub Vec<String>);
 
 impl Zone {
-    /// Bytes in it at most, so that the shortest datagram of DNS has room for what is said of the longest name.
+    /// The maximum length, at which the answer for the longest name fits a minimum-size DNS datagram.
     pub const BYTES: usize = 59;
 
     /// Its labels, in lower case.
