@@ -1,8 +1,7 @@
-//! The built-in schedulers: what they keep in the ledger and how they plan.
+//! The built-in frameworks: their ledger modules and their planners.
 //!
-//! What lives here are the ledger modules of one-off runs (`shoal run`) and of services, and the planners that
-//! answer offers for them. What deliberately does not: agents, other frameworks and the offers' own ledger
-//! module; a built-in scheduler sees offers and answers with accepts, as any framework does.
+//! [`services`], [`jobs`] and one-off [`runs`] each have a ledger module, and share the [`placement`] pipeline. Like
+//! any framework, they receive offers and answer with accepts. Agents, offers and tasks belong to `shoal-offers`.
 
 mod elapsed;
 pub mod extension;

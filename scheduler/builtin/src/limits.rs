@@ -128,7 +128,7 @@ pub const PARAMETERS: usize = 64;
 /// Bytes of the values of all parameters of one run.
 pub const PARAMETER_BYTES: usize = 64 * 1024;
 
-// What the oldest of them needs of a service is the oldest that is remembered of it.
+// Every retained root version must find its version of each service.
 const _: () = assert!(ROOT_VERSIONS <= SERVICE_VERSIONS);
 const _: () = assert!(JOB_HISTORY <= LOCAL_HISTORY);
 const _: () = assert!(PLACEMENTS_PER_PLAN <= shoal_api::limits::TASKS_PER_ACCEPT);

@@ -25,7 +25,7 @@ pub struct Placement<Claim> {
     pub launches: Vec<Launch>,
     /// Further rows and their resources. [`crate::services::build_tasks`] moves them to `claims` and `launches`.
     pub unbuilt: Vec<(Claim, Resources)>,
-    /// What is done to the resources before; then there is at most one launch.
+    /// Offer operations that precede the launch. With any, there is at most one launch.
     pub changes: Vec<Change>,
 }
 
@@ -36,7 +36,7 @@ impl<Claim> Placement<Claim> {
     }
 }
 
-/// What to answer, and what was left.
+/// The accepts to send, and counts of the work that remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan<Claim> {
     /// Offers to accept.
@@ -44,7 +44,7 @@ pub struct Plan<Claim> {
 
     /// Searches that found no offer.
     pub unplaced: usize,
-    /// Slots that were not looked at, because the plan is full.
+    /// Nonzero if the plan reached its size limit before the end of the queue.
     pub deferred: usize,
 }
 

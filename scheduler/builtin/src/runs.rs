@@ -1,7 +1,6 @@
-//! The ledger module of one-off runs: a row per run, a row per task of it.
+//! The ledger module of one-off runs, with one row per run and one per task (*slot*).
 //!
-//! A slot is placed once: an accept names the rows that it claims, and a claim of a row that does not
-//! wait is refused whole.
+//! A slot is placed once: an accept lists the slots that it claims, and is refused unless all of them are waiting.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -26,7 +25,7 @@ use crate::placement::{Filter, Needs, role_in};
 pub enum RunsCommand {
     /// Create a run; its number is the outcome.
     Create(Box<RunSpec>),
-    /// End a run: waiting slots end at once, placed ones are to be killed.
+    /// Kill a run. Waiting slots end immediately, and the tasks of placed ones are killed.
     Kill(RunId),
     /// Create a run whose tasks receive these secrets. Requires format level 2.
     CreateWithSecrets(Box<RunSpec>, Vec<Secret>),
@@ -47,24 +46,22 @@ impl RunsCommand {
 /// A run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunRow {
-    /// What it wants.
     pub spec: Arc<RunSpec>,
-    /// When it was created, by the leader's calendar.
+    /// By the leader's wall clock.
     pub created: Timestamp,
     /// Slots that have not ended.
     pub unfinished: u32,
-    /// Whether it was told to end.
+    /// Whether a kill was requested.
     pub killed: bool,
 }
 
 /// One task of a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SlotRow {
-    /// Where it stands.
     pub state: SlotState,
 }
 
-/// A row that says all by being there.
+/// The value of a table that is used as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Mark;
 
@@ -87,7 +84,7 @@ impl Row for SlotRow {}
 impl Row for Mark {}
 impl Row for Count {}
 
-/// Of all sections of this module.
+/// The version of all of this module's snapshot sections.
 const VERSION: u16 = 2;
 
 const fn section(table: u16) -> SectionId {
@@ -97,21 +94,21 @@ const fn section(table: u16) -> SectionId {
     }
 }
 
-/// A number that the module keeps.
+/// The key of a stored counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Counter {
     /// The last run's number.
     LastRun,
     /// Slots that have not ended.
     Active,
-    /// Slots of ended runs that are remembered.
+    /// Slots of the finished runs that are retained.
     EndedSlots,
 }
 
-/// The module's state; a clone is an image and shares all rows.
+/// The module's state. A clone is a snapshot view that shares all rows.
 ///
 /// # Invariants
-/// - a slot is in `queue` exactly if its row says that it waits;
+/// - a slot is in `queue` exactly if its state is `Waiting`;
 /// - a run's `unfinished` counts its slots that have not ended; a run with none is in `ended`;
 /// - `Active` is the sum of all `unfinished`, `EndedSlots` the count of the slots of ended runs.
 #[derive(Clone, Debug)]
@@ -140,7 +137,6 @@ impl Default for Runs {
 }
 
 impl Runs {
-    /// One run.
     pub fn run(&self, run: RunId) -> Option<&RunRow> {
         self.runs.get(&run)
     }
@@ -200,12 +196,11 @@ impl Runs {
         own.chain(has_default.then(Role::any)).collect()
     }
 
-    /// All remembered runs, oldest first.
+    /// All retained runs, oldest first.
     pub fn runs(&self) -> impl Iterator<Item = (&RunId, &RunRow)> {
         self.runs.iter()
     }
 
-    /// One slot.
     pub fn slot(&self, slot: Slot) -> Option<&SlotRow> {
         self.slots.get(&slot)
     }
@@ -235,8 +230,8 @@ impl Runs {
         !self.queue.is_empty()
     }
 
-    /// Begins a new life of the cluster: runs are numbered above `last` at least, so that none has the
-    /// tasks of a run that this ledger does not remember.
+    /// Begins a new incarnation of the cluster. Runs are numbered above `last`, so that their task ids differ from
+    /// those of runs that a restore lost.
     pub fn begin_life(&mut self, last: u64) {
         let last = last.max(self.counter(Counter::LastRun));
         self.set(Counter::LastRun, last);
@@ -276,7 +271,7 @@ impl Runs {
         Ok(run)
     }
 
-    /// Ends a run: waiting slots end at once; the placed ones are returned, to be killed.
+    /// Ends a run's waiting slots, and returns the placed ones for the caller to kill.
     ///
     /// # Errors
     /// [`RunRefusal::NotFound`]; nothing changed.
@@ -304,7 +299,7 @@ impl Runs {
         Ok(placed)
     }
 
-    /// Whether all these slots wait, each named once: the check before an accept that claims them.
+    /// Whether an accept may claim these slots: all are waiting, and none is repeated.
     pub fn can_claim(&self, slots: &[Slot]) -> bool {
         let mut seen: Vec<Slot> = slots.to_vec();
         seen.sort_unstable();
@@ -312,7 +307,7 @@ impl Runs {
         seen.len() == slots.len() && slots.iter().all(|slot| self.queue.get(slot).is_some())
     }
 
-    /// A claimed slot has a task.
+    /// Records the launch of a claimed slot.
     pub fn placed(&mut self, slot: Slot, agent: AgentId) {
         let was = self.queue.remove(&slot);
         assert!(was.is_some(), "slot {slot:?} is placed without waiting");
@@ -323,7 +318,7 @@ impl Runs {
         self.slots.insert(slot, SlotRow { state });
     }
 
-    /// A placed slot's task has another state. What is not placed is not concerned.
+    /// Handles a status update. It is ignored unless the slot is placed.
     pub fn observe(
         &mut self,
         slot: Slot,
@@ -347,7 +342,7 @@ impl Runs {
         }
     }
 
-    /// A waiting slot's task can never run as it is. What does not wait is not concerned.
+    /// Fails a slot whose launch was invalid. It is ignored unless the slot is waiting.
     pub fn reject(&mut self, slot: Slot, message: &Arc<str>, wall: Timestamp) {
         if self.queue.contains(&slot) {
             self.end(
@@ -394,7 +389,7 @@ impl Runs {
         }
     }
 
-    /// Keeps the memory of ended runs within its bounds; the newest ended run always stays.
+    /// Evicts finished runs beyond the retention limits. The newest always stays.
     fn forget_oldest(&mut self) {
         while self.ended.len() > 1
             && (self.ended.len() > ENDED_RUNS || self.counter(Counter::EndedSlots) > ENDED_SLOTS)

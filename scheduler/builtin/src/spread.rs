@@ -1,4 +1,4 @@
-//! Where tasks may be: constraints on the attributes of agents. Source: Marathon, facts 9.
+//! Evaluates placement constraints against the attributes of agents. Source: Marathon.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use crate::extension::site;
 use crate::fleet::Fleet;
 use crate::placement::Obstacle;
 
-/// Constraints, with the values that the tasks they are of have already.
+/// A workload's constraints, each with the number of its tasks per value.
 #[derive(Debug)]
 pub struct Spread<'a> {
     rules: Vec<(&'a Constraint, Option<Pattern>, BTreeMap<String, u32>)>,
@@ -26,7 +26,7 @@ impl<'a> Spread<'a> {
     pub fn new(constraints: &'a [Constraint]) -> Spread<'a> {
         let rules = constraints.iter().map(|constraint| {
             let pattern = match &constraint.rule {
-                // One that makes no sense was refused when it was written.
+                // An invalid pattern was refused when the definition was written.
                 Rule::Like(text) | Rule::Unlike(text) => Pattern::new(text).ok(),
                 Rule::Unique
                 | Rule::Cluster(_)
@@ -59,7 +59,7 @@ impl<'a> Spread<'a> {
         self.rules.iter().any(|(own, ..)| is_group_by(&own.rule))
     }
 
-    /// One more is there.
+    /// Counts a task on the agent.
     pub fn add(&mut self, agent: &AgentInfo) {
         self.count(agent, |_| Some(1));
     }
@@ -94,7 +94,7 @@ impl<'a> Spread<'a> {
         })
     }
 
-    /// Whether the next may be there.
+    /// Whether the constraints allow one more task on the agent.
     pub fn allows(&self, agent: &AgentInfo) -> bool {
         self.obstacles(agent, false).next().is_none()
     }
@@ -230,7 +230,7 @@ fn is_same(value: &str, wanted: &str) -> bool {
     value == wanted || number(value).is_some_and(|value| number(wanted) == Some(value))
 }
 
-/// What an agent has under a name; ranges have no one value.
+/// The agent's value of a field. `None` for a ranges attribute.
 fn value_of<'a>(field: &Field, agent: &'a AgentInfo) -> Option<Cow<'a, str>> {
     match field {
         Field::Hostname => Some(Cow::from(&*agent.http.host)),

@@ -1,4 +1,4 @@
-//! Jobs are written and removed.
+//! Creates, edits, disables and removes jobs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use crate::limits::JOBS;
 use crate::reasons::reason;
 
 impl Jobs {
-    /// A definition replaces the old one, and its counts, too. Source: Chronos, facts 1. One with the same times goes on
-    /// where they were: each is taken once. Ours.
+    /// Replaces a job's definition and its counters, as Chronos does. An unchanged schedule keeps its position, so that
+    /// no time runs twice.
     pub(super) fn define(
         &mut self,
         name: JobName,
@@ -33,7 +33,7 @@ impl Jobs {
         let taken = old.and_then(|row| row.taken);
         let beginning = self.beginning(old, &spec, now);
         let goes_on = old.filter(|row| row.spec.trigger == spec.trigger);
-        // No time of another schedule was due meanwhile: one that begins at once does.
+        // A new schedule has missed nothing while the job was suspended, so it may start immediately.
         let rested = goes_on.is_some_and(|row| self.rests(row));
         let goes_on = goes_on.map(|row| (row.next, row.left));
         let number = match old.map(|row| row.number) {
@@ -75,7 +75,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// A job runs at its times, or does not, and is the same otherwise.
+    /// Enables or disables a job.
     pub(super) fn turn(
         &mut self,
         job: JobName,
@@ -97,7 +97,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// No job begins from here on, or all may again.
+    /// Pauses all jobs with `Switch::On`, and resumes them with `Switch::Off`.
     pub(super) fn pause(&mut self, switch: Switch, now: Moment) {
         let rested = self.is_paused();
         self.set(Counter::Paused, u64::from(switch == Switch::On));
@@ -107,7 +107,7 @@ impl Jobs {
         }
     }
 
-    /// Runs that wait stand where the new urgency puts them.
+    /// Reorders a job's queued runs after a change of its priority.
     fn requeue(&mut self, job: u64) {
         let Some((_, row)) = self.numbered(job) else {
             return;
@@ -129,7 +129,7 @@ impl Jobs {
         }
     }
 
-    /// Whoever a job waits for leads to it, and nobody else; what they did before goes on to count.
+    /// Replaces the parents of `child`. Their recorded waves are kept unless a parent is added.
     fn lead_from(&mut self, child: u64, trigger: &Trigger) {
         let parents = match trigger {
             Trigger::Schedule(_) => &[][..],
@@ -159,7 +159,7 @@ impl Jobs {
     }
 
     fn check_parents(&self, job: &JobName, parents: &[JobName]) -> Result<(), JobRefusal> {
-        // Each with who waits for it.
+        // Pairs of a parent and its child.
         let mut above: Vec<(&JobName, &JobName)> = parents.iter().map(|name| (name, job)).collect();
         let mut below = BTreeMap::new();
         while let Some((parent, child)) = above.pop() {
@@ -190,8 +190,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Source: Chronos, facts 6.4: whoever waited for the job waits for its parents, and has its schedule if it had
-    /// none.
+    /// Removes a job. Its children inherit its parents, or its schedule if they are left without any. Source: Chronos.
     pub(super) fn remove(
         &mut self,
         name: &JobName,
@@ -263,7 +262,7 @@ impl Jobs {
         self.set_time(&name, child, next);
     }
 
-    /// Ends a run without a word about it: one that waits is gone at once.
+    /// Removes a run without a history entry, and kills its task.
     fn drop_run(&mut self, id: JobRunId, out: &mut Vec<Consequence>) {
         let task = self.task_of(id);
         let run = self.take_run(id);
@@ -280,7 +279,7 @@ impl Jobs {
         Some(Arc::from(task.as_str()))
     }
 
-    /// Ends all runs of a job.
+    /// Kills all runs of a job.
     pub(super) fn stop(&mut self, job: u64, now: Moment, out: &mut Vec<Consequence>) {
         let runs: Vec<JobRunId> = self.runs_of(job).map(|(id, _)| id).collect();
         for id in runs {
@@ -289,7 +288,7 @@ impl Jobs {
         self.end_pins(job, out);
     }
 
-    /// Ends a run; one that is placed is recorded once its task has ended.
+    /// Kills a run. A placed run enters the history once its task has terminated.
     pub(super) fn end_run(
         &mut self,
         id: JobRunId,
@@ -298,7 +297,7 @@ impl Jobs {
         out: &mut Vec<Consequence>,
     ) {
         match self.runs.get(&id).map(|row| &row.stage) {
-            // There is no task to end: only the word is missing that the run is over.
+            // The task has exited, and only the completion callback is outstanding.
             Some(Stage::Placed {
                 state: TaskState::Finished,
                 ..

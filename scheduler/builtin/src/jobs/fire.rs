@@ -1,4 +1,4 @@
-//! A time has come: whether there is a run for it, and when that may begin.
+//! Turns due times into runs, by the job's catch-up and overlap policies, and handles their timeouts.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use shoal_calendar::cursor::Cursor;
 use shoal_calendar::limits::ON_TIME;
 
 impl RunRow {
-    /// A run that is due at a time.
+    /// A first attempt that waits for an offer.
     pub(super) fn new(due: Timestamp, cause: Cause) -> RunRow {
         RunRow {
             due,
@@ -49,7 +49,7 @@ impl Jobs {
                 ..Due::default()
             });
         }
-        // All times but the last share a fate if none can run, or if each would replace the one before it.
+        // All times but the last have the same outcome if none can run, or if each would replace the one before it.
         let is_pointless = || {
             row.spec.delivery == Delivery::Local
                 || row.spec.overlap == Overlap::Replace
@@ -81,7 +81,7 @@ impl Jobs {
         written: Timestamp,
         now: Moment,
     ) {
-        // Of a time before the job was written nobody expected a run.
+        // Times from before the job was written are not recorded.
         let expected = |series: &Series| series.last >= written;
         if let Some(series) = found.missed.filter(expected) {
             let why = match self.lost_until(job, series.last) {
@@ -107,7 +107,7 @@ impl Jobs {
         }
     }
 
-    /// Takes the times of a job that are due, unless somebody took them before.
+    /// Claims a job's due times. It does nothing if an earlier entry has claimed them.
     pub(super) fn fire(
         &mut self,
         (job, from): (u64, Timestamp),
@@ -135,7 +135,7 @@ impl Jobs {
             row.taken = row.taken.max(found.last());
         });
         if spec.delivery == Delivery::Local {
-            // Its agents take the times; that the job moves on here is for people.
+            // The agents claim the times. The ledger's position is only displayed.
             return;
         }
         self.pass_over(job, &spec, found, written, now);
@@ -147,7 +147,7 @@ impl Jobs {
             self.leave_out(job, Cause::Time, Series::of(at), &why, now);
             return;
         }
-        // Who waits for the run before it may well be later than the next time.
+        // A run that is queued behind another may start after the next scheduled time.
         let until = match (spec.lateness, spec.overlap) {
             (Some(lateness), _) => Some(later(at, lateness)),
             (None, Overlap::Queue) => None,
@@ -162,7 +162,7 @@ impl Jobs {
         self.finish_schedule(job, now);
     }
 
-    /// Whether a run is one of several times that are made up for. They run one after the other.
+    /// Whether a run is part of a catch-up, whose runs execute sequentially.
     fn is_made_up_for(&self, job: u64, run: &RunRow, now: Moment) -> bool {
         let all = self
             .numbered(job)
@@ -173,7 +173,7 @@ impl Jobs {
             && (is_late || self.runs_of(job).any(|(_, row)| is_behind(row)))
     }
 
-    /// When a job is due next.
+    /// Sets a job's next time, and updates the index.
     pub(super) fn set_time(&mut self, name: &JobName, job: u64, next: Option<Timestamp>) {
         let before = self
             .jobs
@@ -186,7 +186,7 @@ impl Jobs {
         }
     }
 
-    /// A run is to begin: how that goes with those that are there is the job's to say.
+    /// Applies the job's overlap policy to a new run. The runs in `unheard` do not block it.
     pub(super) fn admit(
         &mut self,
         job: u64,
@@ -214,7 +214,7 @@ impl Jobs {
                 self.leave_out(job, run.cause, series, &Why::TooMany(all.len()), now);
                 return;
             }
-            // Times that are made up for run one after the other, and none is left out.
+            // Backfill runs are queued, and never skipped.
             _ if run.cause == Cause::Backfill => {
                 run.stage = Stage::Behind;
                 self.insert_run(job, run);
@@ -222,7 +222,7 @@ impl Jobs {
                 return;
             }
             Overlap::Allow => {}
-            // Whoever stands behind a run that nobody hears of was there first.
+            // Runs that were queued behind an unreachable run start first.
             Overlap::Queue
                 if ahead.is_empty()
                     && self.runs_of(job).any(|(_, row)| row.stage == Stage::Behind) =>
@@ -252,7 +252,7 @@ impl Jobs {
         self.insert_run(job, run);
     }
 
-    /// A run that waits, or stands behind another one.
+    /// Assigns a number to a new run, and stores it.
     pub(super) fn insert_run(&mut self, job: u64, run: RunRow) {
         let Some((_, row)) = self.numbered(job) else {
             return;
@@ -269,7 +269,7 @@ impl Jobs {
         self.runs.insert(id, run);
     }
 
-    /// Times that are over are made up for, one after the other.
+    /// Queues runs for past times, which execute in order.
     pub(super) fn backfill(&mut self, job: JobName, times: &[Timestamp]) -> Result<(), JobRefusal> {
         let number = self.number_of(job.clone())?;
         if self.runs_of(number).count() + times.len() > JOB_RUNS {
@@ -287,7 +287,7 @@ impl Jobs {
         Ok(())
     }
 
-    /// Something that stood in the way is gone: the next run that stands behind it may begin.
+    /// Unblocks as many of a job's blocked runs as its overlap policy allows.
     pub(super) fn advance(&mut self, job: u64) {
         let Some((_, row)) = self.numbered(job) else {
             return;
@@ -301,7 +301,7 @@ impl Jobs {
         }
     }
 
-    /// The oldest run that stands behind another one begins; false if there is none.
+    /// Queues the oldest blocked run. Returns false if there is none.
     fn begin_next(&mut self, job: u64) -> bool {
         let next = self
             .runs_of(job)
@@ -316,7 +316,7 @@ impl Jobs {
         true
     }
 
-    /// Runs that could not begin in time.
+    /// Records the runs that have passed their start deadline as missed.
     pub(super) fn expire(&mut self, now: Moment) {
         while let Some(((until, id), _)) = self.late.first()
             && *until <= now.wall
@@ -342,7 +342,7 @@ impl Jobs {
         }
     }
 
-    /// Time has passed.
+    /// Handles expired start deadlines, retry backoffs and timeouts.
     pub(super) fn tick(&mut self, now: Moment) {
         self.expire(now);
         while let Some(((at, id), _)) = self.due.first()
@@ -363,7 +363,7 @@ impl Jobs {
                         ..
                     }),
                     _,
-                    // One that was out of sight before may have more time since.
+                    // A later timer of the same run supersedes this one.
                 ) if !self.due.iter().any(|((_, other), _)| *other == id) => {
                     let why = if state == TaskState::Finished {
                         reason(

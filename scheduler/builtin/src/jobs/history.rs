@@ -1,4 +1,4 @@
-//! What became of runs and of times, kept for people.
+//! Records finished runs, and times without a run, in the history.
 
 use std::sync::Arc;
 
@@ -15,17 +15,17 @@ use crate::reasons::reason;
 /// Why there is no run for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Why {
-    /// Nobody was there who could have begun it.
+    /// There was no leader before the start deadline.
     TooLate,
-    /// The job makes up for none of those, or for the last only.
+    /// The catch-up policy skips it.
     NotMadeUp,
-    /// The run before it had not ended.
+    /// The previous run was still active.
     Overlap,
-    /// So many wait already.
+    /// The job has this many unfinished runs, which is the limit.
     TooMany(usize),
-    /// The job is off.
+    /// The job is disabled.
     Off,
-    /// All are.
+    /// All jobs are paused.
     Paused,
     /// The ledger lost the period of the time in a restore.
     Restored,
@@ -93,7 +93,7 @@ impl RunRow {
 }
 
 impl Jobs {
-    /// Times that have no run. The same again for the next ones is one row.
+    /// Records times without a run. Consecutive times with the same reason share a row.
     pub(super) fn leave_out(
         &mut self,
         job: u64,
@@ -148,7 +148,7 @@ impl Jobs {
         self.record(JobRunId { job, number }, row, now);
     }
 
-    /// A run is over, and what it left is kept. Whoever stands behind it is not looked at.
+    /// Moves a run to the history. The caller must unblock its successors.
     pub(super) fn close(
         &mut self,
         id: JobRunId,
@@ -159,7 +159,7 @@ impl Jobs {
         self.close_with(id, fate, None, &Arc::from(message), now)
     }
 
-    /// The same, with how its process ended, and when by its agent's clock.
+    /// As `close`, with the exit status and its time by the agent's clock.
     pub(super) fn close_with(
         &mut self,
         id: JobRunId,
@@ -170,7 +170,7 @@ impl Jobs {
     ) -> Option<Ended> {
         let run = self.take_run(id)?;
         let place = run.place();
-        // That may be told long after, and by a clock that is wrong.
+        // The report may be late, and the agent's clock may be wrong.
         let staged = place.as_ref().map_or(now.wall, |place| place.staged);
         let ended = exit.map_or(now.wall, |(_, at)| at.max(staged).min(now.wall));
         let row = EndedRow {
@@ -197,7 +197,7 @@ impl Jobs {
         Some((id, row))
     }
 
-    /// Removes a run from wherever it is listed.
+    /// Removes a run and its index entries. Its timers expire without effect.
     pub(super) fn take_run(&mut self, id: JobRunId) -> Option<RunRow> {
         let run = self.runs.remove(&id)?;
         self.unqueue(id);
@@ -209,12 +209,12 @@ impl Jobs {
         Some(run)
     }
 
-    /// How long runs of a job took that succeeded.
+    /// The durations of a job's successful runs.
     pub fn took(&self, job: u64) -> Option<&TookRow> {
         self.took.get(&job)
     }
 
-    /// A run succeeded: statistics know how long it took, from when it began. Ours: Chronos counts from when it was due.
+    /// Adds a successful run to the statistics, measured from its start. Chronos measures from its due time.
     pub(super) fn note_time(&mut self, job: u64, run: &EndedRow) {
         let place = run.place.as_ref();
         let begun = place.map_or(run.due, |place| place.started.unwrap_or(place.staged));
@@ -225,7 +225,7 @@ impl Jobs {
         self.took.insert(job, took);
     }
 
-    /// Keeps what became of a run, and forgets what is too much then.
+    /// Adds a row to the history, and applies the retention limits.
     pub(super) fn record(&mut self, id: JobRunId, row: EndedRow, now: Moment) {
         if self.names.get(&id.job).is_none() {
             return;
@@ -241,7 +241,7 @@ impl Jobs {
         self.forget_old(now);
     }
 
-    /// The oldest runs of a job that are too many: of one kind, or of all together.
+    /// The oldest runs of a job that exceed the limit for one kind, or else the total limit.
     fn surplus(&self, job: u64, is_of_kind: impl Fn(&EndedRow) -> bool) -> Vec<JobRunId> {
         let own = self.ended_of(job).filter(|(_, row)| is_of_kind(row));
         let mut own: Vec<JobRunId> = own.map(|(id, _)| id).collect();
@@ -253,8 +253,8 @@ impl Jobs {
         self.ended_of(job).take(over).map(|(id, _)| id).collect()
     }
 
-    /// Looks at one more job with each run that is recorded, so that no history stays for ever because its job does not
-    /// run. The last run of a job stays, however old it is.
+    /// Expires the old history of one job, in rotation, so that idle jobs are covered too. A job's last run is always
+    /// kept.
     fn forget_old(&mut self, now: Moment) {
         let last = self.counter(Counter::Swept);
         let next = self.names.range(last.saturating_add(1)..).next();

@@ -1,7 +1,7 @@
-//! What people want to be told of jobs. It waits in the ledger until it has been delivered, so that no death of a master
-//! loses it; then it may well be told twice.
+//! The outbox of job notifications. They stay in the ledger until they are delivered, so delivery is at least once
+//! across failovers.
 //!
-//! What deliberately does not live here: where it goes, and how. That is the configuration of masters.
+//! The masters' configuration defines the channels.
 
 use std::sync::Arc;
 
@@ -13,35 +13,32 @@ use shoal_ledger::Row;
 use super::{Counter, EndedRow, Jobs, Moment};
 use crate::limits::LETTERS;
 
-/// Something to be told.
+/// A pending notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LetterRow {
-    /// Of which job.
     pub job: JobName,
-    /// To whom it belongs, as its definition says.
+    /// The owner in the job's definition.
     pub owner: Arc<str>,
-    /// What.
     pub news: News,
-    /// When it happened.
+    /// The time of the event.
     pub at: Timestamp,
-    /// Of which run.
     pub run: Option<(JobRunId, EndedRow)>,
-    /// For people.
+    /// Human-readable.
     pub message: Arc<str>,
-    /// Where it was delivered, by the names of the channels.
+    /// The channels that have received it.
     pub delivered: Vec<Arc<str>>,
 }
 
 impl Row for LetterRow {}
 
-/// What became of a letter.
+/// The delivery progress of a notification.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LetterDelivery {
-    /// Its number.
+    /// The notification's number.
     pub letter: u64,
-    /// Where it arrived.
+    /// The channels that have received it.
     pub channels: Vec<Arc<str>>,
-    /// Whether nobody else is to get it.
+    /// Whether no channel is left, so that it can be removed.
     pub is_over: bool,
 }
 
@@ -52,12 +49,12 @@ fn owner(spec: &JobSpec) -> Arc<str> {
 }
 
 impl Jobs {
-    /// What waits to be told, oldest first, with its numbers.
+    /// The pending notifications with their numbers, oldest first.
     pub fn letters(&self) -> impl Iterator<Item = (u64, &LetterRow)> {
         self.letters.iter().map(|(number, row)| (*number, row))
     }
 
-    /// Somebody is to be told something, if the job says so.
+    /// Queues a notification, if the job subscribes to this event.
     pub(super) fn write_letter(
         &mut self,
         job: u64,

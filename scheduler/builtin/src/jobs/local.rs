@@ -1,9 +1,8 @@
-//! Jobs that agents run by themselves: which agents have which, how far each is, and what it tells.
+//! Local jobs: their assignment to agents, each agent's progress, and the agents' reports.
 //!
-//! The ledger says where such a job is, by a task on each of its agents ([`shoal_api::local`]); an agent says when it
-//! runs, and asks the calendar itself. A master could tell it times ahead, but only so many, after which an agent
-//! that is still cut off would fall silent. Nor do replicas and agents need the same time zone data: an agent is the
-//! only one that takes its times, and what `next` of a job says is for people.
+//! The ledger assigns a job to an agent with a pin ([`shoal_api::local`]), and the agent evaluates the schedule. A
+//! precomputed list of times would run out during a long partition. Masters and agents need not have the same time zone
+//! data: only the agent claims its times, and the job's `next` is only displayed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +27,7 @@ use crate::fleet::Fleet;
 use crate::limits::{CLOCK_AGAIN, CLOCK_AHEAD, PIN_AGAIN, PIN_GRACE, PINS_AT_ONCE};
 use crate::spread::Spread;
 
-/// What is due of a job at an agent that runs it by itself.
+/// Evaluates a local job's schedule for an agent. It implements [`shoal_api::local::Calendar`].
 pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     let Trigger::Schedule(schedule) = &job.spec.trigger else {
         return Coming::default();
@@ -66,60 +65,59 @@ pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     }
 }
 
-/// An agent to which a job is pinned: a run with this is none, but the task by which the agent has the job.
+/// Marks a run row as the pin of a local job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Pin {
-    /// Which agent.
     pub agent: AgentId,
-    /// When the definition was written that it has.
+    /// The version of the agent's definition; see [`JobRow::written`].
     pub written: Timestamp,
-    /// The agent was told to give the job up.
+    /// Whether the pin is being killed.
     pub ends: bool,
 }
 
-/// A job on one of its agents.
+/// The state of a local job on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinRow {
-    /// The task by which the agent has it, among the runs; absent while there is none.
+    /// The current pin, which is stored as a run.
     pub run: Option<JobRunId>,
-    /// How far the agent is, as far as it has told.
+    /// The agent's last reported position.
     pub progress: Progress,
-    /// Whose times that are: those of a job since then.
+    /// The [`Beginning::written`] of the schedule that `progress` refers to.
     pub since: Timestamp,
-    /// Before that there is no new task.
+    /// The earliest time for a new pin.
     pub not_before: Instant,
-    /// Why the last task ended, if it should not have.
+    /// Why the last pin ended unexpectedly.
     pub problem: Option<Arc<str>>,
 }
 
 impl Row for PinRow {}
 
-/// From where agents begin that run a job by themselves.
+/// Where agents start the schedule of a local job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Beginning {
-    /// When its times were written, by which they are told from earlier ones.
+    /// When the schedule was written, which identifies its version.
     pub written: Timestamp,
-    /// Up to then they are over: masters took them, or the job was off.
+    /// Agents skip the times up to this one: masters claimed them, or the job was suspended.
     pub taken: Option<Timestamp>,
 }
 
-/// Of what an agent began by itself, or left out.
+/// The part of a history row that is specific to local jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Local {
-    /// When the definition was written that the agent had.
+    /// The version of the agent's definition; see [`JobRow::written`].
     pub written: Timestamp,
-    /// The number in the id of its task, and which use of that id it was; absent if there was no task.
+    /// The pin's number and the launch index of the run's task, if it had one.
     pub task: Option<(u64, LaunchIndex)>,
 }
 
 impl EndedRow {
-    /// The agent that took the time by itself, if one did.
+    /// The agent that claimed the time, for a local job.
     pub fn taker(&self) -> Option<AgentId> {
         let place = self.local.and(self.place.as_ref());
         place.map(|place| place.agent)
     }
 
-    /// The run that the id of its task names: the pin, if an agent began it by itself.
+    /// The run id within its task id. For a local run, that is the pin's id.
     pub fn named(&self, id: JobRunId) -> JobRunId {
         match self.local.and_then(|local| local.task) {
             Some((number, _)) => JobRunId { number, ..id },
@@ -136,20 +134,20 @@ impl EndedRow {
     }
 }
 
-/// What is to change about where a job is that agents run by themselves.
+/// A change to the agents of a local job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinOrder {
     /// The job's number.
     pub job: u64,
-    /// From where agents begin with it, as the leader saw that: if it is another one, nobody gets the job so far.
+    /// The value that the leader planned with. If it is outdated, `on` is ignored.
     pub beginning: Beginning,
-    /// Agents that are to have it, with how far each is. That is the leader's to say, as it takes a calendar.
+    /// The agents to assign, with their positions. The leader computes these, because that needs time zone data.
     pub on: Vec<(AgentId, Progress)>,
-    /// Agents that are to give it up, perhaps for a newer definition, with the tasks by which they have it.
+    /// The agents to unassign, with their pins. They may get a newer definition afterwards.
     pub off: Vec<(AgentId, Option<JobRunId>)>,
 }
 
-/// What became of a time, as its agent tells it.
+/// Converts an agent's report to a history row.
 fn ended(
     pin: JobRunId,
     (agent, host): (AgentId, &Arc<str>),
@@ -186,12 +184,11 @@ fn ended(
     }
 }
 
-/// An agent that takes new work.
+/// A schedulable agent.
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
-    /// What it is.
     pub info: &'a AgentInfo,
-    /// When it came.
+    /// When it joined the cluster.
     pub registered: Timestamp,
 }
 
@@ -204,19 +201,19 @@ fn pins(job: u64) -> std::ops::RangeInclusive<(u64, AgentId)> {
 }
 
 impl Jobs {
-    /// Numbers of jobs that agents run by themselves, or did and may not have given up.
+    /// The numbers of local jobs, and of former ones that still have pin rows.
     pub fn locals(&self) -> impl Iterator<Item = u64> {
         self.locals.iter().map(|(job, _)| *job)
     }
 
-    /// The agents that have or had a job which agents run by themselves.
+    /// The agents that hold or have held a local job.
     pub fn pins_of(&self, job: u64) -> impl Iterator<Item = (AgentId, &PinRow)> {
         let rows = self.pins.range(pins(job));
         rows.map(|((_, agent), row)| (*agent, row))
     }
 
-    /// What is to change about where a job is. `there` are agents that take new work; of the others only those count
-    /// that are still known.
+    /// Plans the changes to a local job's agents. `there` lists the schedulable agents. Others keep their rows while
+    /// `fleet` knows them.
     pub fn repin(
         &self,
         job: u64,
@@ -239,7 +236,7 @@ impl Jobs {
         let off: Vec<(AgentId, Option<JobRunId>)> =
             off.map(|(agent, pin)| (agent, pin.run)).collect();
         let spread = Spread::new(&row.spec.task.constraints).in_fleet(fleet);
-        // Both are in the order of their agents.
+        // A merge join: both sequences are sorted by agent.
         let mut pins = self.pins_of(job).peekable();
         let mut may_have = |agent: AgentId| {
             while pins.next_if(|(own, _)| *own < agent).is_some() {}
@@ -269,12 +266,12 @@ impl Jobs {
         })
     }
 
-    /// Whether no run of a job begins by itself.
+    /// Whether the job is disabled, or all jobs are paused.
     pub(super) fn rests(&self, row: &JobRow) -> bool {
         row.spec.switch == Switch::Off || self.is_paused()
     }
 
-    /// Does what a leader found that is to change. Said twice it changes nothing.
+    /// Applies the leader's plan. Idempotent.
     pub(super) fn pin(&mut self, order: PinOrder, now: Moment, out: &mut Vec<Consequence>) {
         let PinOrder {
             job,
@@ -310,7 +307,7 @@ impl Jobs {
         }
     }
 
-    /// An agent is to have a job: there is a task for it, which waits for an offer of that agent as any run does.
+    /// Creates a pin, which waits in the run queue for an offer from its agent.
     fn pin_to(&mut self, key: (u64, AgentId), progress: Progress, now: Moment) {
         let (job, agent) = key;
         let Some((_, row)) = self.numbered(job) else {
@@ -326,7 +323,7 @@ impl Jobs {
             return;
         }
         let (written, urgency, since) = (row.written, row.spec.urgency, row.beginning.written);
-        // What the agent told since the leader looked counts.
+        // The agent may have reported further progress since the leader planned.
         let newer = old.filter(|pin| pin.since == since && pin.progress.taken > progress.taken);
         let progress = newer.map_or(progress, |pin| pin.progress);
         let id = JobRunId {
@@ -338,7 +335,7 @@ impl Jobs {
             written,
             ends: false,
         };
-        // No run is due at the beginning of time: ids of tasks tell pins from runs.
+        // The due time 0 distinguishes the task id of a pin from those of its runs.
         let run = RunRow {
             pin: Some(pin),
             ..RunRow::new(Timestamp::default(), Cause::Hand)
@@ -355,7 +352,7 @@ impl Jobs {
         self.pins.insert(key, row);
     }
 
-    /// A job may run again that rested, if nothing else keeps it from that: what was due meanwhile is over.
+    /// Makes agents skip the times that passed while a local job was suspended, unless it still is.
     pub(super) fn end_rest(&mut self, job: u64, now: Moment) {
         let found = self.numbered(job);
         let found = found.filter(|(_, row)| row.spec.delivery == Delivery::Local);
@@ -382,7 +379,7 @@ impl Jobs {
         }
     }
 
-    /// An agent gives a job up; the run that is there has so long to end by itself.
+    /// Kills a pin. Its active run has `grace` to finish.
     fn end_pin(&mut self, id: JobRunId, grace: Duration, out: &mut Vec<Consequence>) {
         let is_placed = |run: &RunRow| matches!(run.stage, Stage::Placed { .. });
         if self.runs.get(&id).is_some_and(is_placed) {
@@ -404,7 +401,7 @@ impl Jobs {
         }
     }
 
-    /// Ends what runs of a job by its agents themselves. They get the job anew, and go on with it.
+    /// Kills a job's pins and their runs. The agents then get new pins, and resume the schedule.
     pub(super) fn end_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
         let runs: Vec<JobRunId> = self.pins_of(job).filter_map(|(_, pin)| pin.run).collect();
         for id in runs {
@@ -412,7 +409,7 @@ impl Jobs {
         }
     }
 
-    /// A job is about to be removed.
+    /// Kills and deletes the pins of a job that is being removed.
     pub(super) fn drop_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
         self.end_pins(job, out);
         let all: Vec<(AgentId, Option<JobRunId>)> = self
@@ -428,7 +425,7 @@ impl Jobs {
         self.locals.remove(&job);
     }
 
-    /// A job is written: whether agents are to run it by themselves.
+    /// Updates `locals` for a new definition.
     pub(super) fn list_local(&mut self, job: u64, spec: &JobSpec) {
         if spec.delivery == Delivery::Local {
             self.locals.insert(job, Mark);
@@ -437,14 +434,13 @@ impl Jobs {
         }
     }
 
-    /// From where agents begin with a definition that is about to be written, should they run it by themselves. One
-    /// with the same times goes on where they were.
+    /// The starting point of agents for a new definition. An unchanged local schedule keeps its own.
     pub(super) fn beginning(&self, old: Option<&JobRow>, new: &JobSpec, now: Moment) -> Beginning {
         let is_local = |row: &&JobRow| row.spec.delivery == Delivery::Local;
         if let Some(row) = old.filter(|row| is_local(row) && row.spec.trigger == new.trigger) {
             return row.beginning;
         }
-        // How far each agent is by itself its pin says.
+        // If the job was local already, the pin rows have each agent's position.
         let of_masters = old.filter(|row| !is_local(row));
         let last_taken = |row: &JobRow| match self.is_rewound(row.number, now.wall) {
             // The history has the runs of the wrong clock.
@@ -457,7 +453,7 @@ impl Jobs {
         }
     }
 
-    /// Nobody can wait for a job that each of its agents runs by itself: it succeeds as often as there are agents.
+    /// Refuses a dependency on a local job, which has one result per agent.
     pub(super) fn check_local(&self, job: &JobName, spec: &JobSpec) -> Result<(), JobRefusal> {
         let refusal = |parent: &JobName, child: &JobName| {
             let (parent, child) = (parent.clone(), child.clone());
@@ -492,7 +488,7 @@ impl Jobs {
         let mut spec = JobSpec::clone(&row.spec);
         spec.definition = Bytes::new();
         super::level1::downgrade(&mut spec, level);
-        // What each run is stands in the pin's own task, which is long enough.
+        // The pin's own task already carries these fields.
         let task = &mut spec.task;
         task.command = Command::Shell(Arc::from(""));
         (task.context, task.environment) = (Vec::new(), Vec::new());
@@ -507,7 +503,7 @@ impl Jobs {
         }))
     }
 
-    /// Something is heard of a pin.
+    /// Handles a status update of a pin.
     pub(super) fn observe_pin(&mut self, id: JobRunId, pin: Pin, seen: &Seen<'_>, now: Moment) {
         if !seen.state.is_terminal() {
             self.runs.update(&id, |run| {
@@ -544,7 +540,7 @@ impl Jobs {
         });
     }
 
-    /// An agent tells what became of a time of a job that it runs by itself.
+    /// Handles an agent's report about a local job.
     pub fn told(
         &mut self,
         id: JobRunId,
@@ -557,7 +553,7 @@ impl Jobs {
         let Some((_, row)) = self.numbered(id.job) else {
             return;
         };
-        // The times may be older than the definition.
+        // The schedule may be older than the definition.
         let written = report.written.min(row.beginning.written);
         let Times { first, last, .. } = report.times;
         let is_ahead = match level2::judges_reports_in_isolation(now.level) {
@@ -565,7 +561,7 @@ impl Jobs {
             false => report.progress.taken > Some(self.latest_plausible(row, now.wall)),
         };
         self.pins.update(&(id.job, agent), |pin| {
-            // An agent may still have one that the ledger forgot.
+            // The report may come from a pin that the ledger has dropped.
             if pin.run == Some(id) {
                 pin.progress = report.progress;
             }
@@ -574,7 +570,7 @@ impl Jobs {
             self.distrust((id.job, agent), now, out);
         }
         self.share_progress(id.job);
-        // Of a time before that nobody expected a run, nor of one that is to come.
+        // Times without a run are not recorded if they precede the schedule or are in the future.
         if report.run.is_none() && (last < written || is_ahead) {
             return;
         }
@@ -662,7 +658,7 @@ impl Jobs {
         (!self.runs.get(&id)?.pin?.ends).then_some(id)
     }
 
-    /// Where a task was that an agent began by itself, as far as that is remembered.
+    /// The agent and the launch index of a local run's task, if the history has it.
     pub fn whereabouts(&self, task: &TaskId) -> Option<(AgentId, LaunchIndex)> {
         let id = JobRunId::parse(task.as_str())?;
         let (name, _) = self.numbered(id.job)?;
@@ -674,7 +670,7 @@ impl Jobs {
         Some((row.place.as_ref()?.agent, launch))
     }
 
-    /// The same again on the same agent is one row.
+    /// Merges `row` into its agent's last row if they have the same outcome. Returns whether it did.
     fn joins_last(&mut self, job: u64, row: &EndedRow) -> bool {
         let last = self
             .ended_of(job)
@@ -711,8 +707,8 @@ impl Jobs {
 }
 
 impl JobRow {
-    /// From where an agent goes on that gets the job, perhaps once more. It begins when the job did, or when it came
-    /// itself, and a time that was taken is not taken again, by whatever schedule it comes.
+    /// The position of a new pin: the latest of the schedule's start, the agent's arrival and its earlier progress. No
+    /// time is claimed twice, even across schedules.
     pub(super) fn resume(&self, old: Option<&PinRow>, came: Option<Timestamp>) -> Progress {
         let before = old.and_then(|pin| pin.progress.taken);
         let taken = came.max(self.beginning.taken).max(before);
@@ -731,7 +727,7 @@ impl JobRow {
         }
     }
 
-    /// How many times are left after one, also if that was long ago; for ever where absent.
+    /// The repetitions that remain after `taken`. `None` is unlimited.
     fn left_after(&self, taken: Option<Timestamp>) -> Option<u32> {
         let Trigger::Schedule(schedule) = &self.spec.trigger else {
             return None;
@@ -740,7 +736,7 @@ impl JobRow {
         let Some(taken) = taken else {
             return Some(all);
         };
-        // The ledger went on with the times meanwhile.
+        // The ledger's own position may have advanced past `taken`.
         let since = self.taken.map_or(0, |last| {
             calendar::count(schedule, calendar::just_after(taken), last)
         });

@@ -1,8 +1,8 @@
-//! The ledger module of jobs: what runs at times or after others, each run of it, and what became of it.
+//! The ledger module of jobs: their definitions, active runs and history.
 //!
-//! A time of a job is taken once: the leader names the one that it found due, and applying that moves the job on to
-//! the next, so that a second leader with the same finding is refused. Everything that follows from the end of a run
-//! (another attempt, the jobs that waited for it) is worked out while that end is applied.
+//! Each scheduled time is claimed once. The leader proposes the time that it found due, and applying that advances the
+//! schedule, so a duplicate proposal has no effect. The entry that ends a run also creates its retry and the runs of
+//! dependent jobs.
 
 pub mod arguments;
 mod change;
@@ -57,64 +57,55 @@ pub use write::{JobWrite, WriteMode};
 pub enum JobsCommand {
     /// Writes a job at format level 1. Later levels use [`JobsCommand::Write`].
     Set {
-        /// Which.
         job: JobName,
-        /// It.
         spec: Box<JobSpec>,
-        /// When it is due first.
+        /// Its first due time.
         next: Option<Timestamp>,
-        /// What it did before.
+        /// Its initial counters.
         past: Past,
     },
-    /// A job is gone; jobs that waited for it wait for what it waited for.
+    /// Removes a job. Its children inherit its parents.
     Remove(JobName),
-    /// A time has come.
+    /// Claims the due times of a job.
     Fire {
-        /// Of the job of that number.
+        /// The job's number.
         job: u64,
-        /// That was found to be next.
+        /// The job's next time as the leader saw it. If that has changed, the command is ignored.
         from: Timestamp,
-        /// What is due.
+        /// The leader's evaluation of the schedule.
         found: Due,
-        /// Runs of the job that the leader hears nothing of: none has to wait for them.
+        /// The job's runs on unresponsive agents, which do not block the new run.
         unheard: Vec<JobRunId>,
     },
     /// Run a job now.
     Start {
-        /// Which.
         job: JobName,
         /// Appended to its command.
         arguments: Option<Arc<str>>,
     },
-    /// Make up for times of a job that are over, one after the other.
+    /// Queues runs for past times, which execute in order.
     Backfill {
-        /// Which.
         job: JobName,
         /// The times, in order.
         times: Vec<Timestamp>,
     },
-    /// A job runs at its times, or does not, and is the same otherwise.
-    Turn {
-        /// Which.
-        job: JobName,
-        /// How.
-        switch: Switch,
-    },
-    /// No job begins from here on, or all may again.
+    /// Enables or disables a job.
+    Turn { job: JobName, switch: Switch },
+    /// Pauses all jobs with `Switch::On`, and resumes them with `Switch::Off`.
     Pause(Switch),
-    /// These runs were sent to agents that never said so and are not heard of.
+    /// Reports runs whose agents became unresponsive before they confirmed the start.
     Doubt(Vec<JobRunId>),
-    /// This became of what was to be told.
+    /// Records the delivery of notifications.
     Delivered(Vec<LetterDelivery>),
-    /// End all runs of a job.
+    /// Kills all runs of a job.
     Stop(JobName),
-    /// Take a job for one that succeeded just now.
+    /// Marks a job as succeeded, which triggers its children.
     Succeed(JobName),
-    /// Time has passed.
+    /// Handles expired start deadlines, retry backoffs and timeouts.
     Tick,
-    /// Something about runs.
+    /// A command about individual runs.
     Runs(RunOrder),
-    /// A job that agents run by themselves is to be elsewhere.
+    /// A change to the agents of a local job.
     Pin(PinOrder),
     /// Creates or edits a job.
     Write(Box<JobWrite>),
@@ -122,14 +113,14 @@ pub enum JobsCommand {
     Rewind(Proto<Rewind>),
 }
 
-/// What a change brings for others.
+/// An effect that the master must apply to another module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Consequence {
-    /// The task of that id is to end.
+    /// Kills the task with this id, optionally with a grace period.
     Kill(Arc<str>, Option<Duration>),
 }
 
-/// Of all sections of this module.
+/// The version of all of this module's snapshot sections.
 const VERSION: u16 = 3;
 
 const fn section(table: u16) -> SectionId {
@@ -139,7 +130,7 @@ const fn section(table: u16) -> SectionId {
     }
 }
 
-/// A number that the module keeps.
+/// The key of a stored counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Counter {
     /// The last job's number.
@@ -148,11 +139,11 @@ enum Counter {
     LastRun,
     /// Whether the framework of jobs asks for offers.
     Asks,
-    /// Whether no job begins.
+    /// Whether all jobs are paused.
     Paused,
-    /// The last letter's number.
+    /// The last notification's number.
     LastLetter,
-    /// The number of the job whose history was looked at last for what is too old.
+    /// The job whose history was last checked for expired rows.
     Swept,
     /// Jobs and runs up to this number were created before the last restore. From level 2.
     LastRestored,
@@ -160,7 +151,7 @@ enum Counter {
     RestoredUntil,
 }
 
-/// The module's state; a clone is an image and shares all rows.
+/// The module's state. A clone is a snapshot view that shares all rows.
 ///
 /// # Invariants
 /// - `names` has exactly the numbers of `jobs`, `times` exactly the jobs with a next time;
@@ -179,22 +170,22 @@ pub struct Jobs {
     runs: Table<JobRunId, RunRow>,
     queue: Table<(Urgency, JobRunId), Mark>,
     ended: Table<JobRunId, EndedRow>,
-    /// Whom each parent leads to.
+    /// Keyed by parent and child.
     edges: Table<(u64, u64), Waves>,
     due: Table<(Instant, JobRunId), Mark>,
     late: Table<(Timestamp, JobRunId), Mark>,
     sent: Table<JobRunId, Mark>,
     letters: Table<u64, LetterRow>,
     counters: Table<Counter, Count>,
-    /// What runs wrote: by their numbers, so that the oldest is the first, and those of their jobs.
+    /// Log tails, keyed by run number and then job, so the oldest comes first.
     outputs: Table<(u64, u64), OutputRow>,
-    /// Runs that are over and whose output is not known so far, in the same order.
+    /// The runs whose log tails are still to be collected, with the same key.
     unread: Table<(u64, u64), Mark>,
-    /// By the numbers of jobs.
+    /// Duration statistics, by job number.
     took: Table<u64, TookRow>,
-    /// Numbers of jobs that agents run by themselves, or did and have not given up.
+    /// The numbers of local jobs, and of former ones that still have pin rows.
     locals: Table<u64, Mark>,
-    /// Where they are, by the numbers of jobs.
+    /// Keyed by job number and agent.
     pins: Table<(u64, AgentId), PinRow>,
     /// Runs that a user or the overlap policy is killing. From level 2.
     killed: Table<JobRunId, Mark>,
@@ -232,17 +223,16 @@ impl Default for Jobs {
 }
 
 impl Jobs {
-    /// One job.
     pub fn job(&self, name: &JobName) -> Option<&JobRow> {
         self.jobs.get(name)
     }
 
-    /// All jobs, by their names.
+    /// All jobs, sorted by name.
     pub fn jobs(&self) -> impl Iterator<Item = (&JobName, &JobRow)> {
         self.jobs.iter()
     }
 
-    /// The job of a number.
+    /// Looks up a job by its number.
     pub fn numbered(&self, number: u64) -> Option<(&JobName, &JobRow)> {
         let Named(name) = self.names.get(&number)?;
         self.jobs.get(name).map(|row| (name, row))
@@ -258,14 +248,14 @@ impl Jobs {
         self.runs.get(&id)
     }
 
-    /// Runs of a job that have not ended, oldest first. What its agents begin by themselves only they know.
+    /// A job's unfinished runs, oldest first. Excludes pins, and local runs, which only their agents track.
     pub fn runs_of(&self, job: u64) -> impl Iterator<Item = (JobRunId, &RunRow)> {
         let rows = self.runs.range(all_of(job));
         let rows = rows.filter(|(_, row)| row.pin.is_none());
         rows.map(|(id, row)| (*id, row))
     }
 
-    /// What became of the last runs of a job, oldest first.
+    /// A job's history, oldest first.
     pub fn ended_of(&self, job: u64) -> impl Iterator<Item = (JobRunId, &EndedRow)> {
         let rows = self.ended.range(all_of(job));
         rows.map(|(id, row)| (*id, row))
@@ -290,7 +280,7 @@ impl Jobs {
         }
     }
 
-    /// The last time of a job that had its run, or was left out.
+    /// The latest scheduled time that was run or skipped.
     pub fn last_taken(&self, job: u64) -> Option<Timestamp> {
         let taken = self.numbered(job).and_then(|(_, row)| row.taken);
         let ended = self
@@ -304,16 +294,16 @@ impl Jobs {
         known.chain(taken).max()
     }
 
-    /// When a run will be too late to begin.
+    /// The earliest start deadline.
     pub fn next_late(&self) -> Option<Timestamp> {
         self.late.first().map(|((at, _), _)| *at)
     }
 
-    /// Runs that were sent to agents which have said nothing of them, with when and where.
+    /// The runs whose agents have not confirmed the launch, each with its launch time and agent.
     pub fn sent(&self) -> impl Iterator<Item = (JobRunId, Timestamp, AgentId)> {
         let rows = self.sent.iter();
         rows.filter_map(|(id, _)| {
-            // What is for one agent alone waits for it.
+            // A pin cannot move to another agent.
             let run = self.runs.get(id).filter(|run| run.pin.is_none())?;
             match &run.stage {
                 Stage::Placed { agent, staged, .. } => Some((*id, *staged, *agent)),
@@ -327,7 +317,7 @@ impl Jobs {
         self.sent.contains(&id)
     }
 
-    /// Whether a run waits for an offer, and may begin.
+    /// Whether a run is queued and jobs are not paused.
     pub fn is_waiting(&self) -> bool {
         !self.queue.is_empty() && !self.is_paused()
     }
@@ -337,7 +327,7 @@ impl Jobs {
         self.queue.len()
     }
 
-    /// Whether no job begins.
+    /// Whether all jobs are paused.
     pub fn is_paused(&self) -> bool {
         self.counter(Counter::Paused) != 0
     }
@@ -347,7 +337,7 @@ impl Jobs {
         self.counter(Counter::Asks) != 0
     }
 
-    /// It asks for offers from here on, or does not.
+    /// Records whether the framework of jobs asks for offers.
     pub fn set_asking(&mut self, asks: bool) {
         self.set(Counter::Asks, u64::from(asks));
     }
@@ -450,7 +440,7 @@ fn all_of(job: u64) -> std::ops::RangeInclusive<JobRunId> {
 }
 
 impl JobRow {
-    /// Whom it waits for.
+    /// The jobs that it depends on.
     pub fn parents(&self) -> &[JobName] {
         match &self.spec.trigger {
             Trigger::Parents(parents) => parents,
@@ -511,7 +501,7 @@ impl Module for Jobs {
 
     fn read(snapshot: &mut Snapshot) -> Result<Jobs, SnapshotError> {
         let jobs = match Table::read(section(1), VERSION, snapshot) {
-            // Snapshots of earlier builds know no jobs.
+            // Snapshots of early builds have no jobs sections.
             Err(SnapshotError::Missing { .. }) => return Ok(Jobs::default()),
             read => read?,
         };

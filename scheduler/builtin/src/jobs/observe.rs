@@ -1,4 +1,4 @@
-//! What is heard of runs: placed, ended, and what follows from that. Source: Chronos, facts 5 and 6.
+//! Handles placements and status updates of runs: retries, rescheduling, success and failure. Source: Chronos.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,26 +13,24 @@ use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, lev
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
 use crate::reasons::reason;
 
-/// A run that is over.
+/// A history row with its id.
 pub(super) type Ended = (JobRunId, EndedRow);
 
-/// What is heard of a run's task.
+/// A status update of a run's task.
 #[derive(Clone, Copy, Debug)]
 pub struct Seen<'a> {
-    /// How it is.
     pub state: TaskState,
-    /// Why, if the agent or the master says so.
     pub reason: Option<Reason>,
-    /// When it became so, by its agent's calendar.
+    /// By the agent's wall clock.
     pub at: Timestamp,
     /// How its process ended.
     pub exit: Option<Exit>,
-    /// For people.
+    /// Human-readable.
     pub message: &'a Arc<str>,
 }
 
 impl Seen<'_> {
-    /// The fate of a run whose task ended like this.
+    /// The outcome of a run whose task terminated with this update.
     pub(super) fn fate(&self) -> Fate {
         match self.state {
             TaskState::Finished => Fate::Succeeded,
@@ -43,7 +41,7 @@ impl Seen<'_> {
 }
 
 impl Jobs {
-    /// Whether all these runs wait, each named once: the check before an accept that claims them.
+    /// Whether an accept may claim these runs: all are queued, and none is repeated.
     pub fn can_claim(&self, claims: &[JobRunId]) -> bool {
         let mut seen = claims.to_vec();
         seen.sort_unstable();
@@ -55,7 +53,7 @@ impl Jobs {
         seen.len() == claims.len() && seen.iter().all(waits)
     }
 
-    /// A claimed run has a task.
+    /// Records the launch of a claimed run.
     pub fn placed(&mut self, id: JobRunId, agent: AgentId, host: &Arc<str>, now: Moment) {
         self.unqueue(id);
         let stage = Stage::Placed {
@@ -76,7 +74,7 @@ impl Jobs {
         self.sent.insert(id, Mark);
     }
 
-    /// Something is heard of a run's task.
+    /// Handles a status update of a run's task.
     pub fn observe(
         &mut self,
         id: JobRunId,
@@ -88,7 +86,7 @@ impl Jobs {
             self.observe_abandoned(id, seen, now);
             return;
         };
-        // Its offer was gone before it had a task: the next one does as well.
+        // The offer was rescinded before the launch, so the run waits for the next one.
         if run.stage == Stage::Waiting && seen.state == TaskState::Dropped {
             return;
         }
@@ -97,7 +95,7 @@ impl Jobs {
             return;
         }
         let Stage::Placed { state: before, .. } = &run.stage else {
-            // It can never run as it is.
+            // The launch was rejected as invalid.
             if seen.state.is_terminal() {
                 self.ended_as(id, run, seen, now, out);
                 self.advance(id.job);
@@ -182,7 +180,7 @@ impl Jobs {
         }
     }
 
-    /// The leader hears nothing of the agent that a run was sent to.
+    /// Reschedules a run whose agent never confirmed the launch, if the delivery policy allows that.
     pub(super) fn doubt(&mut self, id: JobRunId, now: Moment, out: &mut Vec<Consequence>) {
         let is_sent = self.sent.contains(&id);
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
@@ -204,7 +202,7 @@ impl Jobs {
         }
     }
 
-    /// A run begins elsewhere, and ends where it was, should it have begun there.
+    /// Kills a run's task, which may have started, and queues the run again unless its deadline has passed.
     pub(super) fn move_on(
         &mut self,
         id: JobRunId,
@@ -232,7 +230,7 @@ impl Jobs {
         self.insert_run(id.job, run);
     }
 
-    /// A job has succeeded: those that wait for it may run.
+    /// Records a success, and triggers the job's children.
     pub(super) fn succeeded(
         &mut self,
         job: u64,
@@ -276,7 +274,7 @@ impl Jobs {
             return;
         };
         let spec = Arc::clone(&row.spec);
-        // What somebody asked for has nothing to do with the job's times.
+        // Disabling a job stops the retries of scheduled runs only.
         let goes_on = spec.switch == Switch::On || run.cause != Cause::Time;
         let (wave, cause) = (run.due, run.cause);
         if run.attempt < spec.retries && goes_on {
@@ -289,7 +287,7 @@ impl Jobs {
         }
     }
 
-    /// A run failed for good.
+    /// Records a failure that is not retried.
     pub(super) fn count_error(&mut self, job: u64, run: Option<Ended>, now: Moment) {
         let Some((name, _)) = self.numbered(job) else {
             return;
@@ -309,7 +307,7 @@ impl Jobs {
     fn retry(&mut self, job: u64, run: RunRow, spec: &JobSpec, now: Moment) {
         let number = self.next(super::Counter::LastRun);
         let id = JobRunId { job, number };
-        // The wait is at its longest after so many already.
+        // The backoff has reached its maximum by 1,000 attempts.
         let waits = (0..=run.attempt.min(1_000))
             .fold(Duration::ZERO, |last, _| spec.retry_wait.after(last));
         let row = RunRow {
@@ -323,12 +321,12 @@ impl Jobs {
         self.due.insert((now.time + waits, id), Mark);
     }
 
-    /// A job that has had all its times is kept, and runs no more.
+    /// Disables a job whose schedule is exhausted, once its last run has ended.
     pub(super) fn finish_schedule(&mut self, job: u64, now: Moment) {
         let Some((name, row)) = self.numbered(job) else {
             return;
         };
-        // Its agents may not have had all of its times when they are over here.
+        // The agents of a local job may be behind the ledger's position.
         let is_local = row.spec.delivery == Delivery::Local;
         let over = row.left == Some(0) && matches!(row.spec.trigger, Trigger::Schedule(_));
         // A schedule without any time marks a job that runs only on request.

@@ -1,4 +1,4 @@
-//! What is ordered of runs, and what they or others say of them.
+//! Commands about individual runs: manual starts, cancellation, progress and completion callbacks.
 
 use std::sync::Arc;
 
@@ -12,37 +12,32 @@ use super::history::Why;
 use super::{Cause, Consequence, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage};
 use crate::reasons::reason;
 
-/// Something about runs.
+/// A command about individual runs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RunOrder {
-    /// Run a job now if it is on; else its history says that it was left out. Source: Chronos, facts 2.
+    /// Starts a run, or records it as skipped if the job is disabled. Source: Chronos.
     Ask {
-        /// Which.
         job: JobName,
         /// Appended to its command.
         arguments: Option<Arc<str>>,
     },
-    /// These do not begin, as far as they have not.
+    /// Cancels those of these runs that are still queued or blocked.
     Drop(Vec<JobRunId>),
-    /// One has worked off more.
+    /// Reports a run's progress.
     Progress {
-        /// Of which job.
         job: JobName,
-        /// Which.
         run: JobRunId,
-        /// So much more.
+        /// The number of additional elements processed.
         elements: u64,
     },
-    /// One is over whose job is over when somebody says so.
+    /// The completion callback of an asynchronous job.
     Finish {
-        /// Of which job.
         job: JobName,
-        /// Which.
         run: JobRunId,
-        /// How it ended: 0 is a success.
+        /// 0 means success.
         status: i32,
     },
-    /// This is the end of what they wrote; of one that wrote nothing, or whose files are gone, there is none.
+    /// Stores log tails. `None` if a run had no output, or its files are gone.
     Wrote(Vec<(JobRunId, Option<OutputRow>)>),
 }
 
@@ -51,7 +46,7 @@ fn waits(run: &RunRow) -> bool {
 }
 
 impl Jobs {
-    /// Runs that can be dropped, as they have no task so far.
+    /// The queued and blocked runs, which [`RunOrder::Drop`] can cancel.
     pub fn waiting(&self) -> impl Iterator<Item = JobRunId> {
         let rows = self.runs.iter().filter(|(_, row)| waits(row));
         rows.map(|(id, _)| *id)
@@ -89,7 +84,7 @@ impl Jobs {
         }
     }
 
-    /// Runs a job now, whatever its schedule says.
+    /// Starts a manual run.
     pub(super) fn start(
         &mut self,
         job: JobName,
@@ -123,7 +118,7 @@ impl Jobs {
         }
     }
 
-    /// A run may say so until it is forgotten, as its last word may be late.
+    /// Also updates a run in the history, because the last report may arrive after the run has ended.
     fn progress(&mut self, job: JobName, run: JobRunId, elements: u64) -> Result<(), JobRefusal> {
         if self.number_of(job.clone())? != run.job {
             return Err(JobRefusal::NoRun(job));

@@ -1,7 +1,6 @@
-//! The end of what runs wrote. It is fetched from their agents once they are over, so that it is there when an agent is
-//! not, and stays as long as the history of the run.
+//! The log tails of finished runs. They stay readable without the agent, for as long as the run is in the history.
 //!
-//! What deliberately does not live here: all that they wrote, which agents keep, and who fetches the end of it.
+//! A controller collects them. Agents keep the full logs.
 
 use shoal_api::job::JobRunId;
 
@@ -9,24 +8,24 @@ use super::row::Mark;
 use super::{EndedRow, Jobs, OutputRow};
 use crate::limits::{JOB_OUTPUTS, JOB_UNREAD};
 
-/// By the number of the run first: it says how old a run is.
+/// The run number comes first, so that keys sort by age.
 fn key(id: JobRunId) -> (u64, u64) {
     (id.number, id.job)
 }
 
 impl Jobs {
-    /// Runs that are over, and of which it is not known so far what they wrote, oldest first.
+    /// The finished runs whose log tails are still to be collected, oldest first.
     pub fn unread(&self) -> impl Iterator<Item = JobRunId> {
         let keys = self.unread.iter().map(|(key, _)| *key);
         keys.map(|(number, job)| JobRunId { job, number })
     }
 
-    /// Whether it may still become known what a run wrote that is over.
+    /// Whether a run's log tails are still to be collected.
     pub fn is_unread(&self, id: JobRunId) -> bool {
         self.unread.contains(&key(id))
     }
 
-    /// The end of what a run wrote that is over, if that was anything and is known.
+    /// A finished run's log tails, if it had output and that was collected.
     pub fn output(&self, id: JobRunId) -> Option<&OutputRow> {
         self.outputs.get(&key(id))
     }
@@ -36,7 +35,7 @@ impl Jobs {
         self.ended.get(&id)
     }
 
-    /// Somebody is to look what a run wrote.
+    /// Requests the collection of a run's log tails.
     pub(super) fn want_output(&mut self, id: JobRunId) {
         self.unread.insert(key(id), Mark);
         if self.unread.len() > JOB_UNREAD
@@ -46,7 +45,7 @@ impl Jobs {
         }
     }
 
-    /// Somebody has looked, or has given up. Nobody looks again.
+    /// Stores the results of a collection. A run without a result is not requested again.
     pub(super) fn keep_outputs(&mut self, found: Vec<(JobRunId, Option<OutputRow>)>) {
         for (id, output) in found {
             let was_wanted = self.unread.remove(&key(id)).is_some();
@@ -62,7 +61,7 @@ impl Jobs {
         }
     }
 
-    /// Nothing is remembered of a run that is over.
+    /// Removes a run and its log tails.
     pub(super) fn forget(&mut self, id: JobRunId) {
         self.ended.remove(&id);
         self.outputs.remove(&key(id));

@@ -1,4 +1,4 @@
-//! Answers offers for waiting runs: the urgent first, then in order, each where it fits first. Writes nothing.
+//! Places queued runs on offers by first fit, high priority first. Writes nothing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ pub(super) fn task_spec(
     demands.extend(spec.limit.map(Demand::CompletionTime));
     demands.extend(task.image.clone().map(Demand::Image));
     let variable = |name: &str, value: String| (Arc::from(name), Arc::from(value));
-    // Source: Chronos, facts 8: nobody overrides what it says.
+    // As in Chronos, the scheduler's variables override the user's.
     let mut environment = task.environment.clone();
     environment.extend(task.context.iter().cloned());
     let (values, extra) = arguments::split(run.arguments.as_deref());

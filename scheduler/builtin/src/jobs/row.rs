@@ -1,4 +1,4 @@
-//! Rows of the ledger about jobs.
+//! The row types of the jobs module.
 
 use std::sync::Arc;
 
@@ -14,62 +14,57 @@ use crate::limits::{JOB_TIMES, WAVES};
 /// A job.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobRow {
-    /// Never given twice; its runs are known by it.
+    /// Never reused. Run ids contain it.
     pub number: u64,
-    /// What it is.
     pub spec: Arc<JobSpec>,
-    /// When it was written: no time before that is anybody's fault.
+    /// When the definition was written. Earlier times never count as missed.
     pub written: Timestamp,
-    /// When it is due next; absent once all its times are over, and for jobs that wait for others.
+    /// `None` if the schedule is exhausted, and for a dependent job.
     pub next: Option<Timestamp>,
-    /// How many times are left; for ever where absent.
+    /// The remaining repetitions. `None` is unlimited.
     pub left: Option<u32>,
     /// Runs that succeeded.
     pub successes: u32,
-    /// Runs that failed, with all their attempts.
+    /// Runs that failed on their last attempt.
     pub errors: u32,
-    /// The same, since the last that succeeded.
+    /// Failures since the last success.
     pub errors_since: u32,
-    /// When one succeeded last.
     pub last_success: Option<Timestamp>,
-    /// When one failed last.
     pub last_error: Option<Timestamp>,
-    /// The last of its times that is over: it had its run, or was left out.
+    /// The latest scheduled time that was run or skipped.
     pub taken: Option<Timestamp>,
-    /// From where agents begin, if they run it by themselves.
+    /// Where agents start the schedule of a local job.
     pub beginning: Beginning,
 }
 
-/// What a job did before it was written, elsewhere perhaps.
+/// The counters that a definition carries, for example from a Chronos export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Past {
     /// Runs that succeeded.
     pub successes: u32,
     /// Runs that failed.
     pub errors: u32,
-    /// The same, since the last that succeeded.
+    /// Failures since the last success.
     pub errors_since: u32,
-    /// When one succeeded last.
     pub last_success: Option<Timestamp>,
-    /// When one failed last.
     pub last_error: Option<Timestamp>,
 }
 
-/// Why there is a run.
+/// What triggered a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {
-    /// Its time had come.
+    /// The schedule.
     Time,
-    /// The jobs that it waits for had succeeded.
+    /// The success of the job's parents.
     Parents,
-    /// Somebody said so.
+    /// A manual start.
     Hand,
-    /// Somebody had a time that was over made up for.
+    /// A backfill of a past time.
     Backfill,
 }
 
 impl Cause {
-    /// For people.
+    /// Its name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Cause::Time => "schedule",
@@ -83,28 +78,26 @@ impl Cause {
 /// A run that has not ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RunRow {
-    /// When it was due: the identity of a run, together with its job.
+    /// The scheduled time, which all attempts of a run share.
     pub due: Timestamp,
     /// From 0.
     pub attempt: u32,
-    /// How often it was begun elsewhere because its agent lost it.
+    /// How often it was rescheduled after its agent lost it.
     pub moves: u32,
-    /// Why there is it.
     pub cause: Cause,
-    /// From then on it is too late to begin.
+    /// The start deadline.
     pub until: Option<Timestamp>,
     /// Appended to the command.
     pub arguments: Option<Arc<str>>,
-    /// Where it stands.
     pub stage: Stage,
-    /// What it says that it has worked off.
+    /// The number of elements that it has reported as processed.
     pub elements: u64,
-    /// It is no run, but that by which an agent has the job.
+    /// Present if the row is the pin of a local job, and not a run.
     pub pin: Option<Pin>,
 }
 
 impl RunRow {
-    /// Whether another run of its job has to wait for it. One that nobody hears of holds up none.
+    /// Whether it blocks other runs of its job. An unreachable run does not.
     pub fn is_in_the_way(&self) -> bool {
         let Stage::Placed { state, .. } = &self.stage else {
             return self.stage != Stage::Behind;
@@ -112,7 +105,8 @@ impl RunRow {
         *state != TaskState::Unreachable
     }
 
-    /// From when on it was to run: when it was due, or was sent to its agent if that time only says what it is for.
+    /// Its nominal start: the due time, or the launch time for dependent and backfill runs, whose due time is only a
+    /// label.
     pub fn since(&self) -> Timestamp {
         match (self.cause, &self.stage) {
             (Cause::Parents | Cause::Backfill, Stage::Placed { staged, .. }) => *staged,
@@ -122,40 +116,38 @@ impl RunRow {
     }
 }
 
-/// Where a run stands.
+/// The state of an unfinished run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Stage {
-    /// The next attempt is not due.
+    /// In the backoff before a retry.
     Paused,
-    /// The run before it has not ended.
+    /// Blocked by an earlier run.
     Behind,
-    /// It has no task so far.
+    /// Queued for an offer.
     Waiting,
-    /// It has one.
+    /// Launched on an agent.
     Placed {
-        /// Where.
         agent: AgentId,
-        /// The same, for people.
+        /// The agent's hostname, for display.
         host: Arc<str>,
-        /// When.
+        /// The time of the launch.
         staged: Timestamp,
-        /// When its agent saw it begin.
+        /// The start time that the agent reported.
         started: Option<Timestamp>,
-        /// What the agent says.
+        /// The task's latest state.
         state: TaskState,
     },
 }
 
-/// What became of one time, or of one attempt.
+/// A history row: the outcome of one attempt, or of times without a run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedRow {
     /// When it was due.
     pub due: Timestamp,
-    /// Times after it to which the same happened, and the last of them.
+    /// The number of following times with the same outcome, and the last of them.
     pub more: Option<(u32, Timestamp)>,
     /// From 0.
     pub attempt: u32,
-    /// Why there was it.
     pub cause: Cause,
     /// Where it ran; absent if it did not.
     pub place: Option<Place>,
@@ -163,18 +155,18 @@ pub struct EndedRow {
     pub ended: Timestamp,
     /// How its process ended.
     pub exit: Option<Exit>,
-    /// How.
     pub fate: Fate,
-    /// For people.
+    /// Human-readable.
     pub message: Arc<str>,
-    /// What it said that it had worked off.
+    /// The number of elements that it has reported as processed.
     pub elements: u64,
-    /// Of what an agent began or left out by itself.
+    /// Present if the agent of a local job reported it.
     pub local: Option<Local>,
 }
 
 impl EndedRow {
-    /// From when on it was to run: when it was due, or was sent to its agent if that time only says what it was for.
+    /// Its nominal start: the due time, or the launch time for dependent and backfill runs, whose due time is only a
+    /// label.
     pub fn since(&self) -> Timestamp {
         match (self.cause, &self.place) {
             (Cause::Parents | Cause::Backfill, Some(place)) => place.staged,
@@ -183,40 +175,36 @@ impl EndedRow {
     }
 }
 
-/// Where a run was.
+/// The placement of a finished run.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// On which agent.
     pub agent: AgentId,
-    /// The same, for people.
+    /// The agent's hostname, for display.
     pub host: Arc<str>,
-    /// When it was sent there.
+    /// The time of the launch.
     pub staged: Timestamp,
-    /// When it began.
+    /// The start time that the agent reported.
     pub started: Option<Timestamp>,
 }
 
-/// What became of a run.
+/// The outcome of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Fate {
-    /// It succeeded.
     Succeeded,
-    /// It failed.
     Failed,
-    /// Somebody ended it.
     Killed,
-    /// It should have begun, and could not.
+    /// It could not start before its deadline.
     Missed,
-    /// It was left out, as the job says.
+    /// The job's policy skipped it.
     Skipped,
-    /// Its agent was not heard of: it was begun elsewhere.
+    /// It was interrupted or its agent was unreachable, so it was rescheduled.
     Moved,
-    /// Its agent was not heard of, and nobody knows how it ended.
+    /// Its result is unknown.
     Lost,
 }
 
 impl Fate {
-    /// For people.
+    /// Its name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
             Fate::Succeeded => "succeeded",
@@ -230,35 +218,33 @@ impl Fate {
     }
 }
 
-/// The end of what a run wrote.
+/// The log tails of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutputRow {
-    /// To standard output.
     pub stdout: Tail,
-    /// To standard error.
     pub stderr: Tail,
 }
 
 /// The end of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tail {
-    /// Bytes that the whole file has.
+    /// The size of the whole file, in bytes.
     pub size: u64,
-    /// The last of them, as text.
+    /// Its last bytes.
     pub text: Arc<str>,
 }
 
-/// How long runs of a job took that succeeded, since it was written.
+/// The durations of a job's successful runs since its definition was written.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TookRow {
-    /// How many there were.
+    /// The total number of runs.
     pub count: u64,
-    /// The last of them, in milliseconds, newest last.
+    /// The most recent durations, newest last.
     pub millis: Vec<u32>,
 }
 
 impl TookRow {
-    /// One more run succeeded.
+    /// Adds a duration. At the limit, the oldest is evicted.
     pub fn add(&mut self, millis: u32) {
         self.count = self.count.saturating_add(1);
         if self.millis.len() >= JOB_TIMES {
@@ -268,11 +254,11 @@ impl TookRow {
     }
 }
 
-/// Which job has a number.
+/// A row of the index from job numbers to names.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Named(pub JobName);
 
-/// A row that says all by being there.
+/// The value of a table that is used as a set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mark;
 
@@ -280,13 +266,13 @@ pub struct Mark;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count(pub u64);
 
-/// Waves in which a parent succeeded and the job that waits for it has not run, newest last. A wave is a time of the job
-/// with which it began.
+/// The waves in which a parent has succeeded and its child has not run yet, newest last. A wave is identified by the
+/// due time of its root job.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Waves(pub Vec<Timestamp>);
 
 impl Waves {
-    /// The parent succeeded in one.
+    /// Records a success. At the limit, the oldest wave is evicted.
     pub fn add(&mut self, wave: Timestamp) {
         if self.0.contains(&wave) {
             return;

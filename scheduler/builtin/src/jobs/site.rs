@@ -19,7 +19,6 @@ use crate::placement::{ANY_INSTANCE, Filter, Needs};
 
 /// The agents, as the leader sees them.
 pub struct Agents<'a> {
-    /// All of them.
     pub fleet: &'a dyn Fleet,
     /// Those that accept new work.
     pub available: &'a BTreeMap<AgentId, Candidate<'a>>,
@@ -36,9 +35,7 @@ impl std::fmt::Debug for Agents<'_> {
 /// A finished run, or times without a run.
 #[derive(Clone, Copy, Debug)]
 pub struct HistoryEntry<'a> {
-    /// Its id.
     pub id: JobRunId,
-    /// What happened.
     pub run: &'a EndedRow,
     /// Whether another holder of a site job ran the same time.
     pub is_duplicate: bool,

@@ -1,4 +1,4 @@
-//! Jobs under a calendar of their own.
+//! Tests of the jobs module, with a simulated leader and clock.
 
 mod clocks;
 mod interrupt;
@@ -125,7 +125,7 @@ impl World {
         self.jobs.letters().map(|(_, letter)| letter.news).collect()
     }
 
-    /// What a leader does as time passes.
+    /// Advances the clock, and proposes what a leader would.
     fn pass(&mut self, seconds: u64) {
         self.now.time = self.now.time + Duration::from_secs(seconds);
         let nanos = self.now.wall.as_nanos() + seconds as i64 * 1_000_000_000;
@@ -154,7 +154,7 @@ impl World {
         }
     }
 
-    /// Places everything that waits.
+    /// Places all queued runs.
     fn place(&mut self) -> Vec<JobRunId> {
         let waiting: Vec<JobRunId> = self.jobs.queue.iter().map(|((_, id), _)| *id).collect();
         assert!(self.jobs.can_claim(&waiting));
@@ -166,7 +166,7 @@ impl World {
         waiting
     }
 
-    /// An agent tells of a run; returns what is to be ended.
+    /// Delivers a status update, and returns the resulting kills.
     fn hear(&mut self, id: JobRunId, state: TaskState) -> Vec<Consequence> {
         let seen = Seen {
             state,
@@ -181,7 +181,7 @@ impl World {
         out
     }
 
-    /// Places and ends everything that waits; says which jobs ran.
+    /// Runs all queued runs to `state`, and returns the names of their jobs.
     fn run(&mut self, state: TaskState) -> Vec<String> {
         let waiting = self.place();
         let name = |id: &JobRunId| self.jobs.numbered(id.job).unwrap().0.to_string();
@@ -193,7 +193,7 @@ impl World {
         ran
     }
 
-    /// Runs what is due, then these of what follows; says how many runs wait that are of others.
+    /// Runs `root`, then its children in `ends`. Returns 0 unless a run of `last` is queued.
     fn wave(&mut self, ends: &[(&str, TaskState)]) -> usize {
         self.pass(0);
         assert_eq!(self.run(TaskState::Finished), ["root"]);
@@ -220,7 +220,7 @@ impl World {
                 .count()
     }
 
-    /// What became of a job's times and runs: how, when it was due, and how many times more.
+    /// A job's history: the outcome, the due time in seconds, and the number of further times.
     fn fates(&self, job: &str) -> Vec<(Fate, i64, u32)> {
         let number = self.jobs.job(&name(job)).unwrap().number;
         let begin = at("2026-01-01T00:00:00Z").as_nanos();
@@ -243,7 +243,7 @@ fn a_time_is_taken_once() {
     assert!(world.run(TaskState::Finished).is_empty());
     world.pass(1);
     assert_eq!(world.run(TaskState::Finished), ["tick"]);
-    // A long absence is made up for once; nothing is left then.
+    // One run catches up after a long outage, and exhausts the schedule.
     world.pass(1000);
     assert_eq!(world.run(TaskState::Finished), ["tick"]);
     let row = world.jobs.job(&name("tick")).unwrap();
@@ -298,7 +298,7 @@ fn what_is_made_up_for_is_the_jobs_to_say() {
         [(missed, 0, 8), (skipped, 90, 0), (ran, 100, 0)],
         "a new leader is there within seconds"
     );
-    // Each is over when the next one is due.
+    // By default, a run's deadline is the next scheduled time.
     for catch_up in [CatchUp::All, CatchUp::Last] {
         assert_eq!(fates(catch_up, None), [(missed, 0, 9), (ran, 100, 0)]);
     }
@@ -320,7 +320,7 @@ fn all_times_of_a_long_absence_are_accounted_for() {
         (found.at, found.next),
         (Some(now), Some(at("2026-01-01T00:00:01Z")))
     );
-    // The last of so many has no next one that could end it.
+    // The last repetition has no next time, and so no deadline.
     let found = due(&spec, &every_second, first, Some(3), now);
     assert_eq!(found.missed.unwrap().times, 2);
     assert_eq!(
@@ -470,7 +470,7 @@ fn a_run_that_nobody_saw_begin_begins_elsewhere() {
     let kills = world.apply(JobsCommand::Doubt(vec![run])).unwrap();
     assert!(matches!(&kills[..], [Consequence::Kill(task, None)] if task.contains("job")));
     assert_eq!(world.run(TaskState::Finished), ["job"]);
-    // What the first agent says later starts nothing.
+    // A late update from the first agent starts nothing.
     world.hear(run, TaskState::Finished);
     assert_eq!(
         world.fates("job"),
@@ -608,7 +608,7 @@ fn a_child_runs_once_all_its_parents_have() {
     world.pass(10);
     assert_eq!(world.run(TaskState::Finished), ["a", "b"]);
     assert_eq!(world.run(TaskState::Finished), ["c"]);
-    // Without its parents a child has their schedule.
+    // A child inherits the schedule of its last removed parent.
     world.apply(JobsCommand::Remove(name("b"))).unwrap();
     world.apply(JobsCommand::Remove(name("a"))).unwrap();
     world.pass(10);
@@ -697,7 +697,7 @@ fn days_are_days_when_clocks_change() {
         days: 0,
         nanos: 0,
     };
-    // One that is shorter, or a day without that hour, changes no other.
+    // A short month or a skipped hour does not shift later times.
     let ends = upcoming(
         &from("2026-01-31T00:00:00Z", "", month),
         Some(at("2026-01-31T00:00:00Z")),
@@ -711,7 +711,7 @@ fn days_are_days_when_clocks_change() {
     let times = ["28T01:30", "29T01:30", "30T00:30"].map(|time| at(&format!("2026-03-{time}:00Z")));
     assert_eq!(nights, times);
     assert_eq!(following(&schedule("", day(0, 0)), evening), None);
-    // Of an hour that clocks skip, and of one that they repeat.
+    // A skipped hour, then a repeated one.
     let cron = |text: &str| schedule("Europe/Berlin", Step::Cron(Arc::from(text)));
     let skipped = following(&cron("30 2 * * *"), at("2026-03-28T12:00:00Z"));
     assert_eq!(skipped, Some(at("2026-03-29T01:30:00Z")));
@@ -752,7 +752,7 @@ fn a_definition_that_comes_again_runs_nothing_again() {
         world.jobs.last_taken(row.number),
         Some(at("2026-01-01T00:00:00Z"))
     );
-    // Nobody is told that a new job was late before there was it.
+    // Times from before a job's creation cause no lateness notification.
     world.now.wall = at("2026-01-02T00:00:00Z");
     world.set("new", spec(every(100, None))).unwrap();
     world.pass(10);
@@ -816,7 +816,7 @@ fn a_child_runs_for_the_wave_in_which_all_its_parents_succeeded() {
     assert_eq!(world.run(TaskState::Finished), ["a"]);
     assert_eq!(world.run(TaskState::Finished), ["last"]);
     assert_eq!(world.fates("last"), [(Fate::Succeeded, 10, 0)]);
-    // What failed runs again for its wave, and what waits for it follows.
+    // A backfill of the failed parent completes the wave, and triggers the child.
     let (job, times) = (name("b"), vec![at("2026-01-01T00:00:00Z")]);
     world.apply(JobsCommand::Backfill { job, times }).unwrap();
     assert_eq!(world.run(TaskState::Finished), ["b"]);

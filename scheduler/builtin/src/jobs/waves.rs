@@ -1,5 +1,4 @@
-//! Waves: a job that others wait for leads to them, time by time. Source: Chronos, facts 6; that parents must have succeeded
-//! for one and the same time is ours.
+//! Triggers dependent jobs. Source: Chronos; that parents must succeed for the same scheduled time is ours.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +8,8 @@ use shoal_api::job::Switch;
 use super::{Cause, Consequence, Fate, Jobs, Moment, RunRow};
 
 impl Jobs {
-    /// A parent has done its part in a wave: whoever waits for nobody else in it runs. Who follows a run that made up for
-    /// a time does so, too.
+    /// Records a parent's success in a wave, and starts each child whose parents are all done. The children of a
+    /// backfill run are backfill runs too.
     pub(super) fn lead_on(
         &mut self,
         parent: u64,
@@ -38,14 +37,14 @@ impl Jobs {
         }
     }
 
-    /// The wave in which all parents of a job have done their part with this, if there is one. It is not found again.
+    /// Consumes and returns the wave for which all parents of `child` have succeeded, if there is one.
     fn complete(&mut self, child: u64, wave: Timestamp) -> Option<Timestamp> {
         let edges = self.parents_of(child);
         let waves = |edge: &(u64, u64)| self.edges.get(edge).map_or(&[][..], |waves| &waves.0);
         let is_whole = edges.iter().all(|edge| waves(edge).contains(&wave));
         if self.share_a_beginning(&edges) {
             if is_whole {
-                // Others stay: the parent that failed in one may run again for it.
+                // Other waves stay, because a failed parent may be run again for them.
                 for edge in &edges {
                     let done = |at: &Timestamp| *at != wave;
                     self.edges.update(edge, |waves| waves.0.retain(done));
@@ -53,7 +52,7 @@ impl Jobs {
             }
             return is_whole.then_some(wave);
         }
-        // Nothing but their number joins the times of jobs that nobody leads to together. Source: the same, 6.3.
+        // Parents without a common root have unrelated times, so one success of each is enough. Source: Chronos.
         let newest: Vec<&Timestamp> = edges.iter().filter_map(|edge| waves(edge).last()).collect();
         let met = if is_whole {
             Some(wave)
@@ -75,7 +74,7 @@ impl Jobs {
         numbers.map(|parent| (parent, job)).collect()
     }
 
-    /// Whether one job leads to all these parents, over others perhaps.
+    /// Whether all these parents descend from one root job.
     fn share_a_beginning(&self, edges: &[(u64, u64)]) -> bool {
         let [first, rest @ ..] = edges else {
             return false;
@@ -105,7 +104,7 @@ impl Jobs {
         !common.is_empty()
     }
 
-    /// The wave of the last run, if that went wrong: who takes it for one that succeeded means this one.
+    /// The wave of a job's last run, if that was unsuccessful. Marking the job as succeeded completes this wave.
     pub(super) fn failed_wave(&self, job: u64) -> Option<Timestamp> {
         let (_, last) = self.ended_of(job).last()?;
         match last.fate {

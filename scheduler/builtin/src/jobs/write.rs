@@ -30,9 +30,7 @@ pub enum WriteMode {
 /// A job's definition, with what its proposer read from the calendar.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JobWrite {
-    /// The job's name.
     pub job: JobName,
-    /// The definition.
     pub spec: JobSpec,
     /// The counters that the definition carries.
     pub past: Past,

@@ -21,7 +21,6 @@ use crate::services::{choose_ports, is_open, needs_with_volumes, on_their_terms,
 pub struct Needs<'a> {
     /// Its resources, apart from a service's ports and volumes.
     pub resources: &'a Resources,
-    /// Its constraints.
     pub constraints: &'a [Constraint],
     /// The role whose offers and reservations it uses.
     pub role: Role,

@@ -15,11 +15,8 @@ use crate::limits::RANK_LOOKAHEAD;
 /// An agent, and the resources on it that tasks may take.
 #[derive(Clone, Debug)]
 pub struct Target<'a> {
-    /// Its id.
     pub agent: AgentId,
-    /// Its description.
     pub info: &'a AgentInfo,
-    /// The resources.
     pub free: Resources,
 }
 

@@ -1,4 +1,4 @@
-//! Jobs that agents run by themselves.
+//! Local jobs.
 
 use std::collections::BTreeMap;
 
@@ -53,7 +53,7 @@ impl World {
         orders.map(JobsCommand::Pin).collect()
     }
 
-    /// What a leader does each second, with agents `a` and `b`; says what is to be ended.
+    /// Applies one round of the leader's pin planning, and returns the resulting kills.
     pub(super) fn look(&mut self) -> Vec<Consequence> {
         let mut ends = Vec::new();
         for command in self.plan_pins() {
@@ -63,7 +63,7 @@ impl World {
         ends
     }
 
-    /// The agent tells of a time that it took.
+    /// The first agent reports a result.
     fn told(&mut self, pin: JobRunId, times: Times, result: LocalResult) {
         self.told_by(World::agent(), pin, times, result);
     }
@@ -78,7 +78,7 @@ impl World {
         assert!(self.tell(agent, pin, times, result).is_empty());
     }
 
-    /// The same; says what is to be ended.
+    /// Delivers an agent's report, and returns the resulting kills.
     pub(super) fn tell(
         &mut self,
         agent: AgentId,
@@ -160,7 +160,7 @@ fn each_agent_that_the_constraints_allow_has_the_job() {
     assert!(!world.jobs.is_waiting(), "agents take the times");
     assert_eq!(world.jobs.runs_of(1).count(), 0);
 
-    // It is killed by nobody of us, so there is something wrong.
+    // The pin ends unexpectedly, so its replacement is delayed.
     world.hear(pin, TaskState::Failed);
     assert!(world.look().is_empty());
     assert_eq!(world.jobs.queued(), 0);
@@ -229,7 +229,7 @@ fn no_time_is_taken_again_by_another_schedule() {
     world.pass(250);
     world.set("tidy", local(30, Some(20))).unwrap();
     world.look();
-    // The agent tells of what it did before it heard of that.
+    // The agent reports a run from before it received the edit.
     world.told(old, times(4, 4), LocalResult::Succeeded);
     world.hear(old, TaskState::Killed);
     world.look();
@@ -326,7 +326,7 @@ fn an_agent_finds_its_times_by_itself() {
         (found.at, found.next),
         (Some(begin), Some(times(1, 1).first))
     );
-    // Who came later begins with what is due next, not at some moment of its own.
+    // An agent that joins later stays aligned with the schedule.
     let mut progress = Progress {
         taken: Some(Timestamp::from_nanos(begin.as_nanos() + 90_000_000_000)),
         left: Some(2),
@@ -335,7 +335,7 @@ fn an_agent_finds_its_times_by_itself() {
     let found = coming(&job, &progress, times(1, 1).first);
     assert_eq!(found.next, Some(times(2, 2).first));
     assert!(found.at.is_none() && found.over.is_empty());
-    // All but the last of those that are over are too late.
+    // All past times but the latest are missed.
     progress.taken = Some(begin);
     progress.left = None;
     let found = coming(&job, &progress, times(4, 4).first);
@@ -389,7 +389,7 @@ fn what_was_due_while_a_job_was_off_is_over() {
     world.pass(600);
     world.apply(turn(Switch::On)).unwrap();
     let on = world.now.wall;
-    // No agent is there. What is due from here on it should have run.
+    // No agent holds the job, but the times from here on are still due.
     world.pass(600);
     world.look();
     let pin = world.place()[0];
@@ -408,7 +408,7 @@ fn who_gets_a_job_late_has_all_times_that_were_left() {
     world.pass(90);
     world.apply(turn(Switch::On)).unwrap();
     let on = world.now.wall;
-    // Two more are over before an agent has the job, which makes up for them.
+    // Two more times pass before an agent gets the job and catches up.
     world.pass(100);
     assert_eq!(world.jobs.job(&name("tidy")).unwrap().left, Some(1));
     world.look();
@@ -494,7 +494,7 @@ fn times_are_expected_from_when_they_were_written() {
     world.look();
     let pin = world.place()[0];
     world.pass(300);
-    // The definition is new, its times are not.
+    // The definition changes, but its schedule does not.
     let edited = JobSpec {
         retries: 5,
         ..local(60, None)
@@ -502,7 +502,7 @@ fn times_are_expected_from_when_they_were_written() {
     world.set("tidy", edited).unwrap();
     world.told(pin, times(2, 3), LocalResult::Missed);
     assert_eq!(world.fates("tidy"), [(Fate::Missed, 120, 1)]);
-    // Nobody expected those of another schedule that are over.
+    // The past times of a new schedule do not count as missed.
     world.set("tidy", local(30, None)).unwrap();
     world.told(pin, times(4, 4), LocalResult::Missed);
     assert_eq!(world.fates("tidy").len(), 1);

@@ -1,4 +1,4 @@
-//! Waves that are made up for, and how long runs take.
+//! Backfills of dependent jobs, and duration statistics.
 
 use super::*;
 
