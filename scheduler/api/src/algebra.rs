@@ -51,7 +51,7 @@ fn disk(dice: &mut Dice) -> Option<Disk> {
     })
 }
 
-fn one(dice: &mut Dice) -> Resource {
+fn random_resource(dice: &mut Dice) -> Resource {
     let mut terms = Terms {
         reservations: reservations(dice),
         ..Terms::default()
@@ -82,10 +82,10 @@ fn one(dice: &mut Dice) -> Resource {
     }
 }
 
-fn some(dice: &mut Dice) -> Resources {
+fn random_resources(dice: &mut Dice) -> Resources {
     let mut sum = Resources::new();
     for _ in 0..dice.below(8) {
-        let next = Resources::from_list([one(dice)]).expect("each of them is valid");
+        let next = Resources::from_list([random_resource(dice)]).expect("each of them is valid");
         // An overlap or a duplicate is refused, and changes nothing.
         let before = sum.clone();
         if sum.add(&next).is_err() {
@@ -96,16 +96,16 @@ fn some(dice: &mut Dice) -> Resources {
 }
 
 /// All but shared volumes.
-fn used_up(resources: &Resources) -> Resources {
+fn consumable(resources: &Resources) -> Resources {
     resources.filter(Resource::is_used_up)
 }
 
 #[test]
-fn addition_commutes_and_what_was_added_can_be_taken() {
+fn addition_commutes_and_subtraction_inverts_it() {
     let mut dice = Dice::new(41);
     let mut sums = 0;
     for _ in 0..4_000 {
-        let (a, b) = (some(&mut dice), some(&mut dice));
+        let (a, b) = (random_resources(&mut dice), random_resources(&mut dice));
         let (mut ab, mut ba) = (a.clone(), b.clone());
         let (first, second) = (ab.add(&b), ba.add(&a));
         assert_eq!(first.is_ok(), second.is_ok(), "{a} and {b}");
@@ -118,9 +118,9 @@ fn addition_commutes_and_what_was_added_can_be_taken() {
         assert!(ab.contains(&a) && ab.contains(&b));
         let mut left = ab.clone();
         left.subtract(&b).expect("it was added");
-        assert_eq!(used_up(&left), used_up(&a), "{a} and {b}");
-        left.add(&b).expect("it was taken");
-        assert_eq!(left, ab, "nothing is lost or made");
+        assert_eq!(consumable(&left), consumable(&a), "{a} and {b}");
+        left.add(&b).expect("it was subtracted");
+        assert_eq!(left, ab, "resources are conserved");
         let again = Resources::from_list(ab.iter().cloned()).expect("a sum is valid");
         assert_eq!(again, ab, "a sum is in its normal form");
     }
@@ -128,17 +128,17 @@ fn addition_commutes_and_what_was_added_can_be_taken() {
 }
 
 #[test]
-fn what_is_not_contained_is_not_taken() {
+fn subtraction_fails_unless_contained() {
     let mut dice = Dice::new(42);
     for _ in 0..4_000 {
-        let (a, b) = (some(&mut dice), some(&mut dice));
+        let (a, b) = (random_resources(&mut dice), random_resources(&mut dice));
         let mut left = a.clone();
         assert_eq!(left.subtract(&b).is_ok(), a.contains(&b));
         if !a.contains(&b) {
             assert_eq!(left, a);
         }
         let mut gone = a.clone();
-        gone.remove(&a).expect("all of it is there");
+        gone.remove(&a).expect("a set contains itself");
         assert!(gone.is_empty());
     }
 }
@@ -166,13 +166,16 @@ fn a_volume_is_taken_whole_and_a_shared_one_stays() {
     let mut own = of(false, 1_000);
     assert!(!own.contains(&of(false, 500)));
     assert!(own.add(&of(false, 1_000)).is_err());
-    own.subtract(&of(false, 1_000)).expect("all of it");
+    own.subtract(&of(false, 1_000))
+        .expect("the whole volume is contained");
     assert!(own.is_empty());
     let mut shared = of(true, 1_000);
-    shared.add(&of(true, 1_000)).expect("the same once more");
-    shared.subtract(&of(true, 1_000)).expect("it is there");
+    shared
+        .add(&of(true, 1_000))
+        .expect("a shared volume can be added twice");
+    shared.subtract(&of(true, 1_000)).expect("it is contained");
     assert_eq!(shared, of(true, 1_000));
-    shared.remove(&of(true, 1_000)).expect("it is there");
+    shared.remove(&of(true, 1_000)).expect("it is contained");
     assert!(shared.is_empty());
 }
 

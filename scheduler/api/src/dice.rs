@@ -42,7 +42,7 @@ impl Dice {
 
     /// A uniform draw from `0..bound`. Panics if `bound` is zero.
     pub fn below(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "dice: a draw below zero has no answer");
+        assert!(bound > 0, "the range of a random draw is empty");
         ((u128::from(self.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_seed_one_stream_and_children_differ() {
+    fn equal_seeds_agree_and_children_differ() {
         let (mut a, mut b) = (Dice::new(7), Dice::new(7));
         assert_eq!(a.next_u128(), b.next_u128());
         let (mut x, mut y) = (a.child("probe"), a.child("gossip"));

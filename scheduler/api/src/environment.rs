@@ -174,7 +174,7 @@ fn shared(variables: &[(Text<'_>, Text<'_>)]) -> Environment {
     };
     let key = first.bytes().map(usize::from).chain([variables.len()]);
     RECENT.with_borrow_mut(|recent| {
-        let base = &mut recent[text::place_of(key, BASES)];
+        let base = &mut recent[text::slot_of(key, BASES)];
         let known = base.iter().map(|(name, value)| (&**name, &**value));
         let wanted = variables.iter().map(|(name, value)| (&*name.0, &*value.0));
         let similar = differences(known, wanted).map(|differences| Environment {
@@ -183,7 +183,7 @@ fn shared(variables: &[(Text<'_>, Text<'_>)]) -> Environment {
         });
         similar.unwrap_or_else(|| {
             let own: Environment = (variables.iter())
-                .map(|(name, value)| (text::recent(&name.0), text::recent(&value.0)))
+                .map(|(name, value)| (text::intern(&name.0), text::intern(&value.0)))
                 .collect();
             let sizes = own.iter().map(|(name, value)| name.len() + value.len());
             if sizes.sum::<usize>() + size_of_val(&*own.base) <= BASE_BYTES {

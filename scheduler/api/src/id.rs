@@ -368,22 +368,27 @@ text!(/// A node's name: unique among live nodes.
     Name, "name", check_name);
 
 /// Separates an executor's id from its agent's. It is invalid in the ids that frameworks choose.
-const ON: char = '/';
+const EXECUTOR_SEPARATOR: char = '/';
 
 impl TaskId {
     /// The task id under which the ledger and the agent track an executor.
     pub fn of_executor(executor: &ExecutorId, agent: AgentId) -> TaskId {
-        TaskId(SmolStr::new(format!("{executor}{ON}{agent}")))
+        TaskId(SmolStr::new(format!(
+            "{executor}{EXECUTOR_SEPARATOR}{agent}"
+        )))
     }
 
     /// Whether it identifies an executor. Frameworks never see such an id.
     pub fn is_executor(&self) -> bool {
-        self.0.contains(ON)
+        self.0.contains(EXECUTOR_SEPARATOR)
     }
 
     /// The executor's id. A command task is its own executor.
     pub fn executor(&self) -> ExecutorId {
-        let (executor, _) = self.0.split_once(ON).unwrap_or((&self.0, ""));
+        let (executor, _) = self
+            .0
+            .split_once(EXECUTOR_SEPARATOR)
+            .unwrap_or((&self.0, ""));
         ExecutorId(SmolStr::new(executor))
     }
 
@@ -392,7 +397,7 @@ impl TaskId {
     /// # Errors
     /// The string is malformed.
     pub fn written(text: &str) -> Result<TaskId, IdError> {
-        match text.split_once(ON) {
+        match text.split_once(EXECUTOR_SEPARATOR) {
             None => TaskId::new(text),
             Some((executor, agent)) => {
                 let executor = ExecutorId::new(executor)?;
@@ -566,7 +571,7 @@ mod tests {
     }
 
     #[test]
-    fn a_container_is_of_one_launch() {
+    fn container_ids_are_unique_per_launch() {
         let agent = |number| AgentId {
             origin: Origin(0xd57482ac_1e1d_44cb_912a_2e916fc1add9),
             number,
@@ -581,7 +586,7 @@ mod tests {
     }
 
     #[test]
-    fn an_executor_is_no_task_of_a_framework() {
+    fn executor_ids_cannot_collide_with_task_ids() {
         let agent = AgentId {
             origin: Origin(7),
             number: 3,

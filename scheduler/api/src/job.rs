@@ -402,7 +402,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_is_known_by_its_task() {
+    fn a_run_id_round_trips_through_its_task_id() {
         let job = JobName::new("back up #1").unwrap();
         let id = JobRunId { job: 3, number: 14 };
         let task = id

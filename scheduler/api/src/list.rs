@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clones_are_one_until_one_changes() {
+    fn clones_share_memory_until_modified() {
         let mut list = List::from(vec![1, 2]);
         let before = list.clone();
         assert!(std::ptr::eq(&*list, &*before) && list == before);

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_machine_is_written_in_many_ways_and_compared_in_one() {
+    fn machines_compare_in_canonical_form() {
         let machine = |hostname: &str, ip: &str| Machine {
             hostname: Arc::from(hostname),
             ip: Arc::from(ip),

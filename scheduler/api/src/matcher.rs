@@ -62,21 +62,21 @@ pub struct Matcher {
 enum Test {
     Exists,
     NotExists,
-    Text { like: Like, wanted: bool },
+    Text { like: TextMatch, wanted: bool },
 }
 
 #[derive(Clone, Debug)]
-enum Like {
+enum TextMatch {
     Equal(Arc<str>),
     /// An invalid pattern is `None`, and matches nothing.
     Pattern(Option<Pattern>),
 }
 
 /// The value of a selector on one agent.
-enum Found<'a> {
-    Nothing,
+enum Selected<'a> {
+    Missing,
     Text(&'a str),
-    NoText,
+    NonText,
 }
 
 impl Matcher {
@@ -98,30 +98,30 @@ impl Matcher {
     }
 }
 
-fn find<'a>(selector: &Selector, agent: &'a AgentInfo) -> Found<'a> {
+fn find<'a>(selector: &Selector, agent: &'a AgentInfo) -> Selected<'a> {
     match selector {
-        Selector::Hostname => Found::Text(&agent.http.host),
+        Selector::Hostname => Selected::Text(&agent.http.host),
         Selector::Region => found(agent.domain().map(|domain| &domain.region)),
         Selector::Zone => found(agent.domain().map(|domain| &domain.zone)),
         Selector::Attribute(name) => {
             let mut all = agent.attributes.iter();
             match all.find(|own| own.name == *name).map(|own| &own.value) {
-                None | Some(AttributeValue::Domain(_)) => Found::Nothing,
-                Some(AttributeValue::Text(text)) => Found::Text(text),
-                Some(AttributeValue::Scalar(_) | AttributeValue::Ranges(_)) => Found::NoText,
+                None | Some(AttributeValue::Domain(_)) => Selected::Missing,
+                Some(AttributeValue::Text(text)) => Selected::Text(text),
+                Some(AttributeValue::Scalar(_) | AttributeValue::Ranges(_)) => Selected::NonText,
             }
         }
     }
 }
 
-fn found(text: Option<&Arc<str>>) -> Found<'_> {
-    text.map_or(Found::Nothing, |text| Found::Text(text))
+fn found(text: Option<&Arc<str>>) -> Selected<'_> {
+    text.map_or(Selected::Missing, |text| Selected::Text(text))
 }
 
 impl Test {
     fn new(predicate: &Predicate) -> Test {
-        let equal = |text: &Arc<str>| Like::Equal(Arc::clone(text));
-        let pattern = |text: &Arc<str>| Like::Pattern(Pattern::new(text).ok());
+        let equal = |text: &Arc<str>| TextMatch::Equal(Arc::clone(text));
+        let pattern = |text: &Arc<str>| TextMatch::Pattern(Pattern::new(text).ok());
         let (like, wanted) = match predicate {
             Predicate::Exists => return Test::Exists,
             Predicate::NotExists => return Test::NotExists,
@@ -133,16 +133,18 @@ impl Test {
         Test::Text { like, wanted }
     }
 
-    fn passes(&self, found: &Found<'_>) -> bool {
+    fn passes(&self, found: &Selected<'_>) -> bool {
         match (self, found) {
-            (Test::Exists, found) => !matches!(found, Found::Nothing),
-            (Test::NotExists, found) => matches!(found, Found::Nothing),
-            (Test::Text { wanted, .. }, Found::Nothing) => !wanted,
-            (Test::Text { .. }, Found::NoText) => true,
-            (Test::Text { like, wanted }, Found::Text(text)) => {
+            (Test::Exists, found) => !matches!(found, Selected::Missing),
+            (Test::NotExists, found) => matches!(found, Selected::Missing),
+            (Test::Text { wanted, .. }, Selected::Missing) => !wanted,
+            (Test::Text { .. }, Selected::NonText) => true,
+            (Test::Text { like, wanted }, Selected::Text(text)) => {
                 let alike = match like {
-                    Like::Equal(own) => **own == **text,
-                    Like::Pattern(pattern) => pattern.as_ref().is_some_and(|p| p.matches(text)),
+                    TextMatch::Equal(own) => **own == **text,
+                    TextMatch::Pattern(pattern) => {
+                        pattern.as_ref().is_some_and(|p| p.matches(text))
+                    }
                 };
                 alike == *wanted
             }
@@ -228,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn region_and_zone_are_no_attributes_by_name() {
+    fn the_fault_domain_is_not_a_named_attribute() {
         let mut agent = agent();
         let domain = FaultDomain {
             region: Arc::from("west"),
@@ -257,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn one_group_is_enough_and_all_of_it_is_needed() {
+    fn an_agent_must_match_all_constraints_of_one_group() {
         let yes = (named("rack"), Predicate::Exists);
         let no = (named("rack"), Predicate::NotExists);
         assert!(!takes(&[&[yes.clone(), no.clone()]]));
@@ -270,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_matches_all_or_nothing_and_has_a_bound() {
+    fn patterns_are_anchored_and_limited_in_size() {
         let matches = |pattern: &str, text: &str| Pattern::new(pattern).unwrap().matches(text);
         assert!(matches("a|ab", "ab"));
         assert!(!matches("b", "abc"));

@@ -110,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn others_find_a_task_where_the_way_is_known() {
+    fn host_local_addresses_are_not_routed() {
         let joined = |name: &str, address: [u8; 4], is_local| Joined {
             name: Arc::from(name),
             addresses: vec![address.into()],

@@ -11,7 +11,7 @@ use crate::id::{IdError, TaskId};
 use crate::resource::Resources;
 use crate::service::{
     InstanceId, ServiceCheck, ServiceHealth, ServiceId, ServiceSpec, TaskTemplate, parse_uuid,
-    parts, uuid,
+    split_task_id, uuid,
 };
 use crate::site::PINS_FRAMEWORK;
 use crate::task::{Assignment, Demand};
@@ -43,7 +43,7 @@ pub struct Container {
 }
 
 /// Replaces the container name in the task id of a service that is not a pod. It is not a valid container name.
-const ALONE: &str = "_app";
+const NO_CONTAINER: &str = "_app";
 
 impl InstanceId {
     /// The id of the task of one of its containers.
@@ -56,8 +56,8 @@ impl InstanceId {
 
     /// The container name in a task id. `None` unless the task belongs to a pod.
     pub fn container(task: &str) -> Option<&str> {
-        let (_, name) = parts(task);
-        name.filter(|name| *name != ALONE)
+        let (_, name) = split_task_id(task);
+        name.filter(|name| *name != NO_CONTAINER)
     }
 
     /// The id of the executor of a pod's instance, in the form of Marathon.
@@ -102,10 +102,10 @@ impl ServiceSpec {
 
     /// The health checks of the container at an index, or with `None` those of the service's only task.
     pub fn health_of(&self, container: Option<usize>) -> &[ServiceHealth] {
-        let Some(place) = container else {
+        let Some(index) = container else {
             return &self.health;
         };
-        let container = self.containers().get(place);
+        let container = self.containers().get(index);
         container.map_or(&[][..], |container| container.health.as_slice())
     }
 
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_container_is_known_by_its_task() {
+    fn a_container_name_round_trips_through_its_task_id() {
         let service = ServiceId::new("/shop/web").unwrap();
         let id = InstanceId {
             service: 5,

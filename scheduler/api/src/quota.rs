@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn amounts_are_sorted_and_zero_is_one() {
+    fn amounts_are_sorted_and_keep_zeros() {
         let name = |text: &str| -> Arc<str> { Arc::from(text) };
         let mut amounts: Amounts = [(name("mem"), Amount(512_000)), (name("cpus"), Amount(0))]
             .into_iter()

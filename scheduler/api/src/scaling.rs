@@ -84,13 +84,13 @@ impl Scaling {
             return None;
         };
         let needed = u32::try_from(needed).unwrap_or(u32::MAX);
-        let (fewest, largest) = self.reach(has);
+        let (fewest, largest) = self.step_range(has);
         let wanted = needed.clamp(fewest, largest).clamp(self.least, self.most);
         (wanted != has).then_some(wanted)
     }
 
     /// The lowest and highest counts that one step can reach.
-    fn reach(&self, has: u32) -> (u32, u32) {
+    fn step_range(&self, has: u32) -> (u32, u32) {
         let (own, pace) = (u64::from(has), u64::from(self.pace));
         let up = (own * (1000 + pace)).div_ceil(1000);
         let down = own * 1000 / (1000 + pace);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn the_number_follows_the_need_in_steps() {
+    fn scaling_respects_tolerance_step_size_and_bounds() {
         let wanted = |has, needs| scaling().wanted(has, &[need(needs)]);
         assert_eq!(wanted(4, 4.4), None, "it is within the tolerance");
         assert_eq!(wanted(4, 4.5), Some(5));
@@ -147,20 +147,20 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_most_decides_and_what_is_unknown_takes_nothing_away() {
-        let unknown = || Measured::Unknown(Arc::from("nobody answers"));
+    fn the_highest_metric_wins_and_an_unknown_one_blocks_scale_down() {
+        let unknown = || Measured::Unknown(Arc::from("no response"));
         let wanted = |measured: &[Measured]| scaling().wanted(10, measured);
         assert_eq!(wanted(&[need(3.0), need(14.0)]), Some(14));
         assert_eq!(wanted(&[need(3.0), need(10.0)]), None);
         assert_eq!(wanted(&[need(3.0), unknown()]), None);
         assert_eq!(wanted(&[need(14.0), unknown()]), Some(14));
         assert_eq!(wanted(&[unknown()]), None);
-        let half_heard = Measured::Need {
+        let partial = Measured::Need {
             least: 4_000,
             most: 12_000,
         };
-        assert_eq!(wanted(&[half_heard]), None);
-        let (calm, quick) = (scaling().patience(4, 3), scaling().patience(4, 5));
-        assert_eq!(calm, quick * Scaling::CALM);
+        assert_eq!(wanted(&[partial]), None);
+        let (down, up) = (scaling().patience(4, 3), scaling().patience(4, 5));
+        assert_eq!(down, up * Scaling::CALM);
     }
 }

@@ -53,7 +53,7 @@ impl ServiceId {
 
     /// Extracts the service from a task id.
     pub fn of_task(task: &str) -> Option<ServiceId> {
-        let (instance, _) = parts(task);
+        let (instance, _) = split_task_id(task);
         let (path, _) = instance.rsplit_once(".instance-")?;
         // A path cannot contain an underscore, so each one encodes a slash.
         ServiceId::new(&format!("/{}", path.replace('_', "/"))).ok()
@@ -147,7 +147,7 @@ impl InstanceId {
 
     /// The instance that an id made by [`InstanceId::name`] or [`InstanceId::task_id`] names.
     pub fn parse(id: &str) -> Option<InstanceId> {
-        let (instance, _) = parts(id);
+        let (instance, _) = split_task_id(id);
         let (name, numbers) = instance.split_at_checked(instance.len().checked_sub(36)?)?;
         name.strip_suffix(".instance-")?;
         let (service, number) = parse_uuid(numbers)?;
@@ -157,7 +157,7 @@ impl InstanceId {
 
 /// Splits a task id into the instance id and the container name, and returns an instance id unchanged. It splits from
 /// the end, because a container name may start with `instance-`.
-pub(crate) fn parts(id: &str) -> (&str, Option<&str>) {
+pub(crate) fn split_task_id(id: &str) -> (&str, Option<&str>) {
     let task = id.strip_suffix(".1").and_then(|id| id.rsplit_once('.'));
     task.map_or((id, None), |(instance, name)| (instance, Some(name)))
 }
@@ -708,7 +708,7 @@ mod tests {
     }
 
     #[test]
-    fn an_instance_is_known_by_its_task() {
+    fn an_instance_id_round_trips_through_its_task_id() {
         let service = ServiceId::new("/shop/web").unwrap();
         let id = InstanceId {
             service: 5,
@@ -733,7 +733,7 @@ mod tests {
     }
 
     #[test]
-    fn an_upgrade_always_has_room_to_begin() {
+    fn update_bounds_always_allow_progress() {
         let bounds = |minimum, surplus, instances| Upgrade { minimum, surplus }.bounds(instances);
         assert_eq!(bounds(1000, 1000, 3), (3, 6));
         assert_eq!(bounds(1000, 0, 3), (3, 4));
@@ -743,7 +743,7 @@ mod tests {
     }
 
     #[test]
-    fn an_update_stops_where_it_is_to() {
+    fn canary_steps_scale_with_the_instance_count() {
         let trial = Trial {
             stops: vec![Share::Count(1), Share::Part(500), Share::Part(1000)],
             ..Trial::default()
@@ -764,7 +764,7 @@ mod tests {
     }
 
     #[test]
-    fn waits_grow_to_a_bound() {
+    fn backoff_grows_to_its_maximum() {
         let backoff = Backoff {
             first: Duration::from_secs(1),
             factor: 1500,

@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read_again() {
+    fn sizes_round_trip() {
         for text in ["0B", "1B", "1025B", "10MB", "3KB", "1GB", "7TB"] {
             assert_eq!(write(parse(text).unwrap()), text);
         }

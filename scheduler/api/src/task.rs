@@ -236,7 +236,7 @@ impl TaskSpec {
     /// Its health checks, then its informational check.
     pub fn checks(&self) -> impl Iterator<Item = CheckKind> {
         let health = (0..=u8::MAX).zip(self.health_checks());
-        let health = health.map(|(place, _)| CheckKind::Health(place));
+        let health = health.map(|(index, _)| CheckKind::Health(index));
         health.chain(self.check().map(|_| CheckKind::State))
     }
 
@@ -408,8 +408,8 @@ impl TaskSpec {
     /// The probe and the timing of one check.
     pub fn probe(&self, kind: CheckKind) -> Option<(&Probe, Pace)> {
         match kind {
-            CheckKind::Health(place) => {
-                let check = self.health_checks().nth(usize::from(place));
+            CheckKind::Health(index) => {
+                let check = self.health_checks().nth(usize::from(index));
                 check.map(|check| (&check.probe, check.pace))
             }
             CheckKind::State => self.check().map(|check| (&check.probe, check.pace)),

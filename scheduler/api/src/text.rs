@@ -17,11 +17,11 @@ use smol_str::SmolStr;
 use crate::resource::{Resource, Resources, Value};
 
 /// The slots of the string cache and of the resources cache. Primes, which spread similar keys.
-const KEPT: (usize, usize) = (251, 61);
+const CACHE_SLOTS: (usize, usize) = (251, 61);
 /// Longer strings rarely repeat, and are not cached.
-const KEPT_BYTES: usize = 64;
+const MAX_CACHED_BYTES: usize = 64;
 /// Resources with more scalars, ranges and items are not cached. A list can have tens of thousands.
-const KEPT_PARTS: usize = 16;
+const MAX_CACHED_PARTS: usize = 16;
 
 /// Names of resources that nearly every task uses, each allocated once.
 static RESOURCES: LazyLock<[Arc<str>; 5]> =
@@ -35,10 +35,10 @@ thread_local! {
     /// The last id of a framework.
     static FRAMEWORK: RefCell<SmolStr> = const { RefCell::new(SmolStr::new_static("")) };
     /// A direct-mapped cache of recent strings.
-    static TEXTS: RefCell<[Arc<str>; KEPT.0]> =
+    static STRINGS: RefCell<[Arc<str>; CACHE_SLOTS.0]> =
         RefCell::new(std::array::from_fn(|_| Arc::default()));
     /// A direct-mapped cache of recent task resources, hashed by their amounts.
-    static USED: RefCell<[Resources; KEPT.1]> =
+    static TASK_RESOURCES: RefCell<[Resources; CACHE_SLOTS.1]> =
         RefCell::new(std::array::from_fn(|_| Resources::new()));
 }
 
@@ -57,7 +57,7 @@ pub fn part<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 /// # Errors
 /// The input is not a string.
 pub fn command<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
-    deserializer.deserialize_str(Text(|text: &str| again(&COMMAND, text)))
+    deserializer.deserialize_str(Text(|text: &str| intern_last(&COMMAND, text)))
 }
 
 /// Decodes and interns a string that often repeats, such as the name of a variable.
@@ -65,7 +65,7 @@ pub fn command<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D
 /// # Errors
 /// The input is not a string.
 pub fn repeated<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
-    deserializer.deserialize_str(Text(recent))
+    deserializer.deserialize_str(Text(intern))
 }
 
 /// As [`repeated`], for an optional string.
@@ -90,19 +90,19 @@ pub fn resources<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Resources
         Value::Ranges(ranges) => ranges.len(),
         Value::Set(words) => words.len(),
     };
-    if list.iter().map(parts).sum::<usize>() > KEPT_PARTS {
+    if list.iter().map(parts).sum::<usize>() > MAX_CACHED_PARTS {
         return Resources::try_from(list).map_err(D::Error::custom);
     }
     let amount = |resource: &Resource| match &resource.value {
         Value::Scalar(amount) => amount.0 as usize,
         Value::Ranges(_) | Value::Set(_) => 0,
     };
-    let place = place_of(list.iter().map(amount), KEPT.1);
-    USED.with_borrow_mut(|used| {
-        if !used[place].iter().eq(&list) {
-            used[place] = Resources::try_from(list).map_err(D::Error::custom)?;
+    let slot = slot_of(list.iter().map(amount), CACHE_SLOTS.1);
+    TASK_RESOURCES.with_borrow_mut(|used| {
+        if !used[slot].iter().eq(&list) {
+            used[slot] = Resources::try_from(list).map_err(D::Error::custom)?;
         }
-        Ok(used[place].clone())
+        Ok(used[slot].clone())
     })
 }
 
@@ -121,12 +121,12 @@ pub fn framework<'de, D: Deserializer<'de>>(deserializer: D) -> Result<SmolStr, 
 pub fn resource<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
     deserializer.deserialize_str(Text(|text: &str| {
         let known = RESOURCES.iter().find(|name| ***name == *text);
-        known.map_or_else(|| again(&RESOURCE, text), Arc::clone)
+        known.map_or_else(|| intern_last(&RESOURCE, text), Arc::clone)
     }))
 }
 
 /// Interns a string in a cache with one slot.
-fn again(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
+fn intern_last(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
     last.with_borrow_mut(|last| {
         if **last != *text {
             *last = Arc::from(text);
@@ -136,24 +136,24 @@ fn again(last: &'static LocalKey<RefCell<Arc<str>>>, text: &str) -> Arc<str> {
 }
 
 /// Interns a short string in this thread's cache.
-pub(crate) fn recent(text: &str) -> Arc<str> {
-    if text.len() > KEPT_BYTES {
+pub(crate) fn intern(text: &str) -> Arc<str> {
+    if text.len() > MAX_CACHED_BYTES {
         return Arc::from(text);
     }
-    let place = place_of(text.bytes().map(usize::from), KEPT.0);
-    TEXTS.with_borrow_mut(|texts| {
-        let kept = &mut texts[place];
-        if **kept != *text {
-            *kept = Arc::from(text);
+    let slot = slot_of(text.bytes().map(usize::from), CACHE_SLOTS.0);
+    STRINGS.with_borrow_mut(|texts| {
+        let cached = &mut texts[slot];
+        if **cached != *text {
+            *cached = Arc::from(text);
         }
-        Arc::clone(kept)
+        Arc::clone(cached)
     })
 }
 
 /// Hashes `numbers` to a cache slot.
-pub(crate) fn place_of(numbers: impl Iterator<Item = usize>, places: usize) -> usize {
+pub(crate) fn slot_of(numbers: impl Iterator<Item = usize>, slots: usize) -> usize {
     let mix = |sum: usize, number| sum.wrapping_mul(31).wrapping_add(number);
-    numbers.fold(0, mix) % places
+    numbers.fold(0, mix) % slots
 }
 
 /// A string that [`repeated`] decodes.
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn usual_and_repeated_texts_share_their_memory() {
+    fn resource_names_and_commands_are_interned() {
         let name = |text| resource(read(text)).unwrap();
         let (a, b) = (name("mem"), name("mem"));
         assert!(Arc::ptr_eq(&a, &b) && &*a == "mem");
@@ -221,11 +221,11 @@ mod tests {
     }
 
     #[test]
-    fn what_tasks_say_alike_shares_its_memory() {
+    fn only_short_strings_are_interned() {
         let texts = ["PORT", "STAGE", "PORT"];
         let [a, other, b] = texts.map(|text| repeated(read(text)).unwrap());
         assert!(Arc::ptr_eq(&a, &b) && (&*b, &*other) == ("PORT", "STAGE"));
-        let long = "x".repeat(KEPT_BYTES + 1);
+        let long = "x".repeat(MAX_CACHED_BYTES + 1);
         let [a, b] = [(); 2].map(|()| repeated(read(&long)).unwrap());
         assert!(a == b && !Arc::ptr_eq(&a, &b));
     }

@@ -167,7 +167,7 @@ impl World {
     }
 
     /// Delivers a status update, and returns the resulting kills.
-    fn hear(&mut self, id: JobRunId, state: TaskState) -> Vec<Consequence> {
+    fn update(&mut self, id: JobRunId, state: TaskState) -> Vec<Consequence> {
         let seen = Seen {
             state,
             reason: None,
@@ -187,8 +187,8 @@ impl World {
         let name = |id: &JobRunId| self.jobs.numbered(id.job).unwrap().0.to_string();
         let ran = waiting.iter().map(name).collect();
         for id in waiting {
-            self.hear(id, TaskState::Running);
-            self.hear(id, state);
+            self.update(id, TaskState::Running);
+            self.update(id, state);
         }
         ran
     }
@@ -204,8 +204,8 @@ impl World {
             if let Some((_, state)) = ends.iter().find(|(own, _)| *own == job) {
                 self.jobs
                     .placed(id, World::agent(), &Arc::from("a"), self.now);
-                self.hear(id, TaskState::Running);
-                self.hear(id, *state);
+                self.update(id, TaskState::Running);
+                self.update(id, *state);
             } else if job == "last" {
                 others += 1;
             }
@@ -221,7 +221,7 @@ impl World {
     }
 
     /// A job's history: the outcome, the due time in seconds, and the number of further times.
-    fn fates(&self, job: &str) -> Vec<(Fate, i64, u32)> {
+    fn outcomes(&self, job: &str) -> Vec<(Fate, i64, u32)> {
         let number = self.jobs.job(&name(job)).unwrap().number;
         let begin = at("2026-01-01T00:00:00Z").as_nanos();
         let ended = self.jobs.ended_of(number);
@@ -234,7 +234,7 @@ impl World {
 }
 
 #[test]
-fn a_time_is_taken_once() {
+fn a_scheduled_time_is_claimed_once() {
     let mut world = World::new();
     world.set("tick", spec(every(10, Some(3)))).unwrap();
     world.pass(0);
@@ -266,8 +266,8 @@ fn a_job_without_times_runs_on_every_request() {
 }
 
 #[test]
-fn what_is_made_up_for_is_the_jobs_to_say() {
-    let fates = |catch_up, lateness: Option<u64>| {
+fn the_catch_up_policy_selects_past_times() {
+    let outcomes = |catch_up, lateness: Option<u64>| {
         let mut world = World::new();
         let late = JobSpec {
             lateness: lateness.map(Duration::from_secs),
@@ -281,26 +281,26 @@ fn what_is_made_up_for_is_the_jobs_to_say() {
             world.pass(0);
         }
         world.run(TaskState::Finished);
-        world.fates("tick")
+        world.outcomes("tick")
     };
     let (missed, skipped, ran) = (Fate::Missed, Fate::Skipped, Fate::Succeeded);
     // Those from 0 s to 80 s are too late to begin.
     assert_eq!(
-        fates(CatchUp::All, Some(15)),
+        outcomes(CatchUp::All, Some(15)),
         [(missed, 0, 8), (ran, 90, 0), (ran, 100, 0)]
     );
     assert_eq!(
-        fates(CatchUp::Last, Some(15)),
+        outcomes(CatchUp::Last, Some(15)),
         [(missed, 0, 8), (skipped, 90, 0), (ran, 100, 0)]
     );
     assert_eq!(
-        fates(CatchUp::None, Some(15)),
+        outcomes(CatchUp::None, Some(15)),
         [(missed, 0, 8), (skipped, 90, 0), (ran, 100, 0)],
-        "a new leader is there within seconds"
+        "a short failover skips no run"
     );
     // By default, a run's deadline is the next scheduled time.
     for catch_up in [CatchUp::All, CatchUp::Last] {
-        assert_eq!(fates(catch_up, None), [(missed, 0, 9), (ran, 100, 0)]);
+        assert_eq!(outcomes(catch_up, None), [(missed, 0, 9), (ran, 100, 0)]);
     }
 }
 
@@ -308,7 +308,7 @@ fn what_is_made_up_for_is_the_jobs_to_say() {
 fn all_times_of_a_long_absence_are_accounted_for() {
     let schedule = |trigger| match trigger {
         Trigger::Schedule(schedule) => schedule,
-        Trigger::Parents(_) => panic!("it has no times"),
+        Trigger::Parents(_) => panic!("expected a schedule"),
     };
     let now = at("2026-01-01T00:00:00Z");
     let first = at("1996-01-01T00:00:00Z");
@@ -330,7 +330,7 @@ fn all_times_of_a_long_absence_are_accounted_for() {
 }
 
 #[test]
-fn runs_of_one_job_meet_as_it_says() {
+fn the_overlap_policy_decides_about_concurrent_runs() {
     let two = |overlap| {
         let mut world = World::new();
         let spec = JobSpec {
@@ -340,9 +340,9 @@ fn runs_of_one_job_meet_as_it_says() {
         world.set("job", spec).unwrap();
         world.pass(0);
         let [first] = world.place()[..] else {
-            panic!("one runs");
+            panic!("expected one run");
         };
-        world.hear(first, TaskState::Running);
+        world.update(first, TaskState::Running);
         let kills = {
             let before = world.now;
             world.now.wall = at("2026-01-01T00:00:10Z");
@@ -362,7 +362,7 @@ fn runs_of_one_job_meet_as_it_says() {
             world.apply(fire).unwrap()
         };
         let beside = world.place().len();
-        world.hear(first, TaskState::Finished);
+        world.update(first, TaskState::Finished);
         (kills.len(), beside, world.place().len())
     };
     assert_eq!(two(Overlap::Skip), (0, 0, 0));
@@ -372,7 +372,7 @@ fn runs_of_one_job_meet_as_it_says() {
 }
 
 #[test]
-fn who_stands_behind_a_run_out_of_sight_begins_before_who_comes_later() {
+fn runs_behind_an_unreachable_run_start_in_order() {
     let mut world = World::new();
     let spec = JobSpec {
         overlap: Overlap::Queue,
@@ -381,9 +381,9 @@ fn who_stands_behind_a_run_out_of_sight_begins_before_who_comes_later() {
     world.set("job", spec).unwrap();
     world.pass(0);
     let [first] = world.place()[..] else {
-        panic!("one runs");
+        panic!("expected one run");
     };
-    world.hear(first, TaskState::Running);
+    world.update(first, TaskState::Running);
     world.pass(10);
     assert!(world.place().is_empty());
     let (from, job) = world.jobs.next_time().unwrap();
@@ -400,14 +400,14 @@ fn who_stands_behind_a_run_out_of_sight_begins_before_who_comes_later() {
     };
     world.apply(fire).unwrap();
     let [second] = world.place()[..] else {
-        panic!("one begins");
+        panic!("expected one run");
     };
     let due = world.jobs.runs.get(&second).unwrap().due;
     assert_eq!(due, at("2026-01-01T00:00:10Z"));
 }
 
 #[test]
-fn what_finds_no_room_in_time_is_missed() {
+fn a_run_that_is_not_placed_by_its_deadline_is_missed() {
     let mut world = World::new();
     let spec = JobSpec {
         lateness: Some(Duration::from_secs(5)),
@@ -419,7 +419,7 @@ fn what_finds_no_room_in_time_is_missed() {
     assert!(world.jobs.is_waiting());
     world.pass(1);
     assert!(!world.jobs.is_waiting());
-    assert_eq!(world.fates("job"), [(Fate::Missed, 0, 0)]);
+    assert_eq!(world.outcomes("job"), [(Fate::Missed, 0, 0)]);
 }
 
 #[test]
@@ -428,13 +428,13 @@ fn a_run_whose_offer_was_gone_waits_for_the_next() {
     world.set("job", spec(every(100, None))).unwrap();
     world.pass(0);
     let waiting: Vec<JobRunId> = world.jobs.queue.iter().map(|((_, id), _)| *id).collect();
-    world.hear(waiting[0], TaskState::Dropped);
-    assert!(world.fates("job").is_empty());
+    world.update(waiting[0], TaskState::Dropped);
+    assert!(world.outcomes("job").is_empty());
     assert_eq!(world.run(TaskState::Finished), ["job"]);
 }
 
 #[test]
-fn a_run_that_was_lost_until_it_was_too_late_is_told() {
+fn a_run_lost_past_its_deadline_sends_a_notification() {
     let mut world = World::new();
     let spec = JobSpec {
         lateness: Some(Duration::from_secs(5)),
@@ -445,14 +445,14 @@ fn a_run_that_was_lost_until_it_was_too_late_is_told() {
     let run = world.place()[0];
     world.pass(10);
     world.apply(JobsCommand::Doubt(vec![run])).unwrap();
-    assert_eq!(world.fates("job"), [(Fate::Missed, 0, 0)]);
+    assert_eq!(world.outcomes("job"), [(Fate::Missed, 0, 0)]);
     let letters = world.jobs.letters();
     let news: Vec<News> = letters.map(|(_, letter)| letter.news).collect();
     assert_eq!(news, [News::Lateness, News::Disabled]);
 }
 
 #[test]
-fn a_run_that_nobody_saw_begin_begins_elsewhere() {
+fn an_unconfirmed_run_is_rescheduled() {
     let sent = |delivery| {
         let mut world = World::new();
         let spec = JobSpec {
@@ -462,7 +462,7 @@ fn a_run_that_nobody_saw_begin_begins_elsewhere() {
         world.set("job", spec).unwrap();
         world.pass(0);
         let [run] = world.place()[..] else {
-            panic!("one is sent");
+            panic!("expected one run");
         };
         (world, run)
     };
@@ -471,9 +471,9 @@ fn a_run_that_nobody_saw_begin_begins_elsewhere() {
     assert!(matches!(&kills[..], [Consequence::Kill(task, None)] if task.contains("job")));
     assert_eq!(world.run(TaskState::Finished), ["job"]);
     // A late update from the first agent starts nothing.
-    world.hear(run, TaskState::Finished);
+    world.update(run, TaskState::Finished);
     assert_eq!(
-        world.fates("job"),
+        world.outcomes("job"),
         [(Fate::Moved, 0, 0), (Fate::Succeeded, 0, 0)]
     );
     let (mut world, run) = sent(Delivery::AtMostOnce);
@@ -483,12 +483,12 @@ fn a_run_that_nobody_saw_begin_begins_elsewhere() {
             .unwrap()
             .is_empty()
     );
-    world.hear(run, TaskState::Unreachable);
+    world.update(run, TaskState::Unreachable);
     assert!(!world.jobs.is_waiting());
 }
 
 #[test]
-fn a_run_out_of_sight_is_waited_for_and_holds_up_none() {
+fn an_unreachable_run_stays_active_and_blocks_no_other() {
     let away = |delivery| {
         let mut world = World::new();
         let spec = JobSpec {
@@ -498,30 +498,30 @@ fn a_run_out_of_sight_is_waited_for_and_holds_up_none() {
         world.set("job", spec).unwrap();
         world.pass(0);
         let run = world.place()[0];
-        world.hear(run, TaskState::Running);
-        world.hear(run, TaskState::Unreachable);
+        world.update(run, TaskState::Running);
+        world.update(run, TaskState::Unreachable);
         (world, run)
     };
     let (mut world, run) = away(Delivery::Once);
-    assert!(!world.jobs.is_waiting(), "nobody knows whether it goes on");
+    assert!(!world.jobs.is_waiting(), "the run may still be active");
     world.pass(100);
     assert_eq!(world.run(TaskState::Finished), ["job"]);
-    world.hear(run, TaskState::Finished);
+    world.update(run, TaskState::Finished);
     assert_eq!(world.jobs.job(&name("job")).unwrap().successes, 2);
     let (mut world, _) = away(Delivery::Once);
     world.now.time = world.now.time + Duration::from_secs(600);
     world.apply(JobsCommand::Tick).unwrap();
-    assert_eq!(world.fates("job"), [(Fate::Lost, 0, 0)]);
+    assert_eq!(world.outcomes("job"), [(Fate::Lost, 0, 0)]);
     let (mut world, _) = away(Delivery::AtLeastOnce);
     assert_eq!(world.run(TaskState::Finished), ["job"]);
 }
 
 #[test]
-fn times_that_are_over_are_made_up_for_in_order() {
+fn a_backfill_runs_in_order() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     let Trigger::Schedule(schedule) = every(10, None) else {
-        panic!("it has times");
+        panic!("expected a schedule");
     };
     let (from, to) = (at("2026-01-01T00:00:05Z"), at("2026-01-01T00:00:30Z"));
     let times = between(&schedule, from, to, 100);
@@ -541,7 +541,7 @@ fn times_that_are_over_are_made_up_for_in_order() {
         assert_eq!(world.run(TaskState::Finished), ["job"]);
     }
     let ran = |due| (Fate::Succeeded, due, 0);
-    assert_eq!(world.fates("job"), [ran(10), ran(20), ran(30)]);
+    assert_eq!(world.outcomes("job"), [ran(10), ran(20), ran(30)]);
     let refused = world.apply(JobsCommand::Backfill {
         job: name("job"),
         times: vec![from; 1_001],
@@ -550,7 +550,7 @@ fn times_that_are_over_are_made_up_for_in_order() {
 }
 
 #[test]
-fn nothing_begins_while_all_is_paused() {
+fn no_run_starts_while_jobs_are_paused() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.apply(JobsCommand::Pause(Switch::On)).unwrap();
@@ -559,15 +559,15 @@ fn nothing_begins_while_all_is_paused() {
     }
     assert!(!world.jobs.is_waiting());
     world.apply(JobsCommand::Pause(Switch::Off)).unwrap();
-    assert!(!world.jobs.is_waiting(), "what was left out is left out");
+    assert!(!world.jobs.is_waiting(), "skipped times stay skipped");
     world.pass(10);
     assert_eq!(world.run(TaskState::Finished), ["job"]);
-    let fates = world.fates("job");
-    assert!(fates.contains(&(Fate::Skipped, 10, 2)), "{fates:?}");
+    let outcomes = world.outcomes("job");
+    assert!(outcomes.contains(&(Fate::Skipped, 10, 2)), "{outcomes:?}");
 }
 
 #[test]
-fn a_failure_is_tried_again_and_then_counted() {
+fn a_failure_counts_after_its_last_retry() {
     let mut world = World::new();
     world.set("job", spec(every(1000, None))).unwrap();
     world.pass(0);
@@ -616,7 +616,7 @@ fn a_child_runs_once_all_its_parents_have() {
 }
 
 #[test]
-fn a_run_beside_another_is_left_out() {
+fn an_overlapping_run_is_skipped() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.pass(0);
@@ -632,7 +632,7 @@ fn a_run_beside_another_is_left_out() {
 }
 
 #[test]
-fn somebody_is_told_until_all_have_heard() {
+fn a_notification_stays_until_all_channels_have_it() {
     let mut world = World::new();
     let once = JobSpec {
         retries: 0,
@@ -669,7 +669,7 @@ fn somebody_is_told_until_all_have_heard() {
 }
 
 #[test]
-fn days_are_days_when_clocks_change() {
+fn calendar_periods_keep_their_local_time_across_dst() {
     let from = |first: &str, zone: &str, step| Schedule {
         first: at(first),
         times: None,
@@ -738,7 +738,7 @@ fn zones_have_the_names_that_java_knows() {
 }
 
 #[test]
-fn a_definition_that_comes_again_runs_nothing_again() {
+fn rewriting_a_definition_repeats_no_run() {
     let mut world = World::new();
     world.set("job", spec(every(100, Some(3)))).unwrap();
     world.pass(0);
@@ -756,8 +756,8 @@ fn a_definition_that_comes_again_runs_nothing_again() {
     world.now.wall = at("2026-01-02T00:00:00Z");
     world.set("new", spec(every(100, None))).unwrap();
     world.pass(10);
-    let fates = world.fates("new");
-    assert!(fates.is_empty(), "{fates:?}");
+    let outcomes = world.outcomes("new");
+    assert!(outcomes.is_empty(), "{outcomes:?}");
     assert_eq!(
         world
             .jobs
@@ -769,14 +769,14 @@ fn a_definition_that_comes_again_runs_nothing_again() {
 }
 
 #[test]
-fn times_that_are_made_up_for_run_one_after_the_other() {
+fn catch_up_runs_are_sequential() {
     let mut world = World::new();
-    let patient = JobSpec {
+    let with_catch_up = JobSpec {
         lateness: Some(Duration::from_secs(300)),
         catch_up: CatchUp::All,
         ..spec(every(4, None))
     };
-    world.set("job", patient).unwrap();
+    world.set("job", with_catch_up).unwrap();
     world.pass(18);
     while world.jobs.next_time().unwrap().0 <= world.now.wall {
         world.pass(0);
@@ -785,7 +785,11 @@ fn times_that_are_made_up_for_run_one_after_the_other() {
         assert_eq!(world.run(TaskState::Finished), ["job"]);
     }
     assert!(world.run(TaskState::Finished).is_empty());
-    let ran: Vec<i64> = world.fates("job").iter().map(|(_, due, _)| *due).collect();
+    let ran: Vec<i64> = world
+        .outcomes("job")
+        .iter()
+        .map(|(_, due, _)| *due)
+        .collect();
     assert_eq!(ran, [0, 4, 8, 12, 16]);
 }
 
@@ -811,21 +815,21 @@ fn a_child_runs_for_the_wave_in_which_all_its_parents_succeeded() {
     assert_eq!(
         world.wave(&[("b", TaskState::Finished)]),
         0,
-        "a of the first wave counts for that one"
+        "the success of `a` counts only for the first wave"
     );
     assert_eq!(world.run(TaskState::Finished), ["a"]);
     assert_eq!(world.run(TaskState::Finished), ["last"]);
-    assert_eq!(world.fates("last"), [(Fate::Succeeded, 10, 0)]);
+    assert_eq!(world.outcomes("last"), [(Fate::Succeeded, 10, 0)]);
     // A backfill of the failed parent completes the wave, and triggers the child.
     let (job, times) = (name("b"), vec![at("2026-01-01T00:00:00Z")]);
     world.apply(JobsCommand::Backfill { job, times }).unwrap();
     assert_eq!(world.run(TaskState::Finished), ["b"]);
     assert_eq!(world.run(TaskState::Finished), ["last"]);
-    assert_eq!(world.fates("last")[1], (Fate::Succeeded, 0, 0));
+    assert_eq!(world.outcomes("last")[1], (Fate::Succeeded, 0, 0));
 }
 
 #[test]
-fn a_run_by_hand_is_tried_again_though_the_job_has_had_its_times() {
+fn a_manual_run_is_retried_after_the_schedule_is_exhausted() {
     let mut world = World::new();
     world.set("job", spec(every(10, Some(1)))).unwrap();
     world.pass(0);
@@ -842,7 +846,7 @@ fn a_run_by_hand_is_tried_again_though_the_job_has_had_its_times() {
 }
 
 #[test]
-fn a_job_says_what_becomes_of_hours_that_clocks_skip_or_repeat() {
+fn dst_policies_handle_skipped_and_repeated_hours() {
     let schedule = |first: &str, step: Step, clocks: Clocks| Schedule {
         first: at(first),
         times: None,
@@ -890,14 +894,18 @@ fn a_job_says_what_becomes_of_hours_that_clocks_skip_or_repeat() {
     let times = next(&often, "2026-10-24T23:50:00Z", 10);
     let begin = at("2026-10-25T00:00:00Z").as_nanos();
     let expected = (0..10).map(|count| Timestamp::from_nanos(begin + count * 1_200_000_000_000));
-    assert_eq!(times, expected.collect::<Vec<_>>(), "as time passes");
+    assert_eq!(
+        times,
+        expected.collect::<Vec<_>>(),
+        "the interval stays even"
+    );
     let yearly = schedule("2026-10-20T00:00:00Z", cron("30 2 25 10 *"), twice);
     let times = next(&yearly, "2026-10-25T01:30:00Z", 1);
     assert_eq!(times, [at("2027-10-25T00:30:00Z")]);
 }
 
 #[test]
-fn what_runs_wrote_is_kept_as_long_as_their_history() {
+fn log_tails_are_evicted_with_their_runs() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.pass(0);
@@ -925,11 +933,11 @@ fn what_runs_wrote_is_kept_as_long_as_their_history() {
     }
     assert_eq!(world.jobs.output(id), None);
     world.apply(wrote).unwrap();
-    assert_eq!(world.jobs.output(id), None, "nobody asked for it");
+    assert_eq!(world.jobs.output(id), None, "unrequested output is ignored");
 }
 
 #[test]
-fn what_is_old_is_forgotten_though_its_job_does_not_run() {
+fn the_history_of_an_idle_job_expires() {
     let mut world = World::new();
     world.set("once", spec(every(10, Some(2)))).unwrap();
     world.set("often", spec(every(86_400, None))).unwrap();
@@ -937,20 +945,20 @@ fn what_is_old_is_forgotten_though_its_job_does_not_run() {
         world.pass(10);
         world.run(TaskState::Finished);
     }
-    assert_eq!(world.fates("once").len(), 2);
+    assert_eq!(world.outcomes("once").len(), 2);
     for _ in 0..101 {
         world.pass(86_400);
         world.run(TaskState::Finished);
     }
     let last = (Fate::Succeeded, 10, 0);
-    assert_eq!(world.fates("once"), [last], "the last stays");
+    assert_eq!(world.outcomes("once"), [last], "the last run is kept");
     let number = world.jobs.job(&name("once")).unwrap().number;
     let taken = world.jobs.last_taken(number);
     assert_eq!(taken, Some(at("2026-01-01T00:00:10Z")));
 }
 
 #[test]
-fn a_run_of_an_async_job_is_over_when_somebody_says_so() {
+fn an_async_run_ends_with_its_callback() {
     let mut world = World::new();
     let called = JobSpec {
         completion: Completion::Call,
@@ -961,8 +969,8 @@ fn a_run_of_an_async_job_is_over_when_somebody_says_so() {
     world.set("other", spec(every(100_000, Some(0)))).unwrap();
     let begin = |world: &mut World| -> JobRunId {
         let id = world.place()[0];
-        world.hear(id, TaskState::Running);
-        world.hear(id, TaskState::Finished);
+        world.update(id, TaskState::Running);
+        world.update(id, TaskState::Finished);
         id
     };
     let finish = |job: &str, run, status| {
@@ -972,8 +980,8 @@ fn a_run_of_an_async_job_is_over_when_somebody_says_so() {
     world.pass(0);
     let first = begin(&mut world);
     assert!(
-        world.fates("job").is_empty(),
-        "its task is no more than that"
+        world.outcomes("job").is_empty(),
+        "the task's exit does not complete the run"
     );
     let refused = world.apply(finish("other", first, 0));
     assert_eq!(refused, Err(JobRefusal::NotCalled(name("other"))));
@@ -990,13 +998,17 @@ fn a_run_of_an_async_job_is_over_when_somebody_says_so() {
     begin(&mut world);
     world.now.time = world.now.time + crate::limits::JOB_CALL;
     world.apply(JobsCommand::Tick).unwrap();
-    let fates: Vec<Fate> = world.fates("job").iter().map(|(fate, ..)| *fate).collect();
+    let outcomes: Vec<Fate> = world
+        .outcomes("job")
+        .iter()
+        .map(|(fate, ..)| *fate)
+        .collect();
     let expected = [Fate::Succeeded, Fate::Failed, Fate::Killed, Fate::Lost];
-    assert_eq!(fates, expected);
+    assert_eq!(outcomes, expected);
 }
 
 #[test]
-fn what_waits_can_be_dropped_and_what_is_off_is_not_begun_by_asking() {
+fn queued_runs_can_be_dropped_and_a_disabled_job_skips_requests() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.pass(0);
@@ -1004,7 +1016,7 @@ fn what_waits_can_be_dropped_and_what_is_off_is_not_begun_by_asking() {
     let drop_all = JobsCommand::Runs(RunOrder::Drop(waiting));
     world.apply(drop_all).unwrap();
     assert!(!world.jobs.is_waiting());
-    assert_eq!(world.fates("job"), [(Fate::Killed, 0, 0)]);
+    assert_eq!(world.outcomes("job"), [(Fate::Killed, 0, 0)]);
     let turn = |switch| JobsCommand::Turn {
         job: name("job"),
         switch,
@@ -1016,7 +1028,7 @@ fn what_waits_can_be_dropped_and_what_is_off_is_not_begun_by_asking() {
     world.apply(turn(Switch::Off)).unwrap();
     world.apply(ask.clone()).unwrap();
     assert!(!world.jobs.is_waiting());
-    assert_eq!(world.fates("job")[1].0, Fate::Skipped);
+    assert_eq!(world.outcomes("job")[1].0, Fate::Skipped);
     world.apply(turn(Switch::On)).unwrap();
     world.apply(ask).unwrap();
     assert_eq!(world.run(TaskState::Finished), ["job"]);
@@ -1050,7 +1062,7 @@ fn a_run_asks_its_agent_for_the_secrets_of_its_job() {
 }
 
 #[test]
-fn a_plan_looks_over_all_times_that_are_past() {
+fn a_plan_skips_to_the_latest_past_time() {
     const DAY: i64 = 86_400_000_000_000;
     let day = |number: i64| Timestamp::from_nanos(number * DAY);
     let schedule = shoal_api::job::Schedule {

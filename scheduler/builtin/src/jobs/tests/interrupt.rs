@@ -48,7 +48,7 @@ fn an_interrupted_run_restarts_or_fails_by_its_delivery() {
     for (state, reason) in ENDS {
         let interrupted = |delivery| {
             let (mut world, run) = sent(delivery);
-            world.hear(run, TaskState::Running);
+            world.update(run, TaskState::Running);
             world.pass(50);
             world.end(run, state, Some(reason), None);
             world.pass(1);
@@ -58,7 +58,7 @@ fn an_interrupted_run_restarts_or_fails_by_its_delivery() {
                 .map(|(_, run)| run.attempt)
                 .next();
             (
-                world.fates("job")[0].0,
+                world.outcomes("job")[0].0,
                 again,
                 world.row("job").errors,
                 world.news(),
@@ -90,11 +90,11 @@ fn a_run_that_was_drained_before_it_started_restarts_under_any_delivery() {
 fn a_run_that_its_owner_kills_stays_killed() {
     for (state, reason) in ENDS {
         let (mut world, run) = sent(Delivery::AtLeastOnce);
-        world.hear(run, TaskState::Running);
+        world.update(run, TaskState::Running);
         world.apply(JobsCommand::Stop(name("job"))).unwrap();
-        world.hear(run, TaskState::Unreachable);
+        world.update(run, TaskState::Unreachable);
         world.end(run, state, Some(reason), None);
-        assert_eq!(world.fates("job"), [(Fate::Killed, 0, 0)]);
+        assert_eq!(world.outcomes("job"), [(Fate::Killed, 0, 0)]);
         assert_eq!((world.jobs.is_waiting(), world.news()), (false, vec![]));
     }
 }
@@ -107,7 +107,7 @@ fn a_run_that_started_behind_a_partition_is_recorded() {
         world.run(TaskState::Finished);
         world.pass(100);
     }
-    world.hear(run, TaskState::Running);
+    world.update(run, TaskState::Running);
     world.end(run, TaskState::Finished, None, Some(Exit::Code(0)));
     let row = world.jobs.ended(run).unwrap();
     let started = row.place.as_ref().unwrap().started;
@@ -123,8 +123,8 @@ fn a_run_that_was_given_up_shows_its_real_end() {
     let (mut world, run) = sent(Delivery::Once);
     world.pass(10);
     world.apply(JobsCommand::Doubt(vec![run])).unwrap();
-    assert_eq!(world.fates("job"), [(Fate::Missed, 0, 0)]);
-    world.hear(run, TaskState::Running);
+    assert_eq!(world.outcomes("job"), [(Fate::Missed, 0, 0)]);
+    world.update(run, TaskState::Running);
     world.end(run, TaskState::Finished, None, Some(Exit::Code(0)));
-    assert_eq!(world.fates("job"), [(Fate::Succeeded, 0, 0)]);
+    assert_eq!(world.outcomes("job"), [(Fate::Succeeded, 0, 0)]);
 }

@@ -54,7 +54,7 @@ impl World {
     }
 
     /// Applies one round of the leader's pin planning, and returns the resulting kills.
-    pub(super) fn look(&mut self) -> Vec<Consequence> {
+    pub(super) fn reconcile_pins(&mut self) -> Vec<Consequence> {
         let mut ends = Vec::new();
         for command in self.plan_pins() {
             ends.extend(self.apply(command.clone()).unwrap());
@@ -64,22 +64,22 @@ impl World {
     }
 
     /// The first agent reports a result.
-    fn told(&mut self, pin: JobRunId, times: Times, result: LocalResult) {
-        self.told_by(World::agent(), pin, times, result);
+    fn report(&mut self, pin: JobRunId, times: Times, result: LocalResult) {
+        self.report_from(World::agent(), pin, times, result);
     }
 
-    pub(super) fn told_by(
+    pub(super) fn report_from(
         &mut self,
         agent: AgentId,
         pin: JobRunId,
         times: Times,
         result: LocalResult,
     ) {
-        assert!(self.tell(agent, pin, times, result).is_empty());
+        assert!(self.report_with_kills(agent, pin, times, result).is_empty());
     }
 
     /// Delivers an agent's report, and returns the resulting kills.
-    pub(super) fn tell(
+    pub(super) fn report_with_kills(
         &mut self,
         agent: AgentId,
         pin: JobRunId,
@@ -138,7 +138,7 @@ fn each_agent_that_the_constraints_allow_has_the_job() {
     let mut world = World::new();
     let mut tidy = local(60, None);
     world.set("tidy", tidy.clone()).unwrap();
-    assert!(world.look().is_empty());
+    assert!(world.reconcile_pins().is_empty());
     assert_eq!(world.jobs.queued(), 2);
 
     let begins = Constraint {
@@ -148,45 +148,45 @@ fn each_agent_that_the_constraints_allow_has_the_job() {
     tidy.task.constraints.push(begins);
     world.pass(1);
     world.set("tidy", tidy).unwrap();
-    assert!(world.look().is_empty());
-    assert_eq!(world.jobs.queued(), 0, "older definitions do not begin");
-    world.look();
+    assert!(world.reconcile_pins().is_empty());
+    assert_eq!(world.jobs.queued(), 0, "outdated pins are dropped");
+    world.reconcile_pins();
     let [pin] = world.place()[..] else {
         panic!("one agent is left");
     };
-    world.hear(pin, TaskState::Running);
-    assert!(world.look().is_empty());
+    world.update(pin, TaskState::Running);
+    assert!(world.reconcile_pins().is_empty());
     world.pass(600);
-    assert!(!world.jobs.is_waiting(), "agents take the times");
+    assert!(!world.jobs.is_waiting(), "only agents start local runs");
     assert_eq!(world.jobs.runs_of(1).count(), 0);
 
     // The pin ends unexpectedly, so its replacement is delayed.
-    world.hear(pin, TaskState::Failed);
-    assert!(world.look().is_empty());
+    world.update(pin, TaskState::Failed);
+    assert!(world.reconcile_pins().is_empty());
     assert_eq!(world.jobs.queued(), 0);
     world.pass(PIN_AGAIN.as_secs());
-    world.look();
+    world.reconcile_pins();
     assert_eq!(world.jobs.queued(), 1);
 }
 
 #[test]
-fn an_agent_goes_on_where_it_was_with_a_new_definition() {
+fn a_new_definition_keeps_the_progress_of_an_agent() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
-    world.hear(pin, TaskState::Running);
+    world.update(pin, TaskState::Running);
     assert_eq!(world.progress(pin), Progress::default());
-    world.told(pin, times(0, 0), LocalResult::Succeeded);
-    world.told(pin, times(1, 1), LocalResult::Skipped);
-    world.told(pin, times(2, 3), LocalResult::Skipped);
-    world.told(pin, times(4, 4), LocalResult::Failed);
-    let fates = [
+    world.report(pin, times(0, 0), LocalResult::Succeeded);
+    world.report(pin, times(1, 1), LocalResult::Skipped);
+    world.report(pin, times(2, 3), LocalResult::Skipped);
+    world.report(pin, times(4, 4), LocalResult::Failed);
+    let outcomes = [
         (Fate::Succeeded, 0, 0),
         (Fate::Skipped, 60, 2),
         (Fate::Failed, 240, 0),
     ];
-    assert_eq!(world.fates("tidy"), fates);
+    assert_eq!(world.outcomes("tidy"), outcomes);
     let row = world.jobs.job(&name("tidy")).unwrap();
     assert_eq!((row.successes, row.errors), (1, 1));
     let (id, ended) = world.jobs.ended_of(1).next().unwrap();
@@ -201,11 +201,11 @@ fn an_agent_goes_on_where_it_was_with_a_new_definition() {
         ..local(60, None)
     };
     world.set("tidy", edited).unwrap();
-    let ends = world.look();
+    let ends = world.reconcile_pins();
     let task = world.jobs.task_of(pin).unwrap();
     assert!(ends.contains(&Consequence::Kill(task, Some(PIN_GRACE))));
-    world.hear(pin, TaskState::Killed);
-    world.look();
+    world.update(pin, TaskState::Killed);
+    world.reconcile_pins();
     let waiting = world.place();
     let new = waiting.into_iter().find(|id| {
         let pin = world.jobs.run(*id).and_then(|run| run.pin);
@@ -220,19 +220,19 @@ fn an_agent_goes_on_where_it_was_with_a_new_definition() {
 }
 
 #[test]
-fn no_time_is_taken_again_by_another_schedule() {
+fn a_new_schedule_repeats_no_claimed_time() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let old = world.place()[0];
-    world.hear(old, TaskState::Running);
+    world.update(old, TaskState::Running);
     world.pass(250);
     world.set("tidy", local(30, Some(20))).unwrap();
-    world.look();
+    world.reconcile_pins();
     // The agent reports a run from before it received the edit.
-    world.told(old, times(4, 4), LocalResult::Succeeded);
-    world.hear(old, TaskState::Killed);
-    world.look();
+    world.report(old, times(4, 4), LocalResult::Succeeded);
+    world.update(old, TaskState::Killed);
+    world.reconcile_pins();
     let placed = world.place()[0];
     let progress = world.progress(placed);
     let expected = (Some(times(4, 4).last), Some(11));
@@ -240,10 +240,10 @@ fn no_time_is_taken_again_by_another_schedule() {
 }
 
 #[test]
-fn a_job_comes_to_an_agent_by_its_own_offer() {
+fn a_pin_uses_only_an_offer_of_its_agent() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let info = info("b");
     let offer = Offer {
         id: OfferId {
@@ -314,10 +314,10 @@ fn a_job_uses_a_remote_agent_only_if_a_constraint_asks_for_it() {
 }
 
 #[test]
-fn an_agent_finds_its_times_by_itself() {
+fn an_agent_evaluates_the_schedule_locally() {
     let mut world = World::new();
     world.set("tidy", local(60, Some(5))).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
     let begin = times(0, 0).first;
@@ -346,7 +346,7 @@ fn an_agent_finds_its_times_by_itself() {
 }
 
 #[test]
-fn nobody_waits_for_a_job_that_agents_run_by_themselves() {
+fn a_local_job_cannot_be_a_parent() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
     let child = |parent| spec(Trigger::Parents(vec![name(parent)]));
@@ -364,40 +364,40 @@ fn nobody_waits_for_a_job_that_agents_run_by_themselves() {
 }
 
 #[test]
-fn what_was_due_while_a_job_was_off_is_over() {
+fn agents_skip_the_times_while_a_job_was_disabled() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     for pin in world.place() {
-        world.hear(pin, TaskState::Running);
+        world.update(pin, TaskState::Running);
     }
     let turn = |switch| JobsCommand::Turn {
         job: name("tidy"),
         switch,
     };
     world.apply(turn(Switch::Off)).unwrap();
-    assert_eq!(world.look().len(), 2);
+    assert_eq!(world.reconcile_pins().len(), 2);
     let pins: Vec<JobRunId> = world
         .jobs
         .pins_of(1)
         .filter_map(|(_, pin)| pin.run)
         .collect();
     for pin in pins {
-        world.hear(pin, TaskState::Killed);
+        world.update(pin, TaskState::Killed);
     }
-    assert!(world.look().is_empty());
+    assert!(world.reconcile_pins().is_empty());
     world.pass(600);
     world.apply(turn(Switch::On)).unwrap();
     let on = world.now.wall;
     // No agent holds the job, but the times from here on are still due.
     world.pass(600);
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     assert_eq!(world.progress(pin).taken, Some(on));
 }
 
 #[test]
-fn who_gets_a_job_late_has_all_times_that_were_left() {
+fn a_late_pin_keeps_the_remaining_repetitions() {
     let mut world = World::new();
     world.set("tidy", local(60, Some(5))).unwrap();
     let turn = |switch| JobsCommand::Turn {
@@ -411,7 +411,7 @@ fn who_gets_a_job_late_has_all_times_that_were_left() {
     // Two more times pass before an agent gets the job and catches up.
     world.pass(100);
     assert_eq!(world.jobs.job(&name("tidy")).unwrap().left, Some(1));
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let expected = Progress {
         taken: Some(on),
@@ -422,22 +422,25 @@ fn who_gets_a_job_late_has_all_times_that_were_left() {
 }
 
 #[test]
-fn an_agent_whose_clock_was_far_ahead_goes_on_from_the_present() {
+fn an_agent_whose_clock_was_far_ahead_resumes_at_the_present() {
     let mut world = World::new();
     world.set("tidy", local(60, Some(3000))).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
-    world.hear(pin, TaskState::Running);
+    world.update(pin, TaskState::Running);
     let (present, ahead) = (world.now.wall, times(0, 2000));
-    let ends = world.tell(World::agent(), pin, ahead, LocalResult::Missed);
+    let ends = world.report_with_kills(World::agent(), pin, ahead, LocalResult::Missed);
     let task = world.jobs.task_of(pin).unwrap();
     assert_eq!(ends, [Consequence::Kill(task, Some(PIN_GRACE))]);
-    assert!(world.fates("tidy").is_empty(), "they are to come");
-    world.hear(pin, TaskState::Killed);
-    world.look();
+    assert!(
+        world.outcomes("tidy").is_empty(),
+        "future times are not missed"
+    );
+    world.update(pin, TaskState::Killed);
+    world.reconcile_pins();
     assert_eq!(world.jobs.queued(), 0);
     world.pass(CLOCK_AGAIN.as_secs());
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let expected = Progress {
         taken: Some(present),
@@ -448,7 +451,7 @@ fn an_agent_whose_clock_was_far_ahead_goes_on_from_the_present() {
 }
 
 #[test]
-fn a_schedule_that_begins_at_once_does_though_the_job_was_off() {
+fn an_empty_start_runs_immediately_after_the_job_was_disabled() {
     let mut world = World::new();
     let off = JobSpec {
         switch: Switch::Off,
@@ -458,13 +461,13 @@ fn a_schedule_that_begins_at_once_does_though_the_job_was_off() {
     world.pass(90);
     let mut once = local(60, Some(1));
     let Trigger::Schedule(schedule) = &mut once.trigger else {
-        panic!("it has times");
+        panic!("expected a schedule");
     };
     let first = Schedule::empty_start(world.now.wall);
     schedule.first = first;
     world.set("tidy", once).unwrap();
     world.pass(1);
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
     let found = coming(&job, &job.progress, world.now.wall);
@@ -475,11 +478,11 @@ fn a_schedule_that_begins_at_once_does_though_the_job_was_off() {
 fn each_agent_has_a_history_of_its_own() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
-    world.told_by(other(), pin, times(0, 0), LocalResult::Succeeded);
+    world.report_from(other(), pin, times(0, 0), LocalResult::Succeeded);
     for number in 0..30 {
-        world.told(pin, times(number, number), LocalResult::Succeeded);
+        world.report(pin, times(number, number), LocalResult::Succeeded);
     }
     let takers = world.jobs.ended_of(1).filter_map(|(_, row)| row.taker());
     let takers: Vec<AgentId> = takers.collect();
@@ -488,10 +491,10 @@ fn each_agent_has_a_history_of_its_own() {
 }
 
 #[test]
-fn times_are_expected_from_when_they_were_written() {
+fn only_times_after_the_schedule_was_written_count_as_missed() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     world.pass(300);
     // The definition changes, but its schedule does not.
@@ -500,38 +503,38 @@ fn times_are_expected_from_when_they_were_written() {
         ..local(60, None)
     };
     world.set("tidy", edited).unwrap();
-    world.told(pin, times(2, 3), LocalResult::Missed);
-    assert_eq!(world.fates("tidy"), [(Fate::Missed, 120, 1)]);
+    world.report(pin, times(2, 3), LocalResult::Missed);
+    assert_eq!(world.outcomes("tidy"), [(Fate::Missed, 120, 1)]);
     // The past times of a new schedule do not count as missed.
     world.set("tidy", local(30, None)).unwrap();
-    world.told(pin, times(4, 4), LocalResult::Missed);
-    assert_eq!(world.fates("tidy").len(), 1);
+    world.report(pin, times(4, 4), LocalResult::Missed);
+    assert_eq!(world.outcomes("tidy").len(), 1);
 }
 
 #[test]
 fn an_unchanged_definition_keeps_its_pins() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pins = world.place();
-    world.told(pins[0], times(0, 0), LocalResult::Succeeded);
+    world.report(pins[0], times(0, 0), LocalResult::Succeeded);
     for (mode, successes) in [(WriteMode::Apply, 1), (WriteMode::Replace, 0)] {
         world.pass(1);
         world.write("tidy", local(60, None), mode).unwrap();
-        assert_eq!(world.look(), []);
+        assert_eq!(world.reconcile_pins(), []);
         assert_eq!(world.row("tidy").successes, successes);
     }
 }
 
 #[test]
 fn agents_run_one_past_time_of_a_new_job_and_none_of_an_edit() {
-    let patient = |seconds| JobSpec {
+    let with_catch_up = |seconds| JobSpec {
         lateness: Some(Duration::from_secs(3_600)),
         catch_up: CatchUp::All,
         ..local(seconds, Some(20))
     };
     let start = |world: &mut World| {
-        world.look();
+        world.reconcile_pins();
         let pin = world.place()[0];
         let job = world.jobs.local_job(pin, FormatLevel::NEWEST).unwrap();
         let found = coming(&job, &job.progress, world.now.wall);
@@ -540,13 +543,13 @@ fn agents_run_one_past_time_of_a_new_job_and_none_of_an_edit() {
     let minute = |number| Some(times(number, number).first);
     let mut world = World::new();
     world.pass(630);
-    world.set("tidy", patient(60)).unwrap();
+    world.set("tidy", with_catch_up(60)).unwrap();
     assert_eq!(start(&mut world), (minute(10), minute(11), Some(10)));
 
     let mut world = World::new();
     world.pass(630);
-    world.set("tidy", patient(60)).unwrap();
-    world.set("tidy", patient(120)).unwrap();
+    world.set("tidy", with_catch_up(60)).unwrap();
+    world.set("tidy", with_catch_up(120)).unwrap();
     assert_eq!(start(&mut world), (None, minute(12), Some(14)));
 }
 
@@ -554,9 +557,9 @@ fn agents_run_one_past_time_of_a_new_job_and_none_of_an_edit() {
 fn an_agent_that_gets_a_job_after_a_restore_starts_from_the_restore() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     world.restore_after(600);
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     assert_eq!(world.progress(pin).taken, Some(world.now.wall));
 }
@@ -565,7 +568,7 @@ fn an_agent_that_gets_a_job_after_a_restore_starts_from_the_restore() {
 fn a_local_run_that_a_drain_kills_is_a_failure() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let report = LocalReport {
         written: world.now.wall,
@@ -595,10 +598,10 @@ fn an_agent_that_an_edit_adds_runs_no_past_time() {
             rule: Rule::Is(Arc::from(host)),
         });
         world.set("tidy", tidy).unwrap();
-        world.look();
+        world.reconcile_pins();
         let pin = world.place()[0];
         if let Some(old) = old.replace(pin) {
-            world.hear(old, TaskState::Killed);
+            world.update(old, TaskState::Killed);
             let expected = (Some(world.now.wall), world.row("tidy").left);
             assert_eq!(
                 (world.progress(pin).taken, world.progress(pin).left),
@@ -620,16 +623,16 @@ fn an_agent_of_level_1_gets_a_schedule_that_it_can_decode() {
         gap_seconds: 3_600,
     };
     let Trigger::Schedule(schedule) = &mut tidy.trigger else {
-        panic!("it has times");
+        panic!("expected a schedule");
     };
     schedule.step = from_gap.clone();
     let mut world = World::new();
     world.set("tidy", tidy).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     let step = |level| match &world.jobs.local_job(pin, level).unwrap().spec.trigger {
         Trigger::Schedule(schedule) => schedule.step.clone(),
-        Trigger::Parents(_) => panic!("it has times"),
+        Trigger::Parents(_) => panic!("expected a schedule"),
     };
     assert_eq!(
         step(FormatLevel::FIRST),
@@ -646,14 +649,14 @@ fn an_agent_of_level_1_gets_a_schedule_that_it_can_decode() {
 fn an_agent_that_lost_its_checkpoint_repeats_no_unreported_run() {
     let mut world = World::new();
     world.set("tidy", local(60, None)).unwrap();
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
-    world.hear(pin, TaskState::Running);
+    world.update(pin, TaskState::Running);
     world.pass(200);
     let returned = world.now.wall;
-    world.hear(pin, TaskState::Gone);
+    world.update(pin, TaskState::Gone);
     world.pass(PIN_AGAIN.as_secs());
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     assert_eq!(world.progress(pin).taken, Some(returned));
 }

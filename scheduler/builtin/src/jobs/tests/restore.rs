@@ -15,23 +15,23 @@ impl World {
 #[test]
 fn the_lost_times_run_only_when_asked() {
     let mut world = World::new();
-    let patient = JobSpec {
+    let with_catch_up = JobSpec {
         lateness: Some(Duration::from_secs(600)),
         catch_up: CatchUp::All,
         ..spec(every(10, None))
     };
-    world.set("job", patient.clone()).unwrap();
+    world.set("job", with_catch_up.clone()).unwrap();
     world.pass(0);
     world.restore_after(55);
     world.pass(0);
     assert!(!world.jobs.is_waiting());
     assert_eq!(
-        world.fates("job"),
+        world.outcomes("job"),
         [(Fate::Missed, 0, 5)],
         "the queued run, and five times"
     );
 
-    world.set("new", patient).unwrap();
+    world.set("new", with_catch_up).unwrap();
     world.pass(0);
     assert_eq!(world.run(TaskState::Finished), ["new"]);
     let (job, times) = (name("job"), vec![at("2026-01-01T00:00:30Z")]);
@@ -54,8 +54,8 @@ fn a_run_that_its_agent_has_forgotten_does_not_start_again() {
         let run = world.place()[0];
         world.restore_after(55);
         assert_eq!(world.apply(JobsCommand::Doubt(vec![run])), Ok(Vec::new()));
-        world.hear(run, end);
+        world.update(run, end);
         assert_eq!(world.jobs.runs_of(run.job).count(), 0);
-        assert_eq!(world.fates("job"), [(Fate::Lost, 0, 0)]);
+        assert_eq!(world.outcomes("job"), [(Fate::Lost, 0, 0)]);
     }
 }

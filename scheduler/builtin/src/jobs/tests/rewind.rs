@@ -27,9 +27,9 @@ impl World {
         let mut world = World::new();
         world.set("tidy", local(60, None)).unwrap();
         world.pass(0);
-        world.look();
+        world.reconcile_pins();
         let pin = world.place()[0];
-        world.hear(pin, TaskState::Running);
+        world.update(pin, TaskState::Running);
         world.pass(seconds);
         (world, pin)
     }
@@ -37,7 +37,9 @@ impl World {
     /// The agent reports a run. Returns whether its pin is stopped.
     fn report_run(&mut self, pin: JobRunId, due: &str) -> bool {
         let (times, result) = (Times::of(at(due)), LocalResult::Succeeded);
-        !self.tell(World::agent(), pin, times, result).is_empty()
+        !self
+            .report_with_kills(World::agent(), pin, times, result)
+            .is_empty()
     }
 
     /// Sets the clock, and returns how many schedules the leader rewinds.
@@ -104,9 +106,9 @@ fn an_agent_that_followed_the_jump_gets_a_pin_from_the_present() {
     assert!(world.jobs.run(pin).unwrap().pin.unwrap().ends);
     // This run was still active at the correction.
     world.report_run(pin, "2026-01-31T00:01:00Z");
-    world.hear(pin, TaskState::Killed);
+    world.update(pin, TaskState::Killed);
     world.pass(PIN_AGAIN.as_secs());
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     assert_eq!(world.progress(pin).taken, Some(at("2026-01-01T00:02:30Z")));
 }
@@ -115,7 +117,7 @@ fn an_agent_that_followed_the_jump_gets_a_pin_from_the_present() {
 fn a_pin_that_was_planned_before_the_correction_is_planned_again() {
     let (mut world, pin) = World::with_local_job(30 * DAY);
     world.report_run(pin, "2026-01-31T00:00:00Z");
-    world.hear(pin, TaskState::Failed);
+    world.update(pin, TaskState::Failed);
     world.pass(PIN_AGAIN.as_secs());
     let [stale] = &world.plan_pins()[..] else {
         panic!("the agent gets the job again");
@@ -124,7 +126,7 @@ fn a_pin_that_was_planned_before_the_correction_is_planned_again() {
     world.apply(stale.clone()).unwrap();
     assert!(!(world.jobs).waits_for_clock(world.row("tidy"), world.now.wall));
     world.pass(PIN_AGAIN.as_secs());
-    world.look();
+    world.reconcile_pins();
     let pin = world.place()[0];
     assert_eq!(world.progress(pin).taken, Some(at("2026-01-01T00:02:30Z")));
 }

@@ -86,7 +86,7 @@ fn holders_move_only_when_one_is_lost_and_another_agent_is_free() {
     assert_eq!(world.holders(3, &[agent(1)]), first);
 
     let due = at("2026-01-01T00:05:00Z");
-    world.told_by(
+    world.report_from(
         agent(1),
         first[&agent(1)],
         Times::of(due),
@@ -132,7 +132,7 @@ fn the_history_is_in_order_and_marks_a_time_that_ran_twice() {
         (2, 2, LocalResult::Failed),
         (2, 3, LocalResult::Skipped),
     ] {
-        world.told_by(
+        world.report_from(
             agent(number),
             pins[&agent(number)],
             Times::of(minute(due)),
@@ -153,7 +153,7 @@ fn a_holder_with_a_wrong_clock_has_all_pins_replaced_from_level_3() {
         world.set_site_job(0);
         let pin = world.holders(3, &[])[&agent(1)];
         let ahead = Times::of(at("2026-01-31T00:00:00Z"));
-        let kills = world.tell(agent(1), pin, ahead, LocalResult::Succeeded);
+        let kills = world.report_with_kills(agent(1), pin, ahead, LocalResult::Succeeded);
         assert_eq!(kills.len(), stopped, "level {level}");
     }
 }

@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn waves_that_are_made_up_for_wait_for_each_other() {
+fn backfilled_waves_run_sequentially() {
     let mut world = World::new();
     world.set("root", spec(every(10, None))).unwrap();
     let after = spec(Trigger::Parents(vec![name("root")]));
@@ -13,29 +13,29 @@ fn waves_that_are_made_up_for_wait_for_each_other() {
     world.apply(JobsCommand::Backfill { job, times }).unwrap();
     assert_eq!(world.run(TaskState::Finished), ["root"]);
     let [root, slow] = world.place()[..] else {
-        panic!("both run");
+        panic!("expected two runs");
     };
-    world.hear(slow, TaskState::Running);
-    world.hear(root, TaskState::Running);
-    world.hear(root, TaskState::Finished);
+    world.update(slow, TaskState::Running);
+    world.update(root, TaskState::Running);
+    world.update(root, TaskState::Finished);
     assert_eq!(world.run(TaskState::Finished), ["root"]);
     assert!(!world.jobs.is_waiting(), "the first has not ended");
-    world.hear(slow, TaskState::Finished);
+    world.update(slow, TaskState::Finished);
     for _ in 0..2 {
         assert_eq!(world.run(TaskState::Finished), ["slow"]);
     }
     let ran = |due| (Fate::Succeeded, due, 0);
-    assert_eq!(world.fates("slow"), [ran(10), ran(20), ran(30)]);
+    assert_eq!(world.outcomes("slow"), [ran(10), ran(20), ran(30)]);
 }
 
 #[test]
-fn a_run_takes_from_when_it_began() {
+fn a_duration_is_measured_from_the_start() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.pass(5);
     let id = world.place()[0];
-    world.hear(id, TaskState::Running);
+    world.update(id, TaskState::Running);
     world.pass(2);
-    world.hear(id, TaskState::Finished);
+    world.update(id, TaskState::Finished);
     assert_eq!(world.jobs.took(id.job).unwrap().millis, [2000]);
 }

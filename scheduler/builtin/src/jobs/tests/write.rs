@@ -6,7 +6,7 @@ use super::*;
 use crate::limits::JOB_RUNS;
 
 /// A job that catches up with every time of the last 100 days.
-fn patient(trigger: Trigger) -> JobSpec {
+fn with_catch_up(trigger: Trigger) -> JobSpec {
     JobSpec {
         lateness: Some(Duration::from_secs(100 * 86_400)),
         catch_up: CatchUp::All,
@@ -17,7 +17,7 @@ fn patient(trigger: Trigger) -> JobSpec {
 
 fn changed(trigger: Trigger, change: impl FnOnce(&mut Schedule)) -> Trigger {
     let Trigger::Schedule(mut schedule) = trigger else {
-        panic!("it has no times");
+        panic!("expected a schedule");
     };
     change(&mut schedule);
     Trigger::Schedule(schedule)
@@ -53,10 +53,10 @@ fn a_new_job_runs_only_its_latest_past_time() {
     ] {
         let mut world = World::new();
         world.pass(105);
-        world.set("job", patient(every(10, times))).unwrap();
+        world.set("job", with_catch_up(every(10, times))).unwrap();
         assert_eq!(world.catch_up(0), 1);
         world.run(TaskState::Finished);
-        assert_eq!(world.fates("job"), [(Fate::Succeeded, due, 0)]);
+        assert_eq!(world.outcomes("job"), [(Fate::Succeeded, due, 0)]);
         assert_eq!(world.row("job").left, left);
     }
 }
@@ -69,7 +69,9 @@ fn an_edit_runs_no_past_time() {
         world.set("job", spec(before)).unwrap();
         world.pass(105);
         world.run(TaskState::Finished);
-        world.set("job", patient(every(10, Some(20)))).unwrap();
+        world
+            .set("job", with_catch_up(every(10, Some(20))))
+            .unwrap();
         world.catch_up(0);
         assert!(!world.jobs.is_waiting());
         let row = world.row("job");
@@ -78,7 +80,7 @@ fn an_edit_runs_no_past_time() {
             (Some(at("2026-01-01T00:01:50Z")), Some(9))
         );
 
-        world.set("job", patient(every(10, Some(2)))).unwrap();
+        world.set("job", with_catch_up(every(10, Some(2)))).unwrap();
         let row = world.row("job");
         assert_eq!((row.next, row.spec.switch), (None, Switch::Off));
     }
@@ -87,9 +89,9 @@ fn an_edit_runs_no_past_time() {
 #[test]
 fn a_delayed_edit_does_not_repeat_a_time() {
     let mut world = World::new();
-    world.set("job", patient(every(10, None))).unwrap();
+    world.set("job", with_catch_up(every(10, None))).unwrap();
     world.pass(5);
-    let (spec, mode) = (patient(every(5, None)), WriteMode::Apply);
+    let (spec, mode) = (with_catch_up(every(5, None)), WriteMode::Apply);
     let edit = JobWrite::new(name("job"), spec, Past::default(), mode, world.now.wall);
     world.pass(5);
     assert_eq!(world.run(TaskState::Finished).len(), 2);
@@ -162,7 +164,7 @@ fn a_finished_one_off_job_runs_again_only_by_chronos_rules() {
 }
 
 #[test]
-fn times_with_one_fate_cost_one_entry() {
+fn times_with_one_outcome_cost_one_entry() {
     const MONTH: u32 = 30 * 86_400;
     let cron = changed(every(1, None), |schedule| {
         schedule.step = Step::Cron(Arc::from("* * * * * *"))
@@ -171,9 +173,9 @@ fn times_with_one_fate_cost_one_entry() {
         let after_a_month = |spec: JobSpec| {
             let mut world = World::new();
             world.set("job", spec).unwrap();
-            (world.catch_up(MONTH.into()), world.fates("job"))
+            (world.catch_up(MONTH.into()), world.outcomes("job"))
         };
-        let all = patient(trigger);
+        let all = with_catch_up(trigger);
         let off = JobSpec {
             switch: Switch::Off,
             ..all.clone()
