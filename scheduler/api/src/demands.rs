@@ -9,6 +9,19 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::task::Demand;
 
+/// A reference to the payload of the first [`Demand`] of one variant, if there is one.
+macro_rules! find_demand {
+    ($demands:expr, $variant:ident) => {
+        $demands.iter().find_map(|demand| {
+            let Demand::$variant(payload) = demand else {
+                return None;
+            };
+            Some(payload)
+        })
+    };
+}
+pub(crate) use find_demand;
+
 /// The number of recently decoded lists that a new one is compared with.
 const COMPARED: usize = 4;
 

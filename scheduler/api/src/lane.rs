@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::id::{Role, TaskKey};
 use crate::resource::Resources;
 use crate::service::TaskTemplate;
@@ -86,21 +87,11 @@ pub struct LaneTask {
 impl TaskSpec {
     /// The slots that it holds, if it is the pin of a lane.
     pub fn lane_pin(&self) -> Option<&Arc<LanePin>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Lane(pin) = demand else {
-                return None;
-            };
-            Some(pin)
-        })
+        find_demand!(self.demands, Lane)
     }
 
     /// Which lane task it is, if it is one.
     pub fn lane_task(&self) -> Option<&Arc<LaneTask>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::LaneTask(task) = demand else {
-                return None;
-            };
-            Some(task)
-        })
+        find_demand!(self.demands, LaneTask)
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::task::{Command, Demand, TaskSpec};
 
 /// The steps before a task starts and before it stops.
@@ -36,11 +37,6 @@ pub struct Template {
 impl TaskSpec {
     /// Its templates and hooks, if it has any.
     pub fn lifecycle(&self) -> Option<&Lifecycle> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Lifecycle(lifecycle) = demand else {
-                return None;
-            };
-            Some(&**lifecycle)
-        })
+        find_demand!(self.demands, Lifecycle).map(Arc::as_ref)
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::isolation::SystemCalls;
 use crate::level::FormatLevel;
 use crate::secret::Secret;
@@ -54,12 +55,7 @@ impl Ipc {
 
     /// The mode that these demands set.
     pub fn among(demands: &[Demand]) -> Option<Ipc> {
-        demands.iter().find_map(|demand| {
-            let Demand::Ipc(ipc) = demand else {
-                return None;
-            };
-            Some(*ipc)
-        })
+        find_demand!(demands, Ipc).copied()
     }
 }
 
@@ -156,12 +152,7 @@ impl TaskSpec {
 
     /// Its pseudo-terminal, if it has one.
     pub fn terminal(&self) -> Option<Terminal> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Terminal(terminal) = demand else {
-                return None;
-            };
-            Some(*terminal)
-        })
+        find_demand!(self.demands, Terminal).copied()
     }
 
     /// Its IPC mode, if it sets one.
@@ -171,11 +162,6 @@ impl TaskSpec {
 
     /// The file name of its seccomp profile, if it has one.
     pub fn seccomp_profile(&self) -> Option<&str> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::SeccompProfile(name) = demand else {
-                return None;
-            };
-            Some(&**name)
-        })
+        find_demand!(self.demands, SeccompProfile).map(Arc::as_ref)
     }
 }

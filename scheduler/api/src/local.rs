@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::id::TaskKey;
 use crate::job::{Completion, JobName, JobRunId, JobSpec, Overlap, Trigger};
 use crate::task::{Demand, Exit, TaskSpec};
@@ -31,22 +32,12 @@ pub struct LocalJob {
 impl TaskSpec {
     /// The local job, if this task is its pin.
     pub fn local_job(&self) -> Option<&Arc<LocalJob>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Pin(job) = demand else {
-                return None;
-            };
-            Some(job)
-        })
+        find_demand!(self.demands, Pin)
     }
 
     /// The run, if this task belongs to a local job.
     pub fn local_run(&self) -> Option<&Arc<LocalRun>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Run(run) = demand else {
-                return None;
-            };
-            Some(run)
-        })
+        find_demand!(self.demands, Run)
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::network::Joined;
 use crate::task::{Assignment, Demand};
 use crate::{ContainerId, ServiceSpec, TaskSpec};
@@ -42,12 +43,7 @@ pub struct Membership {
 impl PrivateNetworks {
     /// Those among the demands of one container.
     pub fn among(demands: &[Demand]) -> Option<&PrivateNetworks> {
-        demands.iter().find_map(|demand| {
-            let Demand::PrivateNetworks(own) = demand else {
-                return None;
-            };
-            Some(&**own)
-        })
+        find_demand!(demands, PrivateNetworks).map(Arc::as_ref)
     }
 
     /// Whether the task reaches nothing but its networks.

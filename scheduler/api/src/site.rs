@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::agent::{AgentInfo, AttributeValue};
+use crate::demands::find_demand;
 use crate::id::{FrameworkId, LaunchIndex, NodeId, TaskKey};
 use crate::maintenance::Machine;
 use crate::service::{ServiceId, ServiceSpec};
@@ -110,12 +111,7 @@ pub struct SiteTask {
 
 /// The site that these demands of a service, a job or a task declare.
 pub fn policy_in(demands: &[Demand]) -> Option<&SitePolicy> {
-    demands.iter().find_map(|demand| {
-        let Demand::Site(policy) = demand else {
-            return None;
-        };
-        Some(&**policy)
-    })
+    find_demand!(demands, Site).map(Arc::as_ref)
 }
 
 impl ServiceSpec {
@@ -133,12 +129,7 @@ impl TaskSpec {
 
     /// Its part in a site service, if it is an instance or a standby of one.
     pub fn site_task(&self) -> Option<&Arc<SiteTask>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::SiteTask(task) = demand else {
-                return None;
-            };
-            Some(task)
-        })
+        find_demand!(self.demands, SiteTask)
     }
 
     /// Whether it is a standby.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::demands::find_demand;
 use crate::service::{Backoff, Share};
 use crate::task::{Demand, TaskSpec};
 
@@ -56,12 +57,7 @@ pub struct RestartPolicy {
 impl TaskSpec {
     /// `None` if a disconnected agent does not restart it.
     pub fn restart_policy(&self) -> Option<&RestartPolicy> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Restart(policy) = demand else {
-                return None;
-            };
-            Some(&**policy)
-        })
+        find_demand!(self.demands, Restart).map(AsRef::as_ref)
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{Check, CheckKind, HealthCheck, Pace, Probe};
-use crate::demands::Demands;
+use crate::demands::{Demands, find_demand};
 use crate::environment::Environment;
 use crate::executor::Host;
 use crate::id::{AgentId, ContainerId, FrameworkId, Role, TaskId, TaskKey, UpdateId};
@@ -242,106 +242,54 @@ impl TaskSpec {
 
     /// Its informational check.
     pub fn check(&self) -> Option<&Check> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Check(check) = demand else {
-                return None;
-            };
-            Some(check)
-        })
+        find_demand!(self.demands, Check)
     }
 
     /// Its time limit.
     pub fn completion_time(&self) -> Option<Duration> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::CompletionTime(most) = demand else {
-                return None;
-            };
-            Some(*most)
-        })
+        find_demand!(self.demands, CompletionTime).copied()
     }
 
     /// The files to fetch before it starts.
     pub fn uris(&self) -> &[Uri] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Uris(uris) = demand else {
-                return None;
-            };
-            Some(&uris[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Uris).map_or(&[], Vec::as_slice)
     }
 
     /// The URIs that agents may keep in their fetcher cache.
     pub fn kept_uris(&self) -> &[Arc<str>] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Kept(uris) = demand else {
-                return None;
-            };
-            Some(&uris[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Kept).map_or(&[], Vec::as_slice)
     }
 
     /// Its rlimits.
     pub fn limits(&self) -> &[ProcessLimit] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Limits(limits) = demand else {
-                return None;
-            };
-            Some(&limits[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Limits).map_or(&[], Vec::as_slice)
     }
 
     /// Its limits, where they differ from its requests.
     pub fn resource_limits(&self) -> ResourceLimits {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::ResourceLimits(limits) = demand else {
-                return None;
-            };
-            Some(*limits)
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, ResourceLimits)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Its Linux capabilities.
     pub fn capabilities(&self) -> Capabilities {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Capabilities(capabilities) = demand else {
-                return None;
-            };
-            Some(*capabilities)
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Capabilities)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Its seccomp mode, if it sets one.
     pub fn system_calls(&self) -> Option<SystemCalls> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::SystemCalls(calls) = demand else {
-                return None;
-            };
-            Some(*calls)
-        })
+        find_demand!(self.demands, SystemCalls).copied()
     }
 
     pub fn mounts(&self) -> &[Mounted] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Mounts(mounts) = demand else {
-                return None;
-            };
-            Some(&mounts[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Mounts).map_or(&[], Vec::as_slice)
     }
 
     pub fn image(&self) -> Option<&Image> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Image(image) = demand else {
-                return None;
-            };
-            Some(image)
-        })
+        find_demand!(self.demands, Image)
     }
 
     /// Whether it has only a loopback interface.
@@ -356,53 +304,26 @@ impl TaskSpec {
 
     /// Its container networks. Empty on the host's network.
     pub fn networks(&self) -> &[Network] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Networks(networks) = demand else {
-                return None;
-            };
-            Some(&networks[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Networks).map_or(&[], Vec::as_slice)
     }
 
     pub fn hostname(&self) -> Option<&Arc<str>> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Hostname(name) = demand else {
-                return None;
-            };
-            Some(name)
-        })
+        find_demand!(self.demands, Hostname)
     }
 
     /// The directories that it shares with the other tasks of its executor.
     pub fn shared(&self) -> &[SharedFolder] {
-        let found = self.demands.iter().find_map(|demand| {
-            let Demand::Shared(folders) = demand else {
-                return None;
-            };
-            Some(&folders[..])
-        });
-        found.unwrap_or_default()
+        find_demand!(self.demands, Shared).map_or(&[], Vec::as_slice)
     }
 
     /// Its executor. `None` for a command task.
     pub fn host(&self) -> Option<&Host> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Host(host) = demand else {
-                return None;
-            };
-            Some(host)
-        })
+        find_demand!(self.demands, Host)
     }
 
     /// For an executor: its `FrameworkInfo`, in the API layer's encoding.
     pub fn framework(&self) -> Option<&Bytes> {
-        self.demands.iter().find_map(|demand| {
-            let Demand::Framework(framework) = demand else {
-                return None;
-            };
-            Some(framework)
-        })
+        find_demand!(self.demands, Framework)
     }
 
     /// The probe and the timing of one check.
