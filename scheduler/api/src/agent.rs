@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::{Name, NodeId};
+use crate::id::{AgentId, Name, NodeId};
 use crate::resource::{Amount, Range, Resources};
 
 /// An advertised address. An IPv6 host has no brackets.
@@ -40,6 +40,14 @@ impl fmt::Display for HostPort {
             write!(f, "{}:{}", self.host, self.port)
         }
     }
+}
+
+/// An agent id as a client sent it, which may be malformed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AgentName {
+    Id(AgentId),
+    /// A string that no ledger can have assigned.
+    Foreign(Arc<str>),
 }
 
 /// Whether an agent can start tasks, or why not.

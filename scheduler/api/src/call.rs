@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+pub use crate::agent::AgentName;
 use crate::constraint::OfferConstraints;
 use crate::executor::{Hosted, Said};
 use crate::framework::FrameworkInfo;
@@ -26,14 +27,6 @@ impl Default for Filters {
             refuse: Duration::from_secs(5),
         }
     }
-}
-
-/// An agent id as a client sent it, which may be malformed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum AgentName {
-    Id(AgentId),
-    /// A string that no ledger can have assigned.
-    Foreign(Arc<str>),
 }
 
 /// A task to launch, as the API layer parsed it.

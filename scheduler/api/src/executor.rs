@@ -9,8 +9,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::call::AgentName;
-use crate::id::{AgentId, ExecutorId, FrameworkId, LaunchIndex, Role, StreamId, TaskId, UpdateId};
+use crate::agent::AgentName;
+use crate::id::{
+    AgentId, ContainerId, ExecutorId, FrameworkId, LaunchIndex, Role, StreamId, TaskId, UpdateId,
+};
 use crate::task::{TaskSpec, TaskState};
 use crate::time::Timestamp;
 
@@ -110,4 +112,12 @@ pub struct Dismissal {
     pub stream: StreamId,
     pub agent: AgentId,
     pub executor: ExecutorId,
+}
+
+/// A task's executor, as status updates name it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Within {
+    pub executor: ExecutorId,
+    /// Its sandbox.
+    pub container: ContainerId,
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::AgentName;
 use crate::check::Findings;
+pub use crate::executor::Within;
 use crate::executor::Words;
 use crate::framework::FrameworkInfo;
 use crate::id::{AgentId, ContainerId, ExecutorId, FrameworkId, OfferId, UpdateId};
@@ -86,12 +87,4 @@ pub struct TaskStatus {
     pub within: Option<Within>,
     /// The task's container networks.
     pub networks: Vec<Joined>,
-}
-
-/// A task's executor, as status updates name it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Within {
-    pub executor: ExecutorId,
-    /// Its sandbox.
-    pub container: ContainerId,
 }
