@@ -2,6 +2,19 @@
 //!
 //! This crate makes no decisions, parses no Mesos, Marathon or Chronos JSON, and uses no clock, entropy or IO.
 //!
+//! # Layout
+//!
+//! Each directory imports only from those above it, and from [`limits`] and [`text`]. Other crates use the flat paths
+//! that this file exports, such as `shoal_api::check`.
+//!
+//! | directory | contents |
+//! | --- | --- |
+//! | `base` | ids, clocks, format levels, the seeded RNG and injected bugs |
+//! | `resource` | resources, reservations and quotas |
+//! | `cluster` | members, agents, frameworks and maintenance |
+//! | `workload` | tasks, containers, networks, volumes, services, jobs and sites |
+//! | `protocol` | the scheduler API, offers and the agent session |
+//!
 //! # Glossary
 //!
 //! | word | meaning |
@@ -34,79 +47,29 @@
 //! | fence | (incarnation, epoch, index): an agent refuses a command with a lower one |
 //! | format level | the commands, tables and apply rules that a cluster uses; one per release |
 
-pub mod agent;
-#[cfg(test)]
-mod algebra;
-pub mod call;
-pub mod check;
-pub mod constraint;
-pub mod container;
-mod demands;
-pub mod dependencies;
-pub mod dice;
-mod environment;
-pub mod executor;
-pub mod extension;
-pub mod framework;
-pub mod holding;
-pub mod host_ports;
-pub mod id;
-pub mod image;
-pub mod isolation;
-pub mod job;
-pub mod lane;
-pub mod layer;
-pub mod level;
-pub mod lifecycle;
+mod base;
+mod cluster;
 pub mod limits;
-pub mod linux;
-mod list;
-pub mod local;
-pub mod maintenance;
-pub mod matcher;
-pub mod member;
-pub mod memo;
-mod mobility;
-pub mod named;
-pub mod network;
-pub mod nfs;
-pub mod notice;
-pub mod offer;
-pub mod operation;
-pub mod overrides;
-pub mod plant;
-pub mod pod;
-pub mod private_network;
-pub mod quota;
+mod protocol;
 pub mod resource;
-mod resource_bytes;
-mod resource_text;
-pub mod ring;
-pub mod run;
-pub mod scaling;
-pub mod secret;
-pub mod service;
-pub mod session;
-pub mod signal;
-pub mod site;
-pub mod site_volumes;
-pub mod size;
-mod source;
-pub mod standing;
-pub mod supervision;
-pub mod task;
-pub mod terms;
 pub mod text;
-pub mod time;
-pub mod trash;
-pub mod units;
-pub mod usage;
-pub mod zone;
+mod workload;
+
+pub use base::{dice, id, level, memo, plant, ring, signal, size, time, units};
+pub use cluster::{agent, framework, maintenance, member, zone};
+pub use protocol::{call, constraint, matcher, notice, offer, operation, session};
+pub use resource::{host_ports, quota, terms};
+pub use workload::container::{image, isolation, layer, linux};
+pub use workload::job::local;
+pub use workload::network::private_network;
+pub use workload::service::{dependencies, holding, pod, scaling, standing, supervision};
+pub use workload::site::{overrides, site_volumes};
+pub use workload::task::{check, executor, lifecycle, secret, usage};
+pub use workload::volume::{named, nfs, trash};
+pub use workload::{container, extension, job, lane, network, run, service, site, task};
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
-pub use demands::Demands;
 pub use dice::Dice;
-pub use environment::Environment;
 pub use framework::{Capability, FrameworkInfo};
 pub use id::{
     AgentId, ClusterId, ContainerId, Epoch, ExecutorId, Fence, FrameworkId, Generation,
@@ -121,7 +84,9 @@ pub use quota::{Amounts, Quota, Weight};
 pub use resource::{Amount, Range, Resource, Resources, Value};
 pub use run::{RunId, RunRefusal, RunSpec, Slot, SlotState};
 pub use service::{InstanceId, ServiceId, ServiceRefusal, ServiceSpec};
-pub use source::Source;
+pub use task::demands::Demands;
+pub use task::environment::Environment;
+pub use task::source::Source;
 pub use task::{Command, Exit, Reason, StatusUpdate, TaskSpec, TaskState};
 pub use terms::{Disk, DiskKind, DiskSource, Reservation, ReservationKind, Terms, Volume};
 pub use time::{Instant, Timestamp};

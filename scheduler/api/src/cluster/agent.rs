@@ -1,0 +1,134 @@
+//! An agent's description: its address, resources, attributes and fault domain.
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::base::id::{AgentId, Name, NodeId};
+use crate::resource::{Amount, Range, Resources};
+
+/// An advertised address. An IPv6 host has no brackets.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct HostPort {
+    /// A host name or an IP address.
+    pub host: Arc<str>,
+    /// 0 means no port.
+    pub port: u16,
+}
+
+impl HostPort {
+    pub fn new(host: &str, port: u16) -> HostPort {
+        HostPort {
+            host: Arc::from(host),
+            port,
+        }
+    }
+
+    /// The host as an IP address, if it is one.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.host.parse().ok()
+    }
+}
+
+impl fmt::Display for HostPort {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// An agent id as a client sent it, which may be malformed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AgentName {
+    Id(AgentId),
+    /// A string that no ledger can have assigned.
+    Foreign(Arc<str>),
+}
+
+/// Whether an agent can start tasks, or why not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Room {
+    #[default]
+    Free,
+    /// The disk is full, or nearly so.
+    Full,
+    /// The disk is mounted read-only, or the agent's directories belong to another user.
+    ReadOnly,
+    /// Its machine is shutting down. Since level 3.
+    ShuttingDown,
+}
+
+/// A node's location, which schedulers use to spread work across failure domains.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FaultDomain {
+    /// A geographic area, such as a city.
+    pub region: Arc<str>,
+    /// A part of the region that fails as one, such as a building.
+    pub zone: Arc<str>,
+}
+
+impl fmt::Display for FaultDomain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.region, self.zone)
+    }
+}
+
+/// The value of an attribute.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AttributeValue {
+    Scalar(Amount),
+    Ranges(Vec<Range>),
+    Text(Arc<str>),
+    /// Cannot be selected by name, because Mesos has a separate field for it. It is stored as an attribute so that
+    /// older ledgers stay readable.
+    Domain(FaultDomain),
+}
+
+/// A property of an agent that constraints can select. Tasks do not consume it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attribute {
+    /// Need not be unique.
+    pub name: Arc<str>,
+    pub value: AttributeValue,
+}
+
+impl From<FaultDomain> for Attribute {
+    /// Uses the empty name, which no other attribute has.
+    fn from(domain: FaultDomain) -> Attribute {
+        Attribute {
+            name: Arc::from(""),
+            value: AttributeValue::Domain(domain),
+        }
+    }
+}
+
+/// An agent's description. Each hello carries it, and the ledger stores it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AgentInfo {
+    /// The node it runs on.
+    pub node: NodeId,
+    pub name: Name,
+    /// The agent's HTTP address, as advertised; its host is the hostname in offers.
+    pub http: HostPort,
+    /// The total, allocated or not.
+    pub resources: Resources,
+    /// In the order given.
+    pub attributes: Vec<Attribute>,
+    /// The version of its software. Read it with [`FormatLevel::of_agent`](crate::FormatLevel::of_agent).
+    pub version: Arc<str>,
+}
+
+impl AgentInfo {
+    /// Its fault domain, if one is configured.
+    pub fn domain(&self) -> Option<&FaultDomain> {
+        self.attributes.iter().find_map(|own| match &own.value {
+            AttributeValue::Domain(domain) => Some(domain),
+            AttributeValue::Scalar(_) | AttributeValue::Ranges(_) | AttributeValue::Text(_) => None,
+        })
+    }
+}
