@@ -9,29 +9,11 @@ use shoal_api::{FormatLevel, TaskState, Timestamp};
 
 use super::calendar::{Due, Series, due_by, just_after, later};
 use super::history::Why;
-use super::row::Mark;
 use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::JOB_RUNS;
 use crate::reasons::reason;
 use shoal_calendar::cursor::Cursor;
 use shoal_calendar::limits::ON_TIME;
-
-impl RunRow {
-    /// A first attempt that waits for an offer.
-    pub(super) fn new(due: Timestamp, cause: Cause) -> RunRow {
-        RunRow {
-            due,
-            attempt: 0,
-            moves: 0,
-            cause,
-            until: None,
-            arguments: None,
-            stage: Stage::Waiting,
-            elements: 0,
-            pin: None,
-        }
-    }
-}
 
 impl Jobs {
     /// What a leader proposes for a job whose next time has come; none while it must wait. It reads time zone data,
@@ -116,21 +98,18 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) {
-        let Some((name, row)) = self.numbered(job) else {
+        let Some((_, row)) = self.numbered(job).filter(|(_, row)| row.next == Some(from)) else {
             return;
         };
-        if row.next != Some(from) {
-            return;
-        }
-        let (name, spec, written) = (name.clone(), Arc::clone(&row.spec), row.written);
+        let (spec, written) = (Arc::clone(&row.spec), row.written);
         // The previous schedule may have taken a time while the edit was on its way to the ledger.
         let before_edit = row.taken.filter(|taken| *taken <= written);
         let before_edit = before_edit.filter(|_| !level1::retakes_times(now.level));
         let left = row.left.map(|left| left.saturating_sub(found.times()));
         let next = found.next.filter(|_| left != Some(0));
         self.note_gap(job, from, found, now);
-        self.set_time(&name, job, next);
-        self.jobs.update(&name, |row| {
+        self.catalog.update(job, |row| {
+            row.next = next;
             row.left = left;
             row.taken = row.taken.max(found.last());
         });
@@ -171,19 +150,6 @@ impl Jobs {
         let is_late = later(run.due, ON_TIME) < now.wall;
         all && run.cause == Cause::Time
             && (is_late || self.runs_of(job).any(|(_, row)| is_behind(row)))
-    }
-
-    /// Sets a job's next time, and updates the index.
-    pub(super) fn set_time(&mut self, name: &JobName, job: u64, next: Option<Timestamp>) {
-        let before = self
-            .jobs
-            .update(name, |row| std::mem::replace(&mut row.next, next));
-        if let Some(Some(before)) = before {
-            self.times.remove(&(before, job));
-        }
-        if let Some(next) = next {
-            self.times.insert((next, job), Mark);
-        }
     }
 
     /// Applies the job's overlap policy to a new run. The runs in `unheard` do not block it.
@@ -253,25 +219,17 @@ impl Jobs {
     }
 
     /// Assigns a number to a new run, and stores it.
-    pub(super) fn insert_run(&mut self, job: u64, run: RunRow) {
-        let Some((_, row)) = self.numbered(job) else {
-            return;
-        };
-        let urgency = row.spec.urgency;
+    pub(super) fn insert_run(&mut self, job: u64, run: RunRow) -> Option<JobRunId> {
+        let urgency = self.numbered(job)?.1.spec.urgency;
         let number = self.next(Counter::LastRun);
         let id = JobRunId { job, number };
-        if run.stage == Stage::Waiting {
-            self.queue.insert((urgency, id), Mark);
-        }
-        if let Some(until) = run.until {
-            self.late.insert((until, id), Mark);
-        }
-        self.runs.insert(id, run);
+        self.runs.insert(id, run, urgency);
+        Some(id)
     }
 
     /// Queues runs for past times, which execute in order.
     pub(super) fn backfill(&mut self, job: JobName, times: &[Timestamp]) -> Result<(), JobRefusal> {
-        let number = self.number_of(job.clone())?;
+        let number = self.catalog.require(&job)?.number;
         if self.runs_of(number).count() + times.len() > JOB_RUNS {
             let most = JOB_RUNS as u64;
             return Err(JobRefusal::TooManyRuns { job, most });
@@ -311,18 +269,13 @@ impl Jobs {
         let (Some(id), Some(urgency)) = (next, urgency) else {
             return false;
         };
-        self.runs.update(&id, |row| row.stage = Stage::Waiting);
-        self.queue.insert((urgency, id), Mark);
+        self.runs.enqueue(id, urgency);
         true
     }
 
     /// Records the runs that have passed their start deadline as missed.
     pub(super) fn expire(&mut self, now: Moment) {
-        while let Some(((until, id), _)) = self.late.first()
-            && *until <= now.wall
-        {
-            let (until, id) = (*until, *id);
-            self.late.remove(&(until, id));
+        while let Some(id) = self.runs.pop_late(now.wall) {
             let why = match self.runs.get(&id).map(|row| &row.stage) {
                 Some(Stage::Behind) => reason(
                     now.level,
@@ -345,49 +298,41 @@ impl Jobs {
     /// Handles expired start deadlines, retry backoffs and timeouts.
     pub(super) fn tick(&mut self, now: Moment) {
         self.expire(now);
-        while let Some(((at, id), _)) = self.due.first()
-            && *at <= now.time
-        {
-            let (at, id) = (*at, *id);
-            self.due.remove(&(at, id));
-            let urgency = self.numbered(id.job).map(|(_, row)| row.spec.urgency);
-            let stage = self.runs.get(&id).map(|row| row.stage.clone());
-            match (stage, urgency) {
-                (Some(Stage::Paused), Some(urgency)) => {
-                    self.runs.update(&id, |row| row.stage = Stage::Waiting);
-                    self.queue.insert((urgency, id), Mark);
+        while let Some(id) = self.runs.pop_timer(now.time) {
+            match self.runs.get(&id).map(|run| &run.stage) {
+                Some(Stage::Paused) => {
+                    if let Some((_, job)) = self.numbered(id.job) {
+                        self.runs.enqueue(id, job.spec.urgency);
+                    }
                 }
-                (
-                    Some(Stage::Placed {
-                        state: state @ (TaskState::Unreachable | TaskState::Finished),
-                        ..
-                    }),
-                    _,
-                    // A later timer of the same run supersedes this one.
-                ) if !self.due.iter().any(|((_, other), _)| *other == id) => {
-                    let why = if state == TaskState::Finished {
-                        reason(
-                            now.level,
-                            "its task exited, but its completion was not reported in time",
-                            "its task ended, and nobody said in time that it was over",
-                        )
-                    } else {
-                        reason(
-                            now.level,
-                            "its agent stayed unreachable, so the result is unknown",
-                            "its agent was not heard of again: nobody knows how it ended",
-                        )
-                    };
-                    let lost = self.close(id, Fate::Lost, why, now);
-                    self.count_error(id.job, lost, now);
-                    self.advance(id.job);
-                }
-                (
-                    Some(Stage::Paused | Stage::Behind | Stage::Waiting | Stage::Placed { .. })
-                    | None,
-                    _,
-                ) => {}
+                Some(Stage::Placed { state, .. }) => self.time_out(id, *state, now),
+                Some(Stage::Behind | Stage::Waiting) | None => {}
             }
         }
+    }
+
+    /// Records a run as lost if it is still unreachable, or still lacks its completion callback.
+    fn time_out(&mut self, id: JobRunId, state: TaskState, now: Moment) {
+        // A later timer of the same run supersedes this one.
+        if !matches!(state, TaskState::Unreachable | TaskState::Finished) || self.runs.has_timer(id)
+        {
+            return;
+        }
+        let why = if state == TaskState::Finished {
+            reason(
+                now.level,
+                "its task exited, but its completion was not reported in time",
+                "its task ended, and nobody said in time that it was over",
+            )
+        } else {
+            reason(
+                now.level,
+                "its agent stayed unreachable, so the result is unknown",
+                "its agent was not heard of again: nobody knows how it ended",
+            )
+        };
+        let lost = self.close(id, Fate::Lost, why, now);
+        self.count_error(id.job, lost, now);
+        self.advance(id.job);
     }
 }

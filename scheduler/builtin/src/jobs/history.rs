@@ -6,10 +6,9 @@ use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 use shoal_api::task::Exit;
 
-use super::calendar::{Series, later};
+use super::calendar::Series;
 use super::observe::Ended;
-use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, Place, RunRow, Stage, TookRow, level1};
-use crate::limits::{JOB_HISTORY, JOB_HISTORY_AGE, LOCAL_HISTORY};
+use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, level1};
 use crate::reasons::reason;
 
 /// Why there is no run for a time.
@@ -72,26 +71,6 @@ impl Why {
     }
 }
 
-impl RunRow {
-    fn place(&self) -> Option<Place> {
-        match &self.stage {
-            Stage::Placed {
-                agent,
-                host,
-                staged,
-                started,
-                ..
-            } => Some(Place {
-                agent: *agent,
-                host: Arc::clone(host),
-                staged: *staged,
-                started: *started,
-            }),
-            Stage::Paused | Stage::Behind | Stage::Waiting => None,
-        }
-    }
-}
-
 impl Jobs {
     /// Records times without a run. Consecutive times with the same reason share a row.
     pub(super) fn leave_out(
@@ -106,13 +85,8 @@ impl Jobs {
         let last = self.ended_of(job).last();
         let same =
             last.filter(|(_, row)| (row.fate, row.cause, &row.message) == (fate, cause, &message));
-        if let Some(id) = same.map(|(id, _)| id) {
-            self.ended.update(&id, |row| {
-                let (times, _) = row.more.unwrap_or((0, row.due));
-                row.more = Some((times.saturating_add(series.times), series.last));
-                row.ended = now.wall;
-            });
-            return;
+        if let Some((id, _)) = same {
+            return self.history.extend(id, series.times, series.last, now.wall);
         }
         if fate == Fate::Missed {
             let (first, times) = (series.first, series.times);
@@ -168,7 +142,7 @@ impl Jobs {
         message: &Arc<str>,
         now: Moment,
     ) -> Option<Ended> {
-        let run = self.take_run(id)?;
+        let run = self.runs.remove(id)?;
         let place = run.place();
         // The report may be late, and the agent's clock may be wrong.
         let staged = place.as_ref().map_or(now.wall, |place| place.staged);
@@ -191,83 +165,32 @@ impl Jobs {
             Fate::Succeeded | Fate::Failed | Fate::Killed => row.place.is_some(),
             Fate::Missed | Fate::Skipped | Fate::Moved | Fate::Lost => false,
         };
-        if has_written && self.ended.contains(&id) {
-            self.want_output(id);
+        if has_written {
+            self.history.want_output(id);
         }
         Some((id, row))
     }
 
-    /// Removes a run and its index entries. Its timers expire without effect.
-    pub(super) fn take_run(&mut self, id: JobRunId) -> Option<RunRow> {
-        let run = self.runs.remove(&id)?;
-        self.unqueue(id);
-        self.sent.remove(&id);
-        self.killed.remove(&id);
-        if let Some(until) = run.until {
-            self.late.remove(&(until, id));
-        }
-        Some(run)
-    }
-
-    /// The durations of a job's successful runs.
-    pub fn took(&self, job: u64) -> Option<&TookRow> {
-        self.took.get(&job)
-    }
-
-    /// Adds a successful run to the statistics, measured from its start. Chronos measures from its due time.
-    pub(super) fn note_time(&mut self, job: u64, run: &EndedRow) {
-        let place = run.place.as_ref();
-        let begun = place.map_or(run.due, |place| place.started.unwrap_or(place.staged));
-        let nanos = run.ended.as_nanos().saturating_sub(begun.as_nanos());
-        let millis = u32::try_from(nanos.max(0) / 1_000_000).unwrap_or(u32::MAX);
-        let mut took = self.took.get(&job).cloned().unwrap_or_default();
-        took.add(millis);
-        self.took.insert(job, took);
-    }
-
     /// Adds a row to the history, and applies the retention limits.
     pub(super) fn record(&mut self, id: JobRunId, row: EndedRow, now: Moment) {
-        if self.names.get(&id.job).is_none() {
+        if !self.catalog.contains(id.job) {
             return;
         }
         // Abandoned runs are counted separately, so that they outlast a long partition.
         let is_apart = !level1::forgets_abandoned_runs(now.level);
         let kind = |row: &EndedRow| (row.taker(), is_apart && row.is_abandoned());
         let own = kind(&row);
-        self.ended.insert(id, row);
-        for id in self.surplus(id.job, |row| kind(row) == own) {
-            self.forget(id);
-        }
+        self.history.insert(id, row, |row| kind(row) == own);
         self.forget_old(now);
-    }
-
-    /// The oldest runs of a job that exceed the limit for one kind, or else the total limit.
-    fn surplus(&self, job: u64, is_of_kind: impl Fn(&EndedRow) -> bool) -> Vec<JobRunId> {
-        let own = self.ended_of(job).filter(|(_, row)| is_of_kind(row));
-        let mut own: Vec<JobRunId> = own.map(|(id, _)| id).collect();
-        if own.len() > JOB_HISTORY {
-            own.truncate(own.len() - JOB_HISTORY);
-            return own;
-        }
-        let over = self.ended_of(job).count().saturating_sub(LOCAL_HISTORY);
-        self.ended_of(job).take(over).map(|(id, _)| id).collect()
     }
 
     /// Expires the old history of one job, in rotation, so that idle jobs are covered too. A job's last run is always
     /// kept.
     fn forget_old(&mut self, now: Moment) {
-        let last = self.counter(Counter::Swept);
-        let next = self.names.range(last.saturating_add(1)..).next();
-        let Some(job) = next.or_else(|| self.names.first()).map(|(job, _)| *job) else {
+        let Some(job) = self.catalog.after(self.counter(Counter::Swept)) else {
             return;
         };
         self.set(Counter::Swept, job);
-        let before = self.ended_of(job).count().saturating_sub(1);
-        let rows = self.ended_of(job).take(before);
-        let old = rows.filter(|(_, row)| later(row.ended, JOB_HISTORY_AGE) < now.wall);
-        let old: Vec<JobRunId> = old.map(|(id, _)| id).collect();
-        for id in old {
-            self.forget(id);
-        }
+        self.history.expire(job, now.wall);
     }
 }

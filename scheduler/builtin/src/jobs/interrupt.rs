@@ -10,8 +10,7 @@ use shoal_api::job::{Completion, Delivery, Failure, JobRunId};
 use shoal_api::local::{LocalReport, LocalResult};
 use shoal_api::{Plant, Reason, TaskState};
 
-use super::row::Mark;
-use super::{Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Seen, Stage, level1};
+use super::{Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Seen, level1};
 use crate::limits::RUN_MOVES;
 
 const DRAINED: &str = "the agent was drained";
@@ -79,8 +78,8 @@ impl EndedRow {
 impl Jobs {
     /// Records that a user or the job's overlap policy kills a run, which therefore never starts again.
     pub fn note_kill(&mut self, id: JobRunId, now: Moment) {
-        if !level1::ignores_who_kills(now.level) && self.runs.contains(&id) {
-            self.killed.insert(id, Mark);
+        if !level1::ignores_who_kills(now.level) {
+            self.runs.mark_killed(id);
         }
     }
 
@@ -98,14 +97,8 @@ impl Jobs {
             return false;
         };
         let spec = Arc::clone(&row.spec);
-        let has_started = matches!(
-            run.stage,
-            Stage::Placed {
-                started: Some(_),
-                ..
-            }
-        );
-        let is_killed = self.killed.contains(&id);
+        let has_started = run.place().is_some_and(|place| place.started.is_some());
+        let is_killed = self.runs.is_killed(id);
         // An agent forgets a task whose end the lost part of the ledger acknowledged.
         let may_be_done = self.is_restored(id.number)
             && matches!(how, Interruption::Dropped | Interruption::Lost);
@@ -119,7 +112,7 @@ impl Jobs {
         if is_allowed && !is_killed && !may_be_done && run.moves < RUN_MOVES {
             if has_started {
                 // The run met its deadline for starting.
-                self.runs.update(&id, |run| run.until = None);
+                self.runs.clear_deadline(id);
             }
             self.move_on(id, &why, now, out);
             self.observe_abandoned(id, seen, now);
@@ -156,7 +149,7 @@ impl Jobs {
         let is_open = |row: &&EndedRow| {
             row.exit.is_none() && (row.is_abandoned() || row.fate == Fate::Killed)
         };
-        let Some(mut row) = self.ended.get(&id).filter(is_open).cloned() else {
+        let Some(mut row) = self.ended(id).filter(is_open).cloned() else {
             return;
         };
         let Some(place) = row.place.as_mut().filter(|_| row.local.is_none()) else {
@@ -180,14 +173,14 @@ impl Jobs {
                 row.fate = seen.fate();
                 row.message = Arc::from(format!("reported late: {}", seen.message));
             }
-            self.want_output(id);
+            self.history.want_output(id);
         }
-        self.ended.insert(id, row);
+        self.history.update(id, |old| *old = row);
     }
 
     /// The report of a draining agent as a failure, if the drain killed the local run that it describes.
     pub fn drained(&self, pin: JobRunId, report: &LocalReport, now: Moment) -> Option<LocalReport> {
-        let is_wanted = !self.runs.get(&pin)?.pin?.ends && !self.killed.contains(&pin);
+        let is_wanted = !self.runs.get(&pin)?.pin?.ends && !self.runs.is_killed(pin);
         let is_drained = is_wanted && report.result == LocalResult::Killed;
         (is_drained && !level1::ignores_who_kills(now.level)).then(|| LocalReport {
             result: LocalResult::Failed,

@@ -10,7 +10,7 @@ use shoal_api::Timestamp;
 use shoal_api::job::{JobName, JobRunId, JobSpec, News};
 use shoal_ledger::Row;
 
-use super::{Counter, EndedRow, Jobs, Moment};
+use super::{Counter, EndedRow, Jobs, Moment, evict_first};
 use crate::limits::LETTERS;
 
 /// A pending notification.
@@ -80,11 +80,7 @@ impl Jobs {
         };
         let number = self.next(Counter::LastLetter);
         self.letters.insert(number, letter);
-        if self.letters.len() > LETTERS
-            && let Some(oldest) = self.letters.first().map(|(number, _)| *number)
-        {
-            self.letters.remove(&oldest);
-        }
+        evict_first(&mut self.letters, LETTERS);
     }
 
     pub(super) fn deliver(&mut self, deliveries: Vec<LetterDelivery>) {

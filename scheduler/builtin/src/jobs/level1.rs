@@ -99,7 +99,7 @@ impl Jobs {
             return Some(JobsCommand::Write(Box::new(write)));
         }
         downgrade(&mut write.spec, level);
-        let old = self.jobs.get(&write.job);
+        let old = self.catalog.get(&write.job);
         if let Some(old) = old {
             write.inherit(old);
             if write.is_apply() && write.spec == *old.spec && write.past == old.past() {

@@ -322,14 +322,10 @@ impl Jobs {
         if is_ahead && self.is_rewound(job, now.wall) {
             return;
         }
-        let (written, urgency, since) = (row.written, row.spec.urgency, row.beginning.written);
+        let (written, since) = (row.written, row.beginning.written);
         // The agent may have reported further progress since the leader planned.
         let newer = old.filter(|pin| pin.since == since && pin.progress.taken > progress.taken);
         let progress = newer.map_or(progress, |pin| pin.progress);
-        let id = JobRunId {
-            job,
-            number: self.next(Counter::LastRun),
-        };
         let pin = Pin {
             agent,
             written,
@@ -340,10 +336,8 @@ impl Jobs {
             pin: Some(pin),
             ..RunRow::new(Timestamp::default(), Cause::Hand)
         };
-        self.runs.insert(id, run);
-        self.queue.insert((urgency, id), Mark);
         let row = PinRow {
-            run: Some(id),
+            run: self.insert_run(job, run),
             progress,
             since,
             not_before: now.time,
@@ -356,12 +350,9 @@ impl Jobs {
     pub(super) fn end_rest(&mut self, job: u64, now: Moment) {
         let found = self.numbered(job);
         let found = found.filter(|(_, row)| row.spec.delivery == Delivery::Local);
-        if let Some((name, row)) = found
-            && !self.rests(row)
-        {
-            let name = name.clone();
-            self.jobs
-                .update(&name, |row| row.beginning.taken = Some(now.wall));
+        if found.is_some_and(|(_, row)| !self.rests(row)) {
+            self.catalog
+                .update(job, |row| row.beginning.taken = Some(now.wall));
         }
     }
 
@@ -381,13 +372,10 @@ impl Jobs {
 
     /// Kills a pin. Its active run has `grace` to finish.
     fn end_pin(&mut self, id: JobRunId, grace: Duration, out: &mut Vec<Consequence>) {
-        let is_placed = |run: &RunRow| matches!(run.stage, Stage::Placed { .. });
-        if self.runs.get(&id).is_some_and(is_placed) {
+        if self.runs.get(&id).is_some_and(RunRow::is_placed) {
             let task = self.task_of(id);
             out.extend(task.map(|task| Consequence::Kill(task, Some(grace))));
-            self.runs.update(&id, |run| {
-                run.pin = run.pin.map(|pin| Pin { ends: true, ..pin });
-            });
+            self.runs.mark_pin_ending(id);
             return;
         }
         self.drop_queued_pin(id);
@@ -395,7 +383,7 @@ impl Jobs {
 
     /// Removes a pin that has no task yet.
     pub(super) fn drop_queued_pin(&mut self, id: JobRunId) {
-        let pin = self.take_run(id).and_then(|run| run.pin);
+        let pin = self.runs.remove(id).and_then(|run| run.pin);
         if let Some(pin) = pin {
             self.pins.update(&(id.job, pin.agent), |row| row.run = None);
         }
@@ -418,7 +406,7 @@ impl Jobs {
             .collect();
         for (agent, run) in all {
             if let Some(id) = run {
-                self.take_run(id);
+                self.runs.remove(id);
             }
             self.pins.remove(&(job, agent));
         }
@@ -460,7 +448,7 @@ impl Jobs {
             Err(JobRefusal::LocalParent { parent, child })
         };
         let is_local = |name: &&JobName| {
-            let row = self.jobs.get(name);
+            let row = self.catalog.get(name);
             row.is_some_and(|row| row.spec.delivery == Delivery::Local)
         };
         if let Trigger::Parents(parents) = &spec.trigger
@@ -468,13 +456,9 @@ impl Jobs {
         {
             return refusal(parent, job);
         }
-        let number = self.jobs.get(job).map(|row| row.number);
+        let number = self.catalog.get(job).map(|row| row.number);
         let number = number.filter(|_| spec.delivery == Delivery::Local);
-        let child = number.and_then(|number| {
-            let mut children = self.edges.range((number, 0)..=(number, u64::MAX));
-            let ((_, child), _) = children.next()?;
-            self.numbered(*child)
-        });
+        let child = number.and_then(|number| self.numbered(self.graph.children(number).next()?));
         match child {
             Some((child, _)) => refusal(job, child),
             None => Ok(()),
@@ -506,18 +490,10 @@ impl Jobs {
     /// Handles a status update of a pin.
     pub(super) fn observe_pin(&mut self, id: JobRunId, pin: Pin, seen: &Seen<'_>, now: Moment) {
         if !seen.state.is_terminal() {
-            self.runs.update(&id, |run| {
-                if let Stage::Placed { state, started, .. } = &mut run.stage {
-                    *state = seen.state;
-                    started.get_or_insert(seen.at);
-                }
-            });
-            if seen.state != TaskState::Staging {
-                self.sent.remove(&id);
-            }
+            self.runs.set_state(id, seen.state, Some(seen.at));
             return;
         }
-        self.take_run(id);
+        self.runs.remove(id);
         let is_over = seen.state == TaskState::Finished;
         let is_wanted = pin.ends || is_over;
         self.pins.update(&(id.job, pin.agent), |row| {
@@ -579,7 +555,7 @@ impl Jobs {
         {
             row.cause = Cause::Hand;
         }
-        if report.run.is_none() && self.joins_last(id.job, &row) {
+        if report.run.is_none() && self.history.joins_last(id.job, &row) {
             return;
         }
         let run = JobRunId {
@@ -587,8 +563,8 @@ impl Jobs {
             number: self.next(Counter::LastRun),
         };
         self.record(run, row.clone(), now);
-        if report.run.is_some() && self.ended.contains(&run) {
-            self.want_output(run);
+        if report.run.is_some() {
+            self.history.want_output(run);
         }
         let is_tried_again = report
             .progress
@@ -668,26 +644,6 @@ impl Jobs {
         let (_, row) = self.ended_of(id.job).find(its)?;
         let (_, launch) = row.local?.task?;
         Some((row.place.as_ref()?.agent, launch))
-    }
-
-    /// Merges `row` into its agent's last row if they have the same outcome. Returns whether it did.
-    fn joins_last(&mut self, job: u64, row: &EndedRow) -> bool {
-        let last = self
-            .ended_of(job)
-            .filter(|(_, old)| old.taker() == row.taker());
-        let same = last.last().filter(|(_, old)| {
-            (old.fate, old.local, &old.message) == (row.fate, row.local, &row.message)
-        });
-        let Some(id) = same.map(|(id, _)| id) else {
-            return false;
-        };
-        let (more, last) = row.more.unwrap_or((0, row.due));
-        self.ended.update(&id, |old| {
-            let (times, _) = old.more.unwrap_or((0, old.due));
-            old.more = Some((times.saturating_add(more).saturating_add(1), last));
-            old.ended = row.ended;
-        });
-        true
     }
 
     pub(super) fn check_pins(&self) -> Result<(), String> {

@@ -8,7 +8,6 @@ use shoal_api::task::Exit;
 use shoal_api::{AgentId, Reason, TaskState, Timestamp};
 
 use super::calendar::later;
-use super::row::Mark;
 use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
 use crate::reasons::reason;
@@ -55,7 +54,6 @@ impl Jobs {
 
     /// Records the launch of a claimed run.
     pub fn placed(&mut self, id: JobRunId, agent: AgentId, host: &Arc<str>, now: Moment) {
-        self.unqueue(id);
         let stage = Stage::Placed {
             agent,
             host: Arc::clone(host),
@@ -63,15 +61,7 @@ impl Jobs {
             started: None,
             state: TaskState::Staging,
         };
-        let run = self.runs.update(&id, |row| {
-            row.stage = stage;
-            row.until
-        });
-        let Some(until) = run else { return };
-        if let Some(until) = until {
-            self.late.remove(&(until, id));
-        }
-        self.sent.insert(id, Mark);
+        self.runs.place(id, stage);
     }
 
     /// Handles a status update of a run's task.
@@ -122,36 +112,28 @@ impl Jobs {
         self.advance(id.job);
     }
 
+    /// Handles an update after which the run stays active.
     pub(super) fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
         let began = matches!(seen.state, TaskState::Starting | TaskState::Running);
         let written = self.numbered(id.job).map(|(_, row)| row.written);
-        let late = self.runs.update(&id, |row| {
-            let Stage::Placed { state, started, .. } = &mut row.stage else {
-                return None;
-            };
-            *state = seen.state;
-            if !began || started.is_some() {
-                return None;
-            }
-            *started = Some(seen.at);
+        let has_just_started = self
+            .runs
+            .set_state(id, seen.state, began.then_some(seen.at));
+        let late = self.runs.get(&id).filter(|run| {
             let is_late =
-                row.cause == Cause::Time && row.attempt == 0 && later(row.due, LATE) < seen.at;
-            let is_late = is_late && written.is_some_and(|written| written <= row.due);
-            is_late.then_some(row.due)
+                run.cause == Cause::Time && run.attempt == 0 && later(run.due, LATE) < seen.at;
+            has_just_started && is_late && written.is_some_and(|written| written <= run.due)
         });
-        if let Some(due) = late.flatten() {
+        if let Some(due) = late.map(|run| run.due) {
             let late = seen.at.as_seconds() - due.as_seconds();
             let message = format!("the run that was due at {due} began {late:.0} s late");
             self.write_letter(id.job, News::Lateness, None, &message, now);
         }
-        if seen.state != TaskState::Staging {
-            self.sent.remove(&id);
-        }
         if seen.state == TaskState::Unreachable {
-            self.due.insert((now.time + RUN_AWAY, id), Mark);
+            self.runs.set_timer(id, now.time + RUN_AWAY);
         }
         if seen.state == TaskState::Finished {
-            self.due.insert((now.time + JOB_CALL, id), Mark);
+            self.runs.set_timer(id, now.time + JOB_CALL);
         }
     }
 
@@ -182,7 +164,7 @@ impl Jobs {
 
     /// Reschedules a run whose agent never confirmed the launch, if the delivery policy allows that.
     pub(super) fn doubt(&mut self, id: JobRunId, now: Moment, out: &mut Vec<Consequence>) {
-        let is_sent = self.sent.contains(&id);
+        let is_sent = self.is_sent(id);
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
         let may_move = spec.is_some_and(|spec| spec.delivery != Delivery::AtMostOnce);
         let moves = self.runs.get(&id).map_or(0, |row| row.moves);
@@ -192,7 +174,7 @@ impl Jobs {
                 "its agent became unreachable before it confirmed the start",
                 "its agent was not heard of before it said that the run began",
             ));
-            if self.killed.contains(&id) {
+            if self.runs.is_killed(id) {
                 self.close(id, Fate::Killed, &why, now);
                 self.finish_schedule(id.job, now);
             } else {
@@ -238,22 +220,22 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) {
-        let Some((name, row)) = self.numbered(job) else {
+        let Some((_, row)) = self.numbered(job) else {
             return;
         };
         let due = run.as_ref().map(|(_, row)| row.due);
-        let wave = due.unwrap_or_else(|| self.failed_wave(job).unwrap_or(now.wall));
+        let wave = due.unwrap_or_else(|| self.history.failed_wave(job).unwrap_or(now.wall));
         let cause = run.as_ref().map_or(Cause::Hand, |(_, row)| row.cause);
-        let (name, errors) = (name.clone(), row.errors_since);
+        let errors = row.errors_since;
         if errors > 0 {
             let message = format!("it succeeded after {errors} runs that had failed");
             self.write_letter(job, News::Recovery, run.clone(), &message, now);
         }
         if let Some((_, run)) = &run {
-            self.note_time(job, run);
+            self.history.note_time(job, run);
         }
         self.write_letter(job, News::Completion, run, "it succeeded", now);
-        self.jobs.update(&name, |row| {
+        self.catalog.update(job, |row| {
             row.successes = row.successes.saturating_add(1);
             row.errors_since = 0;
             row.last_success = Some(now.wall);
@@ -289,14 +271,10 @@ impl Jobs {
 
     /// Records a failure that is not retried.
     pub(super) fn count_error(&mut self, job: u64, run: Option<Ended>, now: Moment) {
-        let Some((name, _)) = self.numbered(job) else {
-            return;
-        };
-        let name = name.clone();
         let message = run.as_ref().map(|(_, row)| Arc::clone(&row.message));
         let message = message.unwrap_or_default();
         self.write_letter(job, News::Failure, run, &message, now);
-        self.jobs.update(&name, |row| {
+        self.catalog.update(job, |row| {
             row.errors = row.errors.saturating_add(1);
             row.errors_since = row.errors_since.saturating_add(1);
             row.last_error = Some(now.wall);
@@ -305,8 +283,6 @@ impl Jobs {
     }
 
     fn retry(&mut self, job: u64, run: RunRow, spec: &JobSpec, now: Moment) {
-        let number = self.next(super::Counter::LastRun);
-        let id = JobRunId { job, number };
         // The backoff has reached its maximum by 1,000 attempts.
         let waits = (0..=run.attempt.min(1_000))
             .fold(Duration::ZERO, |last, _| spec.retry_wait.after(last));
@@ -317,13 +293,14 @@ impl Jobs {
             elements: 0,
             ..run
         };
-        self.runs.insert(id, row);
-        self.due.insert((now.time + waits, id), Mark);
+        if let Some(id) = self.insert_run(job, row) {
+            self.runs.set_timer(id, now.time + waits);
+        }
     }
 
     /// Disables a job whose schedule is exhausted, once its last run has ended.
     pub(super) fn finish_schedule(&mut self, job: u64, now: Moment) {
-        let Some((name, row)) = self.numbered(job) else {
+        let Some((_, row)) = self.numbered(job) else {
             return;
         };
         // The agents of a local job may be behind the ledger's position.
@@ -335,9 +312,7 @@ impl Jobs {
         let over = over && !is_local && !is_manual;
         let is_last = || self.runs_of(job).next().is_none();
         if over && row.spec.switch == Switch::On && is_last() {
-            let (name, mut spec) = (name.clone(), JobSpec::clone(&row.spec));
-            spec.switch = Switch::Off;
-            self.jobs.update(&name, |row| row.spec = Arc::new(spec));
+            self.catalog.update(job, |row| row.set_switch(Switch::Off));
             let message = "it has exhausted all of its recurrences and has been disabled";
             self.write_letter(job, News::Disabled, None, message, now);
         }

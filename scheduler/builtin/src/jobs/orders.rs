@@ -9,7 +9,7 @@ use shoal_api::task::Exit;
 
 use super::calendar::Series;
 use super::history::Why;
-use super::{Cause, Consequence, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage};
+use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage};
 use crate::reasons::reason;
 
 /// A command about individual runs.
@@ -60,7 +60,7 @@ impl Jobs {
     ) -> Result<(), JobRefusal> {
         match order {
             RunOrder::Ask { job, arguments } => {
-                let row = self.jobs.get(&job);
+                let row = self.catalog.get(&job);
                 let off = row.filter(|row| row.spec.switch == Switch::Off);
                 let Some(number) = off.map(|row| row.number) else {
                     return self.start(job, arguments, now, out);
@@ -78,7 +78,7 @@ impl Jobs {
             RunOrder::Progress { job, run, elements } => self.progress(job, run, elements),
             RunOrder::Finish { job, run, status } => self.finish(job, run, status, now, out),
             RunOrder::Wrote(found) => {
-                self.keep_outputs(found);
+                self.history.keep_outputs(found);
                 Ok(())
             }
         }
@@ -92,7 +92,7 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) -> Result<(), JobRefusal> {
-        let number = self.number_of(job)?;
+        let number = self.catalog.require(&job)?.number;
         let run = RunRow {
             arguments,
             ..RunRow::new(now.wall, Cause::Hand)
@@ -120,12 +120,12 @@ impl Jobs {
 
     /// Also updates a run in the history, because the last report may arrive after the run has ended.
     fn progress(&mut self, job: JobName, run: JobRunId, elements: u64) -> Result<(), JobRefusal> {
-        if self.number_of(job.clone())? != run.job {
+        if self.catalog.require(&job)?.number != run.job {
             return Err(JobRefusal::NoRun(job));
         }
-        let add = |done: &mut u64| *done = done.saturating_add(elements);
-        let open = self.runs.update(&run, |row| add(&mut row.elements));
-        let known = open.or_else(|| self.ended.update(&run, |row| add(&mut row.elements)));
+        let add = |row: &mut EndedRow| row.elements = row.elements.saturating_add(elements);
+        let active = self.runs.add_progress(run, elements);
+        let known = active.or_else(|| self.history.update(run, add));
         known.ok_or(JobRefusal::NoRun(job))
     }
 
@@ -137,14 +137,13 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) -> Result<(), JobRefusal> {
-        let row = self.jobs.get(&job);
-        let row = row.ok_or_else(|| JobRefusal::NotFound(job.clone()))?;
+        let row = self.catalog.require(&job)?;
         if row.spec.completion != Completion::Call {
             return Err(JobRefusal::NotCalled(job));
         }
         let run = self.runs.get(&id).filter(|_| id.job == row.number);
         let run = run.filter(|run| run.pin.is_none());
-        let run = run.filter(|run| matches!(run.stage, Stage::Placed { .. }));
+        let run = run.filter(|run| run.is_placed());
         let Some(run) = run.cloned() else {
             return Err(JobRefusal::NoRun(job));
         };

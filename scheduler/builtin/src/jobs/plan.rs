@@ -27,7 +27,7 @@ pub fn place<'a>(
     let (mut placed, mut search) = (0, Search::new(&open));
     // The runs of a job are adjacent in the queue, and share a filter.
     let mut last: Option<(u64, Filter<'_>)> = None;
-    for ((_, id), _) in jobs.queue.iter() {
+    for id in jobs.runs.queue() {
         if placed == PLACEMENTS_PER_PLAN {
             plan.deferred += 1;
             break;
@@ -78,14 +78,9 @@ impl Jobs {
         } else {
             usize::MAX
         };
-        let queue = self.queue.iter().take(most);
-        let roles = queue.map(|((_, id), _)| role_in(self.demands_of(id.job)));
+        let queue = self.runs.queue().take(most);
+        let roles = queue.map(|id| role_in(self.demands_of(id.job)));
         roles.collect()
-    }
-
-    /// A value that changes whenever [`Jobs::roles_waiting`] may have changed.
-    pub fn queue_hash(&self) -> StateHash {
-        self.queue.hash().with(self.demands.hash())
     }
 
     /// Changes with the demands of any job.

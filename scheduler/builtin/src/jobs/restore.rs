@@ -8,7 +8,7 @@ use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 
 use super::history::Why;
-use super::{Counter, Fate, Jobs, Moment, Stage, level1};
+use super::{Counter, Fate, Jobs, Moment, level1};
 
 impl Jobs {
     /// Begins a new incarnation of the cluster, whose numbers are above `last`.
@@ -22,7 +22,7 @@ impl Jobs {
         self.set(Counter::LastRestored, last);
         self.counters.remove(&Counter::RestoredUntil);
         let runs = self.runs.iter();
-        let queued = runs.filter(|(_, run)| !matches!(run.stage, Stage::Placed { .. }));
+        let queued = runs.filter(|(_, run)| !run.is_placed());
         let queued: Vec<(JobRunId, bool)> =
             queued.map(|(id, run)| (*id, run.pin.is_some())).collect();
         let why = Why::Restored.message(now.level);

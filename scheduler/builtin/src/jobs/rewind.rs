@@ -6,9 +6,7 @@
 //!
 //! The agents of a local job or a site job keep their own position in the schedule. They resume with a new pin.
 
-use std::sync::Arc;
-
-use shoal_api::job::{JobSpec, Switch, Trigger};
+use shoal_api::job::{Switch, Trigger};
 use shoal_api::{AgentId, FormatLevel, Timestamp};
 use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
@@ -161,7 +159,7 @@ impl Jobs {
 
     /// Resumes a schedule inside a gap, unless that was done before.
     pub(super) fn rewind(&mut self, rewind: &Rewind, now: Moment, out: &mut Vec<Consequence>) {
-        let Some((Proto(mut gaps), (name, row))) =
+        let Some((Proto(mut gaps), (_, row))) =
             (self.gaps.get(&rewind.job).cloned()).zip(self.numbered(rewind.job))
         else {
             return;
@@ -169,19 +167,17 @@ impl Jobs {
         let Some(position) = gaps.all.iter().position(|gap| gap.end == rewind.gap) else {
             return;
         };
-        let (name, gap) = (name.clone(), gaps.all[position].clone());
+        let gap = gaps.all[position].clone();
         let reached = row.taken.map(Timestamp::as_nanos).max(Some(gap.end));
         gaps.reached = gaps.reached.max(reached);
         self.shorten_lost_period(now);
         gaps.all.truncate(position);
         self.gaps.insert(rewind.job, Proto(gaps));
-        self.set_time(&name, rewind.job, rewind.next.map(Timestamp::from_nanos));
-        self.jobs.update(&name, |row| {
+        self.catalog.update(rewind.job, |row| {
+            row.next = rewind.next.map(Timestamp::from_nanos);
             // A schedule that ran out of repetitions in the gap was disabled.
             if row.left == Some(0) && gap.was_enabled && rewind.next.is_some() {
-                let switch = Switch::On;
-                let spec = JobSpec::clone(&row.spec);
-                row.spec = Arc::new(JobSpec { switch, ..spec });
+                row.set_switch(Switch::On);
             }
             let start = Timestamp::from_nanos(gap.start);
             row.left = rewind.left;

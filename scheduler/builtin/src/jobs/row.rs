@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shoal_api::job::{JobName, JobSpec};
+use shoal_api::job::{JobName, JobSpec, Switch, Trigger};
 use shoal_api::task::Exit;
 use shoal_api::{AgentId, TaskState, Timestamp};
 use shoal_ledger::Row;
@@ -35,6 +35,31 @@ pub struct JobRow {
     pub taken: Option<Timestamp>,
     /// Where agents start the schedule of a local job.
     pub beginning: Beginning,
+}
+
+impl JobRow {
+    /// The jobs that it depends on.
+    pub fn parents(&self) -> &[JobName] {
+        match &self.spec.trigger {
+            Trigger::Parents(parents) => parents,
+            Trigger::Schedule(_) => &[],
+        }
+    }
+
+    pub(super) fn set_switch(&mut self, switch: Switch) {
+        let spec = JobSpec::clone(&self.spec);
+        self.spec = Arc::new(JobSpec { switch, ..spec });
+    }
+
+    pub(super) fn past(&self) -> Past {
+        Past {
+            successes: self.successes,
+            errors: self.errors,
+            errors_since: self.errors_since,
+            last_success: self.last_success,
+            last_error: self.last_error,
+        }
+    }
 }
 
 /// The counters that a definition carries, for example from a Chronos export.
@@ -97,6 +122,43 @@ pub struct RunRow {
 }
 
 impl RunRow {
+    /// A first attempt that waits for an offer.
+    pub(super) fn new(due: Timestamp, cause: Cause) -> RunRow {
+        RunRow {
+            due,
+            attempt: 0,
+            moves: 0,
+            cause,
+            until: None,
+            arguments: None,
+            stage: Stage::Waiting,
+            elements: 0,
+            pin: None,
+        }
+    }
+
+    pub(super) fn place(&self) -> Option<Place> {
+        match &self.stage {
+            Stage::Placed {
+                agent,
+                host,
+                staged,
+                started,
+                ..
+            } => Some(Place {
+                agent: *agent,
+                host: Arc::clone(host),
+                staged: *staged,
+                started: *started,
+            }),
+            Stage::Paused | Stage::Behind | Stage::Waiting => None,
+        }
+    }
+
+    pub(super) fn is_placed(&self) -> bool {
+        matches!(self.stage, Stage::Placed { .. })
+    }
+
     /// Whether it blocks other runs of its job. An unreachable run does not.
     pub fn is_in_the_way(&self) -> bool {
         let Stage::Placed { state, .. } = &self.stage else {

@@ -12,7 +12,7 @@ use shoal_api::site::{SitePolicy, policy_in};
 use shoal_api::{AgentId, Instant};
 
 use super::local::{Candidate, PinOrder, PinRow};
-use super::{EndedRow, JobRow, Jobs, Stage};
+use super::{EndedRow, JobRow, Jobs};
 use crate::fleet::Fleet;
 use crate::limits::{SITE_JOB_HOLDERS, SITE_JOBS};
 use crate::placement::{ANY_INSTANCE, Filter, Needs};
@@ -94,7 +94,7 @@ impl Jobs {
         let (mut kept, mut occupied) = (Vec::new(), 0);
         for (agent, pin) in self.pins_of(job) {
             let run = pin.run.and_then(|id| self.runs.get(&id));
-            let run = run.filter(|run| matches!(run.stage, Stage::Placed { .. }));
+            let run = run.filter(|run| run.is_placed());
             let Some(own) = run.and_then(|run| run.pin) else {
                 idle.push((agent, pin.run));
                 continue;

@@ -11,11 +11,11 @@ mod write;
 
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, News, Overlap, RepeatedHour, Schedule,
-    SkippedHour, Step, Trigger,
+    SkippedHour, Step, Trigger, Urgency,
 };
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{Backoff, TaskTemplate};
-use shoal_api::{AgentId, Command, Origin, Resources, TaskState};
+use shoal_api::{AgentId, Command, Instant, Origin, Resources, TaskState};
 
 use super::calendar::{at_wall, between, due, following, upcoming};
 use super::*;
@@ -156,7 +156,7 @@ impl World {
 
     /// Places all queued runs.
     fn place(&mut self) -> Vec<JobRunId> {
-        let waiting: Vec<JobRunId> = self.jobs.queue.iter().map(|((_, id), _)| *id).collect();
+        let waiting: Vec<JobRunId> = self.jobs.runs.queue().copied().collect();
         assert!(self.jobs.can_claim(&waiting));
         for id in &waiting {
             self.jobs
@@ -197,7 +197,7 @@ impl World {
     fn wave(&mut self, ends: &[(&str, TaskState)]) -> usize {
         self.pass(0);
         assert_eq!(self.run(TaskState::Finished), ["root"]);
-        let waiting: Vec<JobRunId> = self.jobs.queue.iter().map(|((_, id), _)| *id).collect();
+        let waiting: Vec<JobRunId> = self.jobs.runs.queue().copied().collect();
         let mut others = 0;
         for id in waiting {
             let job = self.jobs.numbered(id.job).unwrap().0.to_string();
@@ -211,13 +211,7 @@ impl World {
             }
         }
         let is_last = |id: &JobRunId| self.jobs.numbered(id.job).unwrap().0.as_str() == "last";
-        others
-            + self
-                .jobs
-                .queue
-                .iter()
-                .filter(|((_, id), _)| is_last(id))
-                .count()
+        others + self.jobs.runs.queue().filter(|id| is_last(id)).count()
     }
 
     /// A job's history: the outcome, the due time in seconds, and the number of further times.
@@ -427,7 +421,7 @@ fn a_run_whose_offer_was_gone_waits_for_the_next() {
     let mut world = World::new();
     world.set("job", spec(every(100, None))).unwrap();
     world.pass(0);
-    let waiting: Vec<JobRunId> = world.jobs.queue.iter().map(|((_, id), _)| *id).collect();
+    let waiting: Vec<JobRunId> = world.jobs.runs.queue().copied().collect();
     world.update(waiting[0], TaskState::Dropped);
     assert!(world.outcomes("job").is_empty());
     assert_eq!(world.run(TaskState::Finished), ["job"]);
@@ -1012,7 +1006,7 @@ fn queued_runs_can_be_dropped_and_a_disabled_job_skips_requests() {
     let mut world = World::new();
     world.set("job", spec(every(10, None))).unwrap();
     world.pass(0);
-    let waiting: Vec<JobRunId> = world.jobs.queue.iter().map(|((_, id), _)| *id).collect();
+    let waiting: Vec<JobRunId> = world.jobs.runs.queue().copied().collect();
     let drop_all = JobsCommand::Runs(RunOrder::Drop(waiting));
     world.apply(drop_all).unwrap();
     assert!(!world.jobs.is_waiting());

@@ -1,48 +1,80 @@
 //! Triggers dependent jobs. Source: Chronos; that parents must succeed for the same scheduled time is ours.
 
-use std::collections::BTreeSet;
-
 use shoal_api::Timestamp;
 use shoal_api::job::Switch;
+use shoal_ledger::{Snapshot, SnapshotError, Table};
 
-use super::{Cause, Consequence, Fate, Jobs, Moment, RunRow};
+use super::catalog::Catalog;
+use super::row::Waves;
+use super::{Cause, Consequence, Jobs, Moment, RunRow, Section, VERSION, section};
 
-impl Jobs {
-    /// Records a parent's success in a wave, and starts each child whose parents are all done. The children of a
-    /// backfill run are backfill runs too.
-    pub(super) fn lead_on(
-        &mut self,
-        parent: u64,
-        wave: Timestamp,
-        cause: Cause,
-        now: Moment,
-        out: &mut Vec<Consequence>,
-    ) {
-        let cause = match cause {
-            Cause::Backfill => Cause::Backfill,
-            Cause::Time | Cause::Parents | Cause::Hand => Cause::Parents,
-        };
-        let children = self.edges.range((parent, 0)..=(parent, u64::MAX));
-        let children: Vec<u64> = children.map(|((_, child), _)| *child).collect();
-        for child in children {
-            self.edges.update(&(parent, child), |waves| waves.add(wave));
-            let Some(wave) = self.complete(child, wave) else {
-                continue;
-            };
-            let row = self.numbered(child);
-            if row.is_some_and(|(_, row)| row.spec.switch == Switch::On) {
-                let run = RunRow::new(wave, cause);
-                self.admit(child, run, &[], now, out);
+/// The dependencies between jobs, each with the parent's successes that its child has not consumed.
+#[derive(Clone, Debug)]
+pub(super) struct DependencyGraph {
+    /// Keyed by the numbers of the parent and the child.
+    edges: Table<(u64, u64), Waves>,
+}
+
+impl DependencyGraph {
+    pub(super) fn new() -> DependencyGraph {
+        DependencyGraph {
+            edges: Table::new(section(7)),
+        }
+    }
+
+    pub(super) fn read(snapshot: &mut Snapshot) -> Result<DependencyGraph, SnapshotError> {
+        Ok(DependencyGraph {
+            edges: Table::read(section(7), VERSION, snapshot)?,
+        })
+    }
+
+    pub(super) fn sections(&self) -> [&dyn Section; 1] {
+        [&self.edges]
+    }
+
+    pub(super) fn children(&self, parent: u64) -> impl Iterator<Item = u64> {
+        let edges = self.edges.range((parent, 0)..=(parent, u64::MAX));
+        edges.map(|((_, child), _)| *child)
+    }
+
+    /// Replaces the parents of `child` with those in the catalog. Their recorded waves are kept unless a parent is added.
+    pub(super) fn set_parents(&mut self, child: u64, catalog: &Catalog) {
+        let edges = catalog.parents_of(child);
+        let adds_parent = edges.iter().any(|edge| !self.edges.contains(edge));
+        self.remove_edges(|edge| edge.1 == child && (adds_parent || !edges.contains(edge)));
+        self.add_missing_parents(child, catalog);
+    }
+
+    /// Adds the catalog's edges to `child`, and keeps all recorded waves.
+    pub(super) fn add_missing_parents(&mut self, child: u64, catalog: &Catalog) {
+        for edge in catalog.parents_of(child) {
+            debug_assert_ne!(edge.0, child, "a job depends on itself");
+            if !self.edges.contains(&edge) {
+                self.edges.insert(edge, Waves::default());
             }
         }
     }
 
+    /// Removes all edges of a job, and returns its children.
+    pub(super) fn remove(&mut self, job: u64) -> Vec<u64> {
+        let children = self.children(job).collect();
+        self.remove_edges(|&(parent, child)| parent == job || child == job);
+        children
+    }
+
+    fn remove_edges(&mut self, matches: impl Fn(&(u64, u64)) -> bool) {
+        let edges = self.edges.iter().map(|(edge, _)| *edge);
+        for edge in Vec::from_iter(edges.filter(matches)) {
+            self.edges.remove(&edge);
+        }
+    }
+
     /// Consumes and returns the wave for which all parents of `child` have succeeded, if there is one.
-    fn complete(&mut self, child: u64, wave: Timestamp) -> Option<Timestamp> {
-        let edges = self.parents_of(child);
+    fn complete(&mut self, child: u64, wave: Timestamp, catalog: &Catalog) -> Option<Timestamp> {
+        let edges = catalog.parents_of(child);
         let waves = |edge: &(u64, u64)| self.edges.get(edge).map_or(&[][..], |waves| &waves.0);
         let is_whole = edges.iter().all(|edge| waves(edge).contains(&wave));
-        if self.share_a_beginning(&edges) {
+        if catalog.share_a_beginning(&edges) {
             if is_whole {
                 // Other waves stay, because a failed parent may be run again for them.
                 for edge in &edges {
@@ -65,51 +97,35 @@ impl Jobs {
         }
         Some(met)
     }
+}
 
-    fn parents_of(&self, job: u64) -> Vec<(u64, u64)> {
-        let parents = self.numbered(job).map_or(&[][..], |(_, row)| row.parents());
-        let numbers = parents
-            .iter()
-            .filter_map(|name| Some(self.jobs.get(name)?.number));
-        numbers.map(|parent| (parent, job)).collect()
-    }
-
-    /// Whether all these parents descend from one root job.
-    fn share_a_beginning(&self, edges: &[(u64, u64)]) -> bool {
-        let [first, rest @ ..] = edges else {
-            return false;
+impl Jobs {
+    /// Records a parent's success in a wave, and starts each child whose parents are all done. The children of a
+    /// backfill run are backfill runs too.
+    pub(super) fn lead_on(
+        &mut self,
+        parent: u64,
+        wave: Timestamp,
+        cause: Cause,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
+        let cause = match cause {
+            Cause::Backfill => Cause::Backfill,
+            Cause::Time | Cause::Parents | Cause::Hand => Cause::Parents,
         };
-        if rest.is_empty() {
-            return true;
-        }
-        let beginnings = |parent: u64| {
-            let (mut above, mut seen, mut found) = (vec![parent], BTreeSet::new(), BTreeSet::new());
-            while let Some(job) = above.pop() {
-                if !seen.insert(job) {
-                    continue;
-                }
-                let parents = self.parents_of(job);
-                if parents.is_empty() {
-                    found.insert(job);
-                }
-                above.extend(parents.iter().map(|(parent, _)| *parent));
+        for child in Vec::from_iter(self.graph.children(parent)) {
+            self.graph
+                .edges
+                .update(&(parent, child), |waves| waves.add(wave));
+            let Some(wave) = self.graph.complete(child, wave, &self.catalog) else {
+                continue;
+            };
+            let row = self.numbered(child);
+            if row.is_some_and(|(_, row)| row.spec.switch == Switch::On) {
+                let run = RunRow::new(wave, cause);
+                self.admit(child, run, &[], now, out);
             }
-            found
-        };
-        let mut common = beginnings(first.0);
-        for (parent, _) in rest {
-            let own = beginnings(*parent);
-            common.retain(|job| own.contains(job));
-        }
-        !common.is_empty()
-    }
-
-    /// The wave of a job's last run, if that was unsuccessful. Marking the job as succeeded completes this wave.
-    pub(super) fn failed_wave(&self, job: u64) -> Option<Timestamp> {
-        let (_, last) = self.ended_of(job).last()?;
-        match last.fate {
-            Fate::Failed | Fate::Killed | Fate::Missed | Fate::Lost => Some(last.due),
-            Fate::Succeeded | Fate::Skipped | Fate::Moved => None,
         }
     }
 }

@@ -154,23 +154,11 @@ fn is_same(stored: &Schedule, new: &Schedule) -> bool {
     is_same_start && rest == *stored
 }
 
-impl JobRow {
-    pub(super) fn past(&self) -> Past {
-        Past {
-            successes: self.successes,
-            errors: self.errors,
-            errors_since: self.errors_since,
-            last_success: self.last_success,
-            last_error: self.last_error,
-        }
-    }
-}
-
 impl Jobs {
     pub(super) fn write_job(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
         let (job, demands) = (write.job.clone(), std::mem::take(&mut write.demands));
         self.write_spec(write, now)?;
-        let number = self.number_of(job)?;
+        let number = self.catalog.require(&job)?.number;
         self.demands.remove(&number);
         if !demands.is_empty() {
             self.demands.insert(number, Demands(demands));
@@ -179,7 +167,7 @@ impl Jobs {
     }
 
     fn write_spec(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
-        let Some(old) = self.jobs.get(&write.job) else {
+        let Some(old) = self.catalog.get(&write.job) else {
             let start = match write.schedule() {
                 Some(all) if now.plants.has(Plant::NewJobsCatchUp) => (Some(all.first), all.times),
                 Some(_) | None => write.start_of_new(),
@@ -205,7 +193,7 @@ impl Jobs {
             self.skip_past_on_idle_agents(number, now);
             return Ok(());
         }
-        self.jobs.update(&job, |row| {
+        self.catalog.update(old.number, |row| {
             (row.successes, row.last_success) = (past.successes, past.last_success);
             (row.errors, row.last_error) = (past.errors, past.last_error);
             row.errors_since = past.errors_since;
@@ -226,14 +214,14 @@ impl Jobs {
             None => last,
         });
         self.define(write.job.clone(), write.spec, next, write.past, now)?;
-        let number = self.jobs.update(&write.job, |row| {
+        let number = self.catalog.require(&write.job)?.number;
+        self.catalog.update(number, |row| {
             row.left = left;
             row.taken = row.taken.max(taken);
             row.beginning.taken = row.beginning.taken.max(taken);
-            row.number
         });
-        number.and_then(|number| self.gaps.remove(&number));
-        if let Some(number) = number.filter(|_| taken.is_some()) {
+        self.gaps.remove(&number);
+        if taken.is_some() {
             self.finish_schedule(number, now);
         }
         Ok(())
