@@ -207,12 +207,8 @@ impl Runs {
 
     /// The slots of one run, in order.
     pub fn slots_of(&self, run: RunId) -> impl Iterator<Item = (&Slot, &SlotRow)> {
-        self.slots.range(
-            Slot { run, number: 0 }..=Slot {
-                run,
-                number: u32::MAX,
-            },
-        )
+        let slot = |number| Slot { run, number };
+        self.slots.range(slot(0)..=slot(u32::MAX))
     }
 
     /// Slots that wait for an offer, oldest run first.
@@ -252,12 +248,8 @@ impl Runs {
         self.set(Counter::Active, active + u64::from(spec.count));
         for number in 0..spec.count {
             let slot = Slot { run, number };
-            self.slots.insert(
-                slot,
-                SlotRow {
-                    state: SlotState::Waiting,
-                },
-            );
+            let state = SlotState::Waiting;
+            self.slots.insert(slot, SlotRow { state });
             self.queue.insert(slot, Mark);
         }
         let unfinished = spec.count;
@@ -279,22 +271,12 @@ impl Runs {
         if self.runs.update(&run, |row| row.killed = true).is_none() {
             return Err(RunRefusal::NotFound(run));
         }
-        let open: Vec<(Slot, bool)> = self
-            .slots_of(run)
-            .filter_map(|(slot, row)| match row.state {
-                SlotState::Waiting => Some((*slot, true)),
-                SlotState::Placed { .. } => Some((*slot, false)),
-                SlotState::Ended { .. } => None,
-            })
-            .collect();
-        let mut placed = Vec::new();
-        for (slot, waits) in open {
-            if waits {
-                let message = Arc::from("killed before it was placed");
-                self.end(slot, None, TaskState::Killed, None, message, wall);
-            } else {
-                placed.push(slot);
-            }
+        let slots = self.slots_of(run);
+        let placed = slots.filter(|(_, row)| matches!(row.state, SlotState::Placed { .. }));
+        let placed = placed.map(|(slot, _)| *slot).collect();
+        for slot in Vec::from_iter(self.waiting_slots(run)) {
+            let message = Arc::from("killed before it was placed");
+            self.end(slot, None, TaskState::Killed, None, message, wall);
         }
         Ok(placed)
     }
@@ -327,13 +309,9 @@ impl Runs {
         message: &Arc<str>,
         wall: Timestamp,
     ) {
-        let Some(SlotRow {
-            state: SlotState::Placed { agent, .. },
-        }) = self.slots.get(&slot)
-        else {
+        let Some(&SlotState::Placed { agent, .. }) = self.slot(slot).map(|row| &row.state) else {
             return;
         };
-        let agent = *agent;
         if state.is_terminal() {
             self.end(slot, Some(agent), state, exit, Arc::clone(message), wall);
         } else {
@@ -345,14 +323,8 @@ impl Runs {
     /// Fails a slot whose launch was invalid. It is ignored unless the slot is waiting.
     pub fn reject(&mut self, slot: Slot, message: &Arc<str>, wall: Timestamp) {
         if self.queue.contains(&slot) {
-            self.end(
-                slot,
-                None,
-                TaskState::Error,
-                None,
-                Arc::clone(message),
-                wall,
-            );
+            let message = Arc::clone(message);
+            self.end(slot, None, TaskState::Error, None, message, wall);
         }
     }
 
@@ -381,10 +353,8 @@ impl Runs {
         });
         if let Some((0, count)) = left {
             self.ended.insert(slot.run, Mark);
-            self.set(
-                Counter::EndedSlots,
-                self.counter(Counter::EndedSlots) + u64::from(count),
-            );
+            let retained = self.counter(Counter::EndedSlots) + u64::from(count);
+            self.set(Counter::EndedSlots, retained);
             self.forget_oldest();
         }
     }
@@ -404,11 +374,8 @@ impl Runs {
                 for number in 0..row.spec.count {
                     self.slots.remove(&Slot { run, number });
                 }
-                let count = u64::from(row.spec.count);
-                self.set(
-                    Counter::EndedSlots,
-                    self.counter(Counter::EndedSlots) - count,
-                );
+                let retained = self.counter(Counter::EndedSlots) - u64::from(row.spec.count);
+                self.set(Counter::EndedSlots, retained);
             }
         }
     }
@@ -484,11 +451,9 @@ impl Module for Runs {
                 return violation("runs without open slots have ended", format!("run {run}"));
             }
             active += u64::from(unfinished);
-            ended_slots += if unfinished == 0 {
-                u64::from(row.spec.count)
-            } else {
-                0
-            };
+            if unfinished == 0 {
+                ended_slots += u64::from(row.spec.count);
+            }
         }
         if active != self.counter(Counter::Active)
             || ended_slots != self.counter(Counter::EndedSlots)

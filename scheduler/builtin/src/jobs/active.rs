@@ -197,13 +197,7 @@ impl ActiveRuns {
         let (mut waiting, mut sent, mut late) = (0, 0, 0);
         for (id, row) in self.rows.iter() {
             let is_ahead = matches!(row.stage, Stage::Waiting | Stage::Behind);
-            let is_sent = matches!(
-                row.stage,
-                Stage::Placed {
-                    state: TaskState::Staging,
-                    ..
-                }
-            );
+            let is_sent = row.task_state() == Some(TaskState::Staging);
             waiting += usize::from(row.stage == Stage::Waiting);
             sent += usize::from(is_sent);
             if let Some(until) = row.until.filter(|_| is_ahead) {
@@ -271,10 +265,7 @@ impl Jobs {
         rows.filter_map(|(id, _)| {
             // A pin cannot move to another agent.
             let run = self.runs.get(id).filter(|run| run.pin.is_none())?;
-            match &run.stage {
-                Stage::Placed { agent, staged, .. } => Some((*id, *staged, *agent)),
-                Stage::Paused | Stage::Behind | Stage::Waiting => None,
-            }
+            run.place().map(|place| (*id, place.staged, place.agent))
         })
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, News, Switch, Trigger};
 use shoal_api::{TaskState, Timestamp};
 
-use super::{Consequence, Counter, Fate, JobRow, Jobs, Moment, Past, Stage};
+use super::{Consequence, Counter, Fate, JobRow, Jobs, Moment, Past, RunRow, Stage};
 use crate::limits::JOBS;
 use crate::reasons::reason;
 
@@ -193,12 +193,9 @@ impl Jobs {
         now: Moment,
         out: &mut Vec<Consequence>,
     ) {
-        match self.runs.get(&id).map(|row| &row.stage) {
+        match self.runs.get(&id).and_then(RunRow::task_state) {
             // The task has exited, and only the completion callback is outstanding.
-            Some(Stage::Placed {
-                state: TaskState::Finished,
-                ..
-            }) => {
+            Some(TaskState::Finished) => {
                 let why = reason(
                     now.level,
                     "killed before its completion was reported",
@@ -206,11 +203,11 @@ impl Jobs {
                 );
                 self.close(id, Fate::Killed, why, now);
             }
-            Some(Stage::Placed { .. }) => {
+            Some(_) => {
                 self.note_kill(id, now);
                 out.extend(self.task_of(id).map(|task| Consequence::Kill(task, None)));
             }
-            Some(Stage::Paused | Stage::Behind | Stage::Waiting) | None => {
+            None => {
                 self.close(id, Fate::Killed, why, now);
             }
         }

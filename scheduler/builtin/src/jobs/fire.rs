@@ -9,7 +9,7 @@ use shoal_api::{FormatLevel, TaskState, Timestamp};
 
 use super::calendar::{Due, Series, due_by, just_after, later};
 use super::history::Why;
-use super::{Cause, Consequence, Counter, Fate, Jobs, Moment, RunRow, Stage, level1};
+use super::{Cause, Consequence, Counter, Fate, JobRow, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::JOB_RUNS;
 use crate::reasons::reason;
 use shoal_calendar::cursor::Cursor;
@@ -79,13 +79,8 @@ impl Jobs {
                 .barred(spec)
                 .or(is_full.then_some(Why::TooMany(JOB_RUNS)));
             let why = why.filter(|_| !level1::fires_one_by_one(now.level));
-            self.leave_out(
-                job,
-                Cause::Time,
-                series,
-                &why.unwrap_or(Why::NotMadeUp),
-                now,
-            );
+            let why = why.unwrap_or(Why::NotMadeUp);
+            self.leave_out(job, Cause::Time, series, &why, now);
         }
     }
 
@@ -142,14 +137,12 @@ impl Jobs {
     }
 
     /// Whether a run is part of a catch-up, whose runs execute sequentially.
-    fn is_made_up_for(&self, job: u64, run: &RunRow, now: Moment) -> bool {
-        let all = self
-            .numbered(job)
-            .is_some_and(|(_, row)| row.spec.catch_up == CatchUp::All);
+    fn is_made_up_for(&self, job: &JobRow, run: &RunRow, now: Moment) -> bool {
+        let all = job.spec.catch_up == CatchUp::All;
         let is_behind = |row: &RunRow| row.stage == Stage::Behind && row.cause == Cause::Time;
         let is_late = later(run.due, ON_TIME) < now.wall;
         all && run.cause == Cause::Time
-            && (is_late || self.runs_of(job).any(|(_, row)| is_behind(row)))
+            && (is_late || self.runs_of(job.number).any(|(_, row)| is_behind(row)))
     }
 
     /// Applies the job's overlap policy to a new run. The runs in `unheard` do not block it.
@@ -165,15 +158,9 @@ impl Jobs {
             return;
         };
         let overlap = row.spec.overlap;
-        let there = self.runs_of(job);
-        let all: Vec<(JobRunId, bool)> = there
-            .map(|(id, row)| (id, row.is_in_the_way() && !unheard.contains(&id)))
-            .collect();
-        let ahead: Vec<JobRunId> = all
-            .iter()
-            .filter(|(_, is)| *is)
-            .map(|(id, _)| *id)
-            .collect();
+        let all = Vec::from_iter(self.runs_of(job).map(|(id, _)| id));
+        let blocks = |(id, row): (_, &RunRow)| row.is_in_the_way() && !unheard.contains(&id);
+        let is_free = !self.runs_of(job).any(blocks);
         match overlap {
             _ if all.len() >= JOB_RUNS => {
                 let series = Series::of(run.due);
@@ -189,17 +176,14 @@ impl Jobs {
             }
             Overlap::Allow => {}
             // Runs that were queued behind an unreachable run start first.
-            Overlap::Queue
-                if ahead.is_empty()
-                    && self.runs_of(job).any(|(_, row)| row.stage == Stage::Behind) =>
-            {
+            Overlap::Queue if is_free && self.first_blocked(job).is_some() => {
                 run.stage = Stage::Behind;
                 self.insert_run(job, run);
                 self.begin_next(job);
                 return;
             }
-            Overlap::Skip | Overlap::Queue | Overlap::Replace if ahead.is_empty() => {}
-            Overlap::Skip if self.is_made_up_for(job, &run, now) => run.stage = Stage::Behind,
+            Overlap::Skip | Overlap::Queue | Overlap::Replace if is_free => {}
+            Overlap::Skip if self.is_made_up_for(row, &run, now) => run.stage = Stage::Behind,
             Overlap::Skip => {
                 let series = Series::of(run.due);
                 self.leave_out(job, run.cause, series, &Why::Overlap, now);
@@ -207,7 +191,7 @@ impl Jobs {
             }
             Overlap::Queue => run.stage = Stage::Behind,
             Overlap::Replace => {
-                for id in all.iter().map(|(id, _)| *id) {
+                for id in all {
                     self.end_run(id, "replaced by the run that was due next", now, out);
                 }
                 if self.runs_of(job).any(|(_, row)| row.is_in_the_way()) {
@@ -259,12 +243,14 @@ impl Jobs {
         }
     }
 
+    fn first_blocked(&self, job: u64) -> Option<JobRunId> {
+        let mut runs = self.runs_of(job);
+        runs.find_map(|(id, run)| (run.stage == Stage::Behind).then_some(id))
+    }
+
     /// Queues the oldest blocked run. Returns false if there is none.
     fn begin_next(&mut self, job: u64) -> bool {
-        let next = self
-            .runs_of(job)
-            .find(|(_, row)| row.stage == Stage::Behind)
-            .map(|(id, _)| id);
+        let next = self.first_blocked(job);
         let urgency = self.numbered(job).map(|(_, row)| row.spec.urgency);
         let (Some(id), Some(urgency)) = (next, urgency) else {
             return false;

@@ -273,18 +273,13 @@ impl Jobs {
 
     /// Applies the leader's plan. Idempotent.
     pub(super) fn pin(&mut self, order: PinOrder, now: Moment, out: &mut Vec<Consequence>) {
-        let PinOrder {
-            job,
-            beginning,
-            on,
-            off,
-        } = order;
+        let job = order.job;
         let Some((_, row)) = self.numbered(job) else {
             return;
         };
         let is_local = row.spec.delivery == Delivery::Local;
-        let may_begin = is_local && !self.rests(row) && row.beginning == beginning;
-        for (agent, run) in off {
+        let may_begin = is_local && !self.rests(row) && row.beginning == order.beginning;
+        for (agent, run) in order.off {
             let key = (job, agent);
             if self.pins.get(&key).is_none_or(|pin| pin.run != run) {
                 continue;
@@ -298,9 +293,8 @@ impl Jobs {
                 self.end_pin(run, PIN_GRACE, out);
             }
         }
-        if may_begin {
-            on.into_iter()
-                .for_each(|(agent, progress)| self.pin_to((job, agent), progress, now));
+        for (agent, progress) in order.on.into_iter().filter(|_| may_begin) {
+            self.pin_to((job, agent), progress, now);
         }
         if !is_local && self.pins_of(job).next().is_none() {
             self.locals.remove(&job);
@@ -400,11 +394,7 @@ impl Jobs {
     /// Kills and deletes the pins of a job that is being removed.
     pub(super) fn drop_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
         self.end_pins(job, out);
-        let all: Vec<(AgentId, Option<JobRunId>)> = self
-            .pins_of(job)
-            .map(|(agent, pin)| (agent, pin.run))
-            .collect();
-        for (agent, run) in all {
+        for (agent, run) in Vec::from_iter(self.pins_of(job).map(|(agent, pin)| (agent, pin.run))) {
             if let Some(id) = run {
                 self.runs.remove(id);
             }

@@ -96,10 +96,8 @@ impl Jobs {
             self.advance(id.job);
             return;
         }
-        let spec = self.numbered(id.job).map(|(_, row)| Arc::clone(&row.spec));
-        let is_called = spec
-            .as_ref()
-            .is_some_and(|spec| spec.completion == Completion::Call);
+        let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
+        let is_called = spec.is_some_and(|spec| spec.completion == Completion::Call);
         let delivery = spec.map_or(Delivery::AtMostOnce, |spec| spec.delivery);
         let begins_again = level1::restarts(now.level, delivery, *before, seen.state);
         if begins_again && run.moves < RUN_MOVES {
@@ -146,13 +144,8 @@ impl Jobs {
         out: &mut Vec<Consequence>,
     ) {
         let fate = seen.fate();
-        let ended = self.close_with(
-            id,
-            fate,
-            seen.exit.map(|exit| (exit, seen.at)),
-            seen.message,
-            now,
-        );
+        let exit = seen.exit.map(|exit| (exit, seen.at));
+        let ended = self.close_with(id, fate, exit, seen.message, now);
         match fate {
             Fate::Succeeded => self.succeeded(id.job, ended, now, out),
             Fate::Failed => self.failed(id.job, run, ended, now, out),

@@ -103,16 +103,12 @@ impl Jobs {
 
     fn drop_waiting(&mut self, id: JobRunId, now: Moment) {
         if self.runs.get(&id).is_some_and(waits) {
-            self.close(
-                id,
-                Fate::Killed,
-                reason(
-                    now.level,
-                    "dropped with the other queued runs",
-                    "dropped with all that waited",
-                ),
-                now,
+            let why = reason(
+                now.level,
+                "dropped with the other queued runs",
+                "dropped with all that waited",
             );
+            self.close(id, Fate::Killed, why, now);
             self.advance(id.job);
             self.finish_schedule(id.job, now);
         }

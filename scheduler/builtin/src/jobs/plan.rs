@@ -73,12 +73,8 @@ impl Jobs {
     /// The roles of the jobs that have waiting runs.
     pub fn roles_waiting(&self) -> BTreeSet<Role> {
         // Without demands, all jobs have the same role.
-        let most = if self.demands.is_empty() {
-            1
-        } else {
-            usize::MAX
-        };
-        let queue = self.runs.queue().take(most);
+        let limit = self.demands.is_empty().then_some(1);
+        let queue = self.runs.queue().take(limit.unwrap_or(usize::MAX));
         let roles = queue.map(|id| role_in(self.demands_of(id.job)));
         roles.collect()
     }

@@ -159,12 +159,17 @@ impl RunRow {
         matches!(self.stage, Stage::Placed { .. })
     }
 
+    /// The state of its task, if it is placed.
+    pub(super) fn task_state(&self) -> Option<TaskState> {
+        match self.stage {
+            Stage::Placed { state, .. } => Some(state),
+            Stage::Paused | Stage::Behind | Stage::Waiting => None,
+        }
+    }
+
     /// Whether it blocks other runs of its job. An unreachable run does not.
     pub fn is_in_the_way(&self) -> bool {
-        let Stage::Placed { state, .. } = &self.stage else {
-            return self.stage != Stage::Behind;
-        };
-        *state != TaskState::Unreachable
+        self.stage != Stage::Behind && self.task_state() != Some(TaskState::Unreachable)
     }
 
     /// Its nominal start: the due time, or the launch time for dependent and backfill runs, whose due time is only a

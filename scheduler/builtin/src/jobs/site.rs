@@ -145,10 +145,8 @@ impl Jobs {
         placed: &[AgentId],
         agents: &Agents<'_>,
     ) -> Vec<AgentId> {
-        let (fleet, needs) = (
-            agents.fleet,
-            Needs::job(&row.spec, self.demands_of(row.number)),
-        );
+        let fleet = agents.fleet;
+        let needs = Needs::job(&row.spec, self.demands_of(row.number));
         let filter = Filter::new(needs, fleet, []);
         let allowed = agents.available.iter().filter(|(agent, one)| {
             filter.allows(ANY_INSTANCE, **agent, one.info) && !placed.contains(agent)
