@@ -13,12 +13,13 @@ pub mod plan;
 mod reasons;
 pub mod runs;
 pub mod services;
-mod spread;
+
+use placement::spread;
 
 pub use elapsed::has_elapsed;
 pub use fleet::Fleet;
 pub use jobs::{Jobs, JobsCommand};
+pub use placement::spread::agent_filter;
 pub use plan::{Placement, Plan, plan};
 pub use runs::{RunRow, Runs, RunsCommand, SlotRow};
 pub use services::{Services, ServicesCommand};
-pub use spread::agent_filter;

@@ -19,13 +19,14 @@ use shoal_api::{
 use shoal_ledger::Row;
 
 use super::row::Mark;
+pub use super::row::{Beginning, Local, Pin};
 use super::{
     Cause, Consequence, Counter, EndedRow, Fate, JobRow, Jobs, Moment, Place, RunRow, Seen, Stage,
 };
 use super::{calendar, level2};
 use crate::fleet::Fleet;
 use crate::limits::{CLOCK_AGAIN, CLOCK_AHEAD, PIN_AGAIN, PIN_GRACE, PINS_AT_ONCE};
-use crate::spread::Spread;
+use crate::placement::spread::Spread;
 
 /// Evaluates a local job's schedule for an agent. It implements [`shoal_api::local::Calendar`].
 pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
@@ -65,16 +66,6 @@ pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
     }
 }
 
-/// Marks a run row as the pin of a local job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pin {
-    pub agent: AgentId,
-    /// The version of the agent's definition; see [`JobRow::written`].
-    pub written: Timestamp,
-    /// Whether the pin is being killed.
-    pub ends: bool,
-}
-
 /// The state of a local job on one agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PinRow {
@@ -91,24 +82,6 @@ pub struct PinRow {
 }
 
 impl Row for PinRow {}
-
-/// Where agents start the schedule of a local job.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Beginning {
-    /// When the schedule was written, which identifies its version.
-    pub written: Timestamp,
-    /// Agents skip the times up to this one: masters claimed them, or the job was suspended.
-    pub taken: Option<Timestamp>,
-}
-
-/// The part of a history row that is specific to local jobs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Local {
-    /// The version of the agent's definition; see [`JobRow::written`].
-    pub written: Timestamp,
-    /// The pin's number and the launch index of the run's task, if it had one.
-    pub task: Option<(u64, LaunchIndex)>,
-}
 
 impl EndedRow {
     /// The agent that claimed the time, for a local job.
@@ -461,7 +434,7 @@ impl Jobs {
         let (name, row) = self.numbered(id.job)?;
         let mut spec = JobSpec::clone(&row.spec);
         spec.definition = Bytes::new();
-        super::level1::downgrade(&mut spec, level);
+        super::compat::level1::downgrade(&mut spec, level);
         // The pin's own task already carries these fields.
         let task = &mut spec.task;
         task.command = Command::Shell(Arc::from(""));

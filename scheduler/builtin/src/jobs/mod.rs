@@ -3,30 +3,29 @@
 //! Each scheduled time is claimed once. The leader proposes the time that it found due, and applying that advances the
 //! schedule, so a duplicate proposal has no effect. The entry that ends a run also creates its retry and the runs of
 //! dependent jobs.
+//!
+//! | Module | Contents |
+//! | --- | --- |
+//! | `definitions` | The catalog of jobs, their dependency graph, and writes |
+//! | `schedule` | Due times, the catch-up and overlap policies, restores and clock jumps |
+//! | `runs` | Active runs, their placement, status updates, retries and rescheduling |
+//! | `history` | Finished runs, log tails and retention |
+//! | `notifications` | The outbox |
+//! | [`local`], [`site`] | Jobs that agents schedule themselves |
+//! | `compat` | The apply rules of earlier format levels |
 
-mod active;
 pub mod arguments;
-mod catalog;
-mod change;
-mod fire;
+mod compat;
+mod definitions;
 mod history;
-mod interrupt;
-mod letters;
-mod level1;
-mod level2;
 pub mod local;
-mod observe;
-mod orders;
-mod output;
-mod plan;
-mod restore;
-mod rewind;
+mod notifications;
 mod row;
+mod runs;
+mod schedule;
 pub mod site;
 #[cfg(test)]
 pub(crate) mod tests;
-mod waves;
-mod write;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,22 +41,24 @@ use shoal_ledger::{
 };
 
 use crate::services::Moment;
-use active::ActiveRuns;
 use calendar::Due;
-use catalog::Catalog;
-pub use letters::{LetterDelivery, LetterRow};
+use compat::{level1, level2};
+use definitions::catalog::Catalog;
+use definitions::graph::DependencyGraph;
+pub use definitions::write::{JobWrite, WriteMode};
+use history::store::History;
 use local::{PinOrder, PinRow};
-pub use observe::Seen;
-pub use orders::RunOrder;
-use output::History;
-pub use plan::place;
-pub use rewind::Rewind;
+pub use notifications::{LetterDelivery, LetterRow};
 pub use row::{
     Cause, EndedRow, Fate, JobRow, OutputRow, Past, Place, RunRow, Stage, Tail, TookRow,
 };
 use row::{Count, Demands, Mark};
-use waves::DependencyGraph;
-pub use write::{JobWrite, WriteMode};
+use runs::active::ActiveRuns;
+pub use runs::commands::RunOrder;
+pub use runs::plan::place;
+pub use runs::status::Seen;
+use schedule::rewind::Gaps;
+pub use schedule::rewind::Rewind;
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -219,7 +220,7 @@ pub struct Jobs {
     /// Networks and mounts, by job number. From level 2.
     demands: Table<u64, Demands>,
     /// Long periods without a run, by job number. From level 3.
-    gaps: Table<u64, Proto<rewind::Gaps>>,
+    gaps: Table<u64, Proto<Gaps>>,
 }
 
 impl Default for Jobs {

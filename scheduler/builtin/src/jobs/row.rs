@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use shoal_api::job::{JobName, JobSpec, Switch, Trigger};
+use shoal_api::job::{JobName, JobRunId, JobSpec, Switch, Trigger};
 use shoal_api::task::Exit;
-use shoal_api::{AgentId, TaskState, Timestamp};
+use shoal_api::{AgentId, LaunchIndex, TaskState, Timestamp};
 use shoal_ledger::Row;
 
-use super::local::{Beginning, Local, Pin};
 use crate::limits::{JOB_TIMES, WAVES};
 
 /// A job.
@@ -231,6 +230,9 @@ pub struct EndedRow {
     pub local: Option<Local>,
 }
 
+/// A history row with its id.
+pub(super) type Ended = (JobRunId, EndedRow);
+
 impl EndedRow {
     /// Its nominal start: the due time, or the launch time for dependent and backfill runs, whose due time is only a
     /// label.
@@ -240,6 +242,34 @@ impl EndedRow {
             (Cause::Time | Cause::Hand, _) | (Cause::Parents | Cause::Backfill, None) => self.due,
         }
     }
+}
+
+/// Marks a run row as the pin of a local job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pin {
+    pub agent: AgentId,
+    /// The version of the agent's definition; see [`JobRow::written`].
+    pub written: Timestamp,
+    /// Whether the pin is being killed.
+    pub ends: bool,
+}
+
+/// Where agents start the schedule of a local job.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Beginning {
+    /// When the schedule was written, which identifies its version.
+    pub written: Timestamp,
+    /// Agents skip the times up to this one: masters claimed them, or the job was suspended.
+    pub taken: Option<Timestamp>,
+}
+
+/// The part of a history row that is specific to local jobs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Local {
+    /// The version of the agent's definition; see [`JobRow::written`].
+    pub written: Timestamp,
+    /// The pin's number and the launch index of the run's task, if it had one.
+    pub task: Option<(u64, LaunchIndex)>,
 }
 
 /// The placement of a finished run.

@@ -1051,7 +1051,7 @@ fn a_run_asks_its_agent_for_the_secrets_of_its_job() {
     world.set("job", spec.clone()).unwrap();
     world.pass(0);
     let (id, run) = world.jobs.runs_of(1).next().unwrap();
-    let task = super::plan::task_spec(&name("job"), &spec, id, run, &Arc::from("a"));
+    let task = super::runs::plan::task_spec(&name("job"), &spec, id, run, &Arc::from("a"));
     assert!(task.unwrap().secrets().eq([&secret]));
 }
 

@@ -6,11 +6,11 @@ use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, host_ports};
 
 use super::search::Progress;
+use super::spread::Spread;
 use super::volumes::VolumeAffinity;
 use super::{Fit, Needs, Obstacle, Target};
 use crate::fleet::Fleet;
 use crate::services::supports_level;
-use crate::spread::Spread;
 
 /// A restriction of one instance, in addition to the constraints of its service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,6 +12,7 @@ mod fixed_ports;
 mod needs;
 mod obstacle;
 mod search;
+pub(crate) mod spread;
 #[cfg(test)]
 mod tests;
 mod volumes;

@@ -1,5 +1,7 @@
 //! Records finished runs, and times without a run, in the history.
 
+pub(super) mod store;
+
 use std::sync::Arc;
 
 use shoal_api::Timestamp;
@@ -7,7 +9,7 @@ use shoal_api::job::{JobRunId, News};
 use shoal_api::task::Exit;
 
 use super::calendar::Series;
-use super::observe::Ended;
+use super::row::Ended;
 use super::{Cause, Counter, EndedRow, Fate, Jobs, Moment, level1};
 use crate::reasons::reason;
 

@@ -10,7 +10,7 @@ use shoal_api::job::{Completion, Delivery, Failure, JobRunId};
 use shoal_api::local::{LocalReport, LocalResult};
 use shoal_api::{Plant, Reason, TaskState};
 
-use super::{Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Seen, level1};
+use crate::jobs::{Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Seen, level1};
 use crate::limits::RUN_MOVES;
 
 const DRAINED: &str = "the agent was drained";
@@ -69,7 +69,7 @@ impl Interruption {
 
 impl EndedRow {
     /// Whether the run was sent to an agent and then given up. It may be a second process for its time.
-    pub(super) fn is_abandoned(&self) -> bool {
+    pub(crate) fn is_abandoned(&self) -> bool {
         let is_given_up = matches!(self.fate, Fate::Moved | Fate::Missed | Fate::Lost);
         is_given_up && self.place.is_some() && self.local.is_none()
     }
@@ -84,7 +84,7 @@ impl Jobs {
     }
 
     /// Handles an update that interrupts a placed run. Returns false if the ordinary rules apply to the update.
-    pub(super) fn interrupt(
+    pub(crate) fn interrupt(
         &mut self,
         id: JobRunId,
         run: &RunRow,
@@ -142,7 +142,7 @@ impl Jobs {
     }
 
     /// Adds the start and the exit status that an agent reports for a run that is in the history without them.
-    pub(super) fn observe_abandoned(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
+    pub(crate) fn observe_abandoned(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
         if level1::forgets_abandoned_runs(now.level) || now.plants.has(Plant::IgnoreLateReports) {
             return;
         }

@@ -4,41 +4,41 @@ use shoal_api::Timestamp;
 use shoal_api::job::Switch;
 use shoal_ledger::{Snapshot, SnapshotError, Table};
 
-use super::catalog::Catalog;
-use super::row::Waves;
-use super::{Cause, Consequence, Jobs, Moment, RunRow, Section, VERSION, section};
+use crate::jobs::definitions::catalog::Catalog;
+use crate::jobs::row::Waves;
+use crate::jobs::{Cause, Consequence, Jobs, Moment, RunRow, Section, VERSION, section};
 
 /// The dependencies between jobs, each with the parent's successes that its child has not consumed.
 #[derive(Clone, Debug)]
-pub(super) struct DependencyGraph {
+pub(crate) struct DependencyGraph {
     /// Keyed by the numbers of the parent and the child.
     edges: Table<(u64, u64), Waves>,
 }
 
 impl DependencyGraph {
-    pub(super) fn new() -> DependencyGraph {
+    pub(crate) fn new() -> DependencyGraph {
         DependencyGraph {
             edges: Table::new(section(7)),
         }
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<DependencyGraph, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<DependencyGraph, SnapshotError> {
         Ok(DependencyGraph {
             edges: Table::read(section(7), VERSION, snapshot)?,
         })
     }
 
-    pub(super) fn sections(&self) -> [&dyn Section; 1] {
+    pub(crate) fn sections(&self) -> [&dyn Section; 1] {
         [&self.edges]
     }
 
-    pub(super) fn children(&self, parent: u64) -> impl Iterator<Item = u64> {
+    pub(crate) fn children(&self, parent: u64) -> impl Iterator<Item = u64> {
         let edges = self.edges.range((parent, 0)..=(parent, u64::MAX));
         edges.map(|((_, child), _)| *child)
     }
 
     /// Replaces the parents of `child` with those in the catalog. Their recorded waves are kept unless a parent is added.
-    pub(super) fn set_parents(&mut self, child: u64, catalog: &Catalog) {
+    pub(crate) fn set_parents(&mut self, child: u64, catalog: &Catalog) {
         let edges = catalog.parents_of(child);
         let adds_parent = edges.iter().any(|edge| !self.edges.contains(edge));
         self.remove_edges(|edge| edge.1 == child && (adds_parent || !edges.contains(edge)));
@@ -46,7 +46,7 @@ impl DependencyGraph {
     }
 
     /// Adds the catalog's edges to `child`, and keeps all recorded waves.
-    pub(super) fn add_missing_parents(&mut self, child: u64, catalog: &Catalog) {
+    pub(crate) fn add_missing_parents(&mut self, child: u64, catalog: &Catalog) {
         for edge in catalog.parents_of(child) {
             debug_assert_ne!(edge.0, child, "a job depends on itself");
             if !self.edges.contains(&edge) {
@@ -56,7 +56,7 @@ impl DependencyGraph {
     }
 
     /// Removes all edges of a job, and returns its children.
-    pub(super) fn remove(&mut self, job: u64) -> Vec<u64> {
+    pub(crate) fn remove(&mut self, job: u64) -> Vec<u64> {
         let children = self.children(job).collect();
         self.remove_edges(|&(parent, child)| parent == job || child == job);
         children
@@ -102,7 +102,7 @@ impl DependencyGraph {
 impl Jobs {
     /// Records a parent's success in a wave, and starts each child whose parents are all done. The children of a
     /// backfill run are backfill runs too.
-    pub(super) fn lead_on(
+    pub(crate) fn lead_on(
         &mut self,
         parent: u64,
         wave: Timestamp,

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use shoal_api::job::{JobName, JobRefusal, JobRunId, JobSpec, News, Switch, Trigger};
 use shoal_api::{TaskState, Timestamp};
 
-use super::{Consequence, Counter, Fate, JobRow, Jobs, Moment, Past, RunRow, Stage};
+use crate::jobs::{Consequence, Counter, Fate, JobRow, Jobs, Moment, Past, RunRow, Stage};
 use crate::limits::JOBS;
 use crate::reasons::reason;
 
 impl Jobs {
     /// Replaces a job's definition and its counters, as Chronos does. An unchanged schedule keeps its position, so that
     /// no time runs twice.
-    pub(super) fn define(
+    pub(crate) fn define(
         &mut self,
         name: JobName,
         spec: JobSpec,
@@ -79,7 +79,7 @@ impl Jobs {
     }
 
     /// Enables or disables a job.
-    pub(super) fn turn(
+    pub(crate) fn turn(
         &mut self,
         job: JobName,
         switch: Switch,
@@ -95,7 +95,7 @@ impl Jobs {
     }
 
     /// Pauses all jobs with `Switch::On`, and resumes them with `Switch::Off`.
-    pub(super) fn pause(&mut self, switch: Switch, now: Moment) {
+    pub(crate) fn pause(&mut self, switch: Switch, now: Moment) {
         let rested = self.is_paused();
         self.set(Counter::Paused, u64::from(switch == Switch::On));
         if rested && switch == Switch::Off {
@@ -105,7 +105,7 @@ impl Jobs {
     }
 
     /// Removes a job. Its children inherit its parents, or its schedule if they are left without any. Source: Chronos.
-    pub(super) fn remove(
+    pub(crate) fn remove(
         &mut self,
         name: &JobName,
         now: Moment,
@@ -169,7 +169,7 @@ impl Jobs {
     }
 
     /// The id of a run's task.
-    pub(super) fn task_of(&self, id: JobRunId) -> Option<Arc<str>> {
+    pub(crate) fn task_of(&self, id: JobRunId) -> Option<Arc<str>> {
         let row = self.runs.get(&id)?;
         let (name, _) = self.numbered(id.job)?;
         let task = id.task_id(name, row.due, row.attempt).ok()?;
@@ -177,7 +177,7 @@ impl Jobs {
     }
 
     /// Kills all runs of a job.
-    pub(super) fn stop(&mut self, job: u64, now: Moment, out: &mut Vec<Consequence>) {
+    pub(crate) fn stop(&mut self, job: u64, now: Moment, out: &mut Vec<Consequence>) {
         let runs: Vec<JobRunId> = self.runs_of(job).map(|(id, _)| id).collect();
         for id in runs {
             self.end_run(id, "killed before it was placed", now, out);
@@ -186,7 +186,7 @@ impl Jobs {
     }
 
     /// Kills a run. A placed run enters the history once its task has terminated.
-    pub(super) fn end_run(
+    pub(crate) fn end_run(
         &mut self,
         id: JobRunId,
         why: &str,

@@ -4,10 +4,9 @@ use shoal_api::job::{JobRunId, Urgency};
 use shoal_api::{AgentId, Instant, TaskState, Timestamp};
 use shoal_ledger::{Snapshot, SnapshotError, StateHash, Table};
 
-use super::catalog::Catalog;
-use super::local::Pin;
-use super::row::{Mark, RunRow, Stage};
-use super::{Jobs, Section, VERSION, all_of, section};
+use crate::jobs::definitions::catalog::Catalog;
+use crate::jobs::row::{Mark, Pin, RunRow, Stage};
+use crate::jobs::{Jobs, Section, VERSION, all_of, section};
 
 /// The runs that have not ended. Only this type changes a run's stage.
 ///
@@ -18,7 +17,7 @@ use super::{Jobs, Section, VERSION, all_of, section};
 /// - a queued or blocked run belongs to a job that exists;
 /// - a run in `killed` is in `rows`.
 #[derive(Clone, Debug)]
-pub(super) struct ActiveRuns {
+pub(crate) struct ActiveRuns {
     rows: Table<JobRunId, RunRow>,
     queue: Table<(Urgency, JobRunId), Mark>,
     /// Timers for retries, unreachable agents and completion callbacks. They are never cancelled.
@@ -30,7 +29,7 @@ pub(super) struct ActiveRuns {
 }
 
 impl ActiveRuns {
-    pub(super) fn new() -> ActiveRuns {
+    pub(crate) fn new() -> ActiveRuns {
         ActiveRuns {
             rows: Table::new(section(4)),
             queue: Table::new(section(5)),
@@ -41,7 +40,7 @@ impl ActiveRuns {
         }
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<ActiveRuns, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<ActiveRuns, SnapshotError> {
         Ok(ActiveRuns {
             rows: Table::read(section(4), VERSION, snapshot)?,
             queue: Table::read(section(5), VERSION, snapshot)?,
@@ -52,7 +51,7 @@ impl ActiveRuns {
         })
     }
 
-    pub(super) fn sections(&self) -> [&dyn Section; 6] {
+    pub(crate) fn sections(&self) -> [&dyn Section; 6] {
         [
             &self.rows,
             &self.queue,
@@ -63,20 +62,20 @@ impl ActiveRuns {
         ]
     }
 
-    pub(super) fn get(&self, id: &JobRunId) -> Option<&RunRow> {
+    pub(crate) fn get(&self, id: &JobRunId) -> Option<&RunRow> {
         self.rows.get(id)
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&JobRunId, &RunRow)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&JobRunId, &RunRow)> {
         self.rows.iter()
     }
 
     /// The runs that wait for an offer, high priority first.
-    pub(super) fn queue(&self) -> impl Iterator<Item = &JobRunId> {
+    pub(crate) fn queue(&self) -> impl Iterator<Item = &JobRunId> {
         self.queue.iter().map(|((_, id), _)| id)
     }
 
-    pub(super) fn insert(&mut self, id: JobRunId, run: RunRow, urgency: Urgency) {
+    pub(crate) fn insert(&mut self, id: JobRunId, run: RunRow, urgency: Urgency) {
         debug_assert!(!run.is_placed(), "a new run has no task");
         if run.stage == Stage::Waiting {
             self.queue.insert((urgency, id), Mark);
@@ -89,7 +88,7 @@ impl ActiveRuns {
     }
 
     /// Queues a run, or changes the priority of a queued one.
-    pub(super) fn enqueue(&mut self, id: JobRunId, urgency: Urgency) {
+    pub(crate) fn enqueue(&mut self, id: JobRunId, urgency: Urgency) {
         debug_assert!(self.get(&id).is_some_and(|run| !run.is_placed()));
         self.dequeue(id);
         self.rows.update(&id, |run| run.stage = Stage::Waiting);
@@ -102,7 +101,7 @@ impl ActiveRuns {
     }
 
     /// Moves a run to the stage of a task that was just launched.
-    pub(super) fn place(&mut self, id: JobRunId, stage: Stage) {
+    pub(crate) fn place(&mut self, id: JobRunId, stage: Stage) {
         self.dequeue(id);
         if let Some(until) = self.get(&id).and_then(|run| run.until) {
             self.late.remove(&(until, id));
@@ -113,7 +112,7 @@ impl ActiveRuns {
     }
 
     /// Records the state of a placed run's task, and its first `start`. Returns whether it recorded a start.
-    pub(super) fn set_state(
+    pub(crate) fn set_state(
         &mut self,
         id: JobRunId,
         new: TaskState,
@@ -133,34 +132,34 @@ impl ActiveRuns {
     }
 
     /// Removes the start deadline of a placed run, so that it does not apply to a restart.
-    pub(super) fn clear_deadline(&mut self, id: JobRunId) {
+    pub(crate) fn clear_deadline(&mut self, id: JobRunId) {
         debug_assert!(self.get(&id).is_some_and(RunRow::is_placed));
         self.rows.update(&id, |run| run.until = None);
     }
 
     /// Returns `None` if the run is not active.
-    pub(super) fn add_progress(&mut self, id: JobRunId, elements: u64) -> Option<()> {
+    pub(crate) fn add_progress(&mut self, id: JobRunId, elements: u64) -> Option<()> {
         let add = |run: &mut RunRow| run.elements = run.elements.saturating_add(elements);
         self.rows.update(&id, add)
     }
 
-    pub(super) fn mark_pin_ending(&mut self, id: JobRunId) {
+    pub(crate) fn mark_pin_ending(&mut self, id: JobRunId) {
         let ending = |pin| Pin { ends: true, ..pin };
         self.rows.update(&id, |run| run.pin = run.pin.map(ending));
     }
 
-    pub(super) fn mark_killed(&mut self, id: JobRunId) {
+    pub(crate) fn mark_killed(&mut self, id: JobRunId) {
         if self.rows.contains(&id) {
             self.killed.insert(id, Mark);
         }
     }
 
-    pub(super) fn is_killed(&self, id: JobRunId) -> bool {
+    pub(crate) fn is_killed(&self, id: JobRunId) -> bool {
         self.killed.contains(&id)
     }
 
     /// Removes a run and its index entries. Its timers expire without effect.
-    pub(super) fn remove(&mut self, id: JobRunId) -> Option<RunRow> {
+    pub(crate) fn remove(&mut self, id: JobRunId) -> Option<RunRow> {
         let run = self.rows.remove(&id)?;
         self.dequeue(id);
         self.sent.remove(&id);
@@ -172,28 +171,28 @@ impl ActiveRuns {
     }
 
     /// Takes the next run whose start deadline has passed. The caller must remove it.
-    pub(super) fn pop_late(&mut self, now: Timestamp) -> Option<JobRunId> {
+    pub(crate) fn pop_late(&mut self, now: Timestamp) -> Option<JobRunId> {
         let (&(at, id), _) = self.late.first().filter(|((at, _), _)| *at <= now)?;
         self.late.remove(&(at, id));
         Some(id)
     }
 
-    pub(super) fn set_timer(&mut self, id: JobRunId, at: Instant) {
+    pub(crate) fn set_timer(&mut self, id: JobRunId, at: Instant) {
         self.due.insert((at, id), Mark);
     }
 
-    pub(super) fn has_timer(&self, id: JobRunId) -> bool {
+    pub(crate) fn has_timer(&self, id: JobRunId) -> bool {
         self.due.iter().any(|((_, other), _)| *other == id)
     }
 
     /// Takes the next expired timer. Its run may have ended.
-    pub(super) fn pop_timer(&mut self, now: Instant) -> Option<JobRunId> {
+    pub(crate) fn pop_timer(&mut self, now: Instant) -> Option<JobRunId> {
         let (&(at, id), _) = self.due.first().filter(|((at, _), _)| *at <= now)?;
         self.due.remove(&(at, id));
         Some(id)
     }
 
-    pub(super) fn check(&self, catalog: &Catalog) -> Result<(), String> {
+    pub(crate) fn check(&self, catalog: &Catalog) -> Result<(), String> {
         let (mut waiting, mut sent, mut late) = (0, 0, 0);
         for (id, row) in self.rows.iter() {
             let is_ahead = matches!(row.stage, Stage::Waiting | Stage::Behind);

@@ -6,9 +6,9 @@ use shoal_api::Timestamp;
 use shoal_api::job::JobRunId;
 use shoal_ledger::{Snapshot, SnapshotError, Table};
 
-use super::calendar::later;
-use super::row::{EndedRow, Fate, Mark, OutputRow, TookRow};
-use super::{Jobs, Section, VERSION, all_of, evict_first, section};
+use crate::jobs::calendar::later;
+use crate::jobs::row::{EndedRow, Fate, Mark, OutputRow, TookRow};
+use crate::jobs::{Jobs, Section, VERSION, all_of, evict_first, section};
 use crate::limits::{JOB_HISTORY, JOB_HISTORY_AGE, JOB_OUTPUTS, JOB_UNREAD, LOCAL_HISTORY};
 
 /// The history of all jobs.
@@ -16,7 +16,7 @@ use crate::limits::{JOB_HISTORY, JOB_HISTORY_AGE, JOB_OUTPUTS, JOB_UNREAD, LOCAL
 /// # Invariants
 /// - a run in `outputs` or in `unread` is in `ended`.
 #[derive(Clone, Debug)]
-pub(super) struct History {
+pub(crate) struct History {
     ended: Table<JobRunId, EndedRow>,
     /// Log tails, by [`key`].
     outputs: Table<(u64, u64), OutputRow>,
@@ -32,7 +32,7 @@ fn key(id: JobRunId) -> (u64, u64) {
 }
 
 impl History {
-    pub(super) fn new() -> History {
+    pub(crate) fn new() -> History {
         History {
             ended: Table::new(section(6)),
             outputs: Table::new(section(13)),
@@ -41,7 +41,7 @@ impl History {
         }
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<History, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<History, SnapshotError> {
         Ok(History {
             ended: Table::read(section(6), VERSION, snapshot)?,
             outputs: Table::read(section(13), VERSION, snapshot)?,
@@ -50,7 +50,7 @@ impl History {
         })
     }
 
-    pub(super) fn sections(&self) -> [&dyn Section; 4] {
+    pub(crate) fn sections(&self) -> [&dyn Section; 4] {
         [&self.ended, &self.outputs, &self.unread, &self.took]
     }
 
@@ -61,7 +61,7 @@ impl History {
     }
 
     /// Adds a row, and evicts the job's oldest rows beyond the limits. `is_of_kind` selects those that share its limit.
-    pub(super) fn insert(
+    pub(crate) fn insert(
         &mut self,
         id: JobRunId,
         row: EndedRow,
@@ -85,12 +85,12 @@ impl History {
         self.of(job).take(over).map(|(id, _)| id).collect()
     }
 
-    pub(super) fn update(&mut self, id: JobRunId, edit: impl FnOnce(&mut EndedRow)) -> Option<()> {
+    pub(crate) fn update(&mut self, id: JobRunId, edit: impl FnOnce(&mut EndedRow)) -> Option<()> {
         self.ended.update(&id, edit)
     }
 
     /// Adds `count` further times with the same outcome to a row.
-    pub(super) fn extend(&mut self, id: JobRunId, count: u32, last: Timestamp, ended: Timestamp) {
+    pub(crate) fn extend(&mut self, id: JobRunId, count: u32, last: Timestamp, ended: Timestamp) {
         self.update(id, |row| {
             let (before, _) = row.more.unwrap_or((0, row.due));
             row.more = Some((before.saturating_add(count), last));
@@ -99,7 +99,7 @@ impl History {
     }
 
     /// Evicts a job's rows that are older than [`JOB_HISTORY_AGE`], except its last one.
-    pub(super) fn expire(&mut self, job: u64, now: Timestamp) {
+    pub(crate) fn expire(&mut self, job: u64, now: Timestamp) {
         let before = self.of(job).count().saturating_sub(1);
         let rows = self.of(job).take(before);
         let old = rows.filter(|(_, row)| later(row.ended, JOB_HISTORY_AGE) < now);
@@ -109,19 +109,19 @@ impl History {
         }
     }
 
-    pub(super) fn remove_job(&mut self, job: u64) {
+    pub(crate) fn remove_job(&mut self, job: u64) {
         for id in Vec::from_iter(self.of(job).map(|(id, _)| id)) {
             self.forget(id);
         }
         self.reset_durations(job);
     }
 
-    pub(super) fn reset_durations(&mut self, job: u64) {
+    pub(crate) fn reset_durations(&mut self, job: u64) {
         self.took.remove(&job);
     }
 
     /// Adds a successful run to the statistics, measured from its start. Chronos measures from its due time.
-    pub(super) fn note_time(&mut self, job: u64, run: &EndedRow) {
+    pub(crate) fn note_time(&mut self, job: u64, run: &EndedRow) {
         let place = run.place.as_ref();
         let begun = place.map_or(run.due, |place| place.started.unwrap_or(place.staged));
         let nanos = run.ended.as_nanos().saturating_sub(begun.as_nanos());
@@ -132,7 +132,7 @@ impl History {
     }
 
     /// Merges `row` into its agent's last row if they have the same outcome. Returns whether it did.
-    pub(super) fn joins_last(&mut self, job: u64, row: &EndedRow) -> bool {
+    pub(crate) fn joins_last(&mut self, job: u64, row: &EndedRow) -> bool {
         let last = self.of(job).filter(|(_, old)| old.taker() == row.taker());
         let same = last.last().filter(|(_, old)| {
             (old.fate, old.local, &old.message) == (row.fate, row.local, &row.message)
@@ -146,7 +146,7 @@ impl History {
     }
 
     /// The wave of a job's last run, if that was unsuccessful. Marking the job as succeeded completes this wave.
-    pub(super) fn failed_wave(&self, job: u64) -> Option<Timestamp> {
+    pub(crate) fn failed_wave(&self, job: u64) -> Option<Timestamp> {
         let (_, last) = self.of(job).last()?;
         match last.fate {
             Fate::Failed | Fate::Killed | Fate::Missed | Fate::Lost => Some(last.due),
@@ -155,7 +155,7 @@ impl History {
     }
 
     /// Requests the collection of a run's log tails, unless it has been evicted.
-    pub(super) fn want_output(&mut self, id: JobRunId) {
+    pub(crate) fn want_output(&mut self, id: JobRunId) {
         if self.ended.contains(&id) {
             self.unread.insert(key(id), Mark);
             evict_first(&mut self.unread, JOB_UNREAD);
@@ -163,7 +163,7 @@ impl History {
     }
 
     /// Stores the results of a collection. A run without a result is not requested again.
-    pub(super) fn keep_outputs(&mut self, found: Vec<(JobRunId, Option<OutputRow>)>) {
+    pub(crate) fn keep_outputs(&mut self, found: Vec<(JobRunId, Option<OutputRow>)>) {
         for (id, output) in found {
             let was_wanted = self.unread.remove(&key(id)).is_some();
             let Some(output) = output.filter(|_| was_wanted) else {
@@ -182,7 +182,7 @@ impl History {
         self.unread.remove(&key(id));
     }
 
-    pub(super) fn check(&self) -> Result<(), String> {
+    pub(crate) fn check(&self) -> Result<(), String> {
         let outputs = self.outputs.iter().map(|(key, _)| *key);
         let unread = self.unread.iter().map(|(key, _)| *key);
         for (number, job) in outputs.chain(unread) {

@@ -11,13 +11,13 @@ use shoal_api::{AgentId, FormatLevel, Timestamp};
 use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
 
-use super::calendar::{Due, later};
-use super::{Consequence, JobRow, Jobs, Moment, level2};
+use crate::jobs::calendar::{Due, later};
+use crate::jobs::{Consequence, JobRow, Jobs, Moment, level2};
 use crate::limits::{CLOCK_AHEAD, CLOCK_JUMP, JOB_GAPS, PIN_AGAIN};
 
 /// A job's latest gaps, oldest first.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
-pub(super) struct Gaps {
+pub(crate) struct Gaps {
     #[prost(message, repeated, tag = "1")]
     all: Vec<Gap>,
     /// The latest time that a clock had reached before it was corrected.
@@ -76,12 +76,12 @@ impl Jobs {
     }
 
     /// Whether a job was moved back from a time that is still in the future.
-    pub(super) fn is_rewound(&self, job: u64, now: Timestamp) -> bool {
+    pub(crate) fn is_rewound(&self, job: u64, now: Timestamp) -> bool {
         (self.gaps.get(&job)).is_some_and(|gaps| gaps.0.reached > Some(now.as_nanos()))
     }
 
     /// The latest time of a job that an agent may report before its clock counts as wrong.
-    pub(super) fn latest_plausible(&self, row: &JobRow, now: Timestamp) -> Timestamp {
+    pub(crate) fn latest_plausible(&self, row: &JobRow, now: Timestamp) -> Timestamp {
         // A restore may have lost the record of a jump.
         let is_recently_restored =
             self.is_restoring() || now < later(self.restored_until(), CLOCK_AHEAD);
@@ -114,7 +114,7 @@ impl Jobs {
     ///
     /// The times in `found` can be later than `now`: the clock may have been corrected since the leader chose them, or
     /// since it ended the lost period of a restore.
-    pub(super) fn note_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
+    pub(crate) fn note_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
         let end = found.last().map_or(now.wall, |last| last.max(now.wall));
         let is_late = later(due, CLOCK_JUMP) < end && now.level >= FormatLevel(3);
         let Some((_, row)) = self.numbered(job).filter(|_| is_late) else {
@@ -158,7 +158,7 @@ impl Jobs {
     }
 
     /// Resumes a schedule inside a gap, unless that was done before.
-    pub(super) fn rewind(&mut self, rewind: &Rewind, now: Moment, out: &mut Vec<Consequence>) {
+    pub(crate) fn rewind(&mut self, rewind: &Rewind, now: Moment, out: &mut Vec<Consequence>) {
         let Some((Proto(mut gaps), (_, row))) =
             (self.gaps.get(&rewind.job).cloned()).zip(self.numbered(rewind.job))
         else {

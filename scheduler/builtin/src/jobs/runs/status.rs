@@ -7,13 +7,11 @@ use shoal_api::job::{Completion, Delivery, Failure, JobRunId, JobSpec, News, Swi
 use shoal_api::task::Exit;
 use shoal_api::{AgentId, Reason, TaskState, Timestamp};
 
-use super::calendar::later;
-use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
+use crate::jobs::calendar::later;
+use crate::jobs::row::Ended;
+use crate::jobs::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
 use crate::reasons::reason;
-
-/// A history row with its id.
-pub(super) type Ended = (JobRunId, EndedRow);
 
 /// A status update of a run's task.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +28,7 @@ pub struct Seen<'a> {
 
 impl Seen<'_> {
     /// The outcome of a run whose task terminated with this update.
-    pub(super) fn fate(&self) -> Fate {
+    pub(crate) fn fate(&self) -> Fate {
         match self.state {
             TaskState::Finished => Fate::Succeeded,
             TaskState::Killed => Fate::Killed,
@@ -111,7 +109,7 @@ impl Jobs {
     }
 
     /// Handles an update after which the run stays active.
-    pub(super) fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
+    pub(crate) fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
         let began = matches!(seen.state, TaskState::Starting | TaskState::Running);
         let written = self.numbered(id.job).map(|(_, row)| row.written);
         let has_just_started = self
@@ -135,7 +133,7 @@ impl Jobs {
         }
     }
 
-    pub(super) fn ended_as(
+    pub(crate) fn ended_as(
         &mut self,
         id: JobRunId,
         run: RunRow,
@@ -156,7 +154,7 @@ impl Jobs {
     }
 
     /// Reschedules a run whose agent never confirmed the launch, if the delivery policy allows that.
-    pub(super) fn doubt(&mut self, id: JobRunId, now: Moment, out: &mut Vec<Consequence>) {
+    pub(crate) fn doubt(&mut self, id: JobRunId, now: Moment, out: &mut Vec<Consequence>) {
         let is_sent = self.is_sent(id);
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
         let may_move = spec.is_some_and(|spec| spec.delivery != Delivery::AtMostOnce);
@@ -178,7 +176,7 @@ impl Jobs {
     }
 
     /// Kills a run's task, which may have started, and queues the run again unless its deadline has passed.
-    pub(super) fn move_on(
+    pub(crate) fn move_on(
         &mut self,
         id: JobRunId,
         why: &Arc<str>,
@@ -206,7 +204,7 @@ impl Jobs {
     }
 
     /// Records a success, and triggers the job's children.
-    pub(super) fn succeeded(
+    pub(crate) fn succeeded(
         &mut self,
         job: u64,
         run: Option<Ended>,
@@ -263,7 +261,7 @@ impl Jobs {
     }
 
     /// Records a failure that is not retried.
-    pub(super) fn count_error(&mut self, job: u64, run: Option<Ended>, now: Moment) {
+    pub(crate) fn count_error(&mut self, job: u64, run: Option<Ended>, now: Moment) {
         let message = run.as_ref().map(|(_, row)| Arc::clone(&row.message));
         let message = message.unwrap_or_default();
         self.write_letter(job, News::Failure, run, &message, now);
@@ -292,7 +290,7 @@ impl Jobs {
     }
 
     /// Disables a job whose schedule is exhausted, once its last run has ended.
-    pub(super) fn finish_schedule(&mut self, job: u64, now: Moment) {
+    pub(crate) fn finish_schedule(&mut self, job: u64, now: Moment) {
         let Some((_, row)) = self.numbered(job) else {
             return;
         };

@@ -7,8 +7,8 @@
 use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 
-use super::history::Why;
-use super::{Counter, Fate, Jobs, Moment, level1};
+use crate::jobs::history::Why;
+use crate::jobs::{Counter, Fate, Jobs, Moment, level1};
 
 impl Jobs {
     /// Begins a new incarnation of the cluster, whose numbers are above `last`.
@@ -38,13 +38,13 @@ impl Jobs {
     }
 
     /// Whether the ledger was restored and the end of the lost period is not recorded yet.
-    pub(super) fn is_restoring(&self) -> bool {
+    pub(crate) fn is_restoring(&self) -> bool {
         self.counters.contains(&Counter::LastRestored)
             && !self.counters.contains(&Counter::RestoredUntil)
     }
 
     /// Records the end of the lost period, if it is still open.
-    pub(super) fn finish_restore(&mut self, now: Moment) {
+    pub(crate) fn finish_restore(&mut self, now: Moment) {
         if !self.is_restoring() {
             return;
         }
@@ -55,7 +55,7 @@ impl Jobs {
     }
 
     /// Ends the lost period now, if a clock that was ahead has recorded its end.
-    pub(super) fn shorten_lost_period(&mut self, now: Moment) {
+    pub(crate) fn shorten_lost_period(&mut self, now: Moment) {
         let now = now.wall.as_nanos().max(0) as u64;
         if self.counter(Counter::RestoredUntil) > now {
             self.set(Counter::RestoredUntil, now);
@@ -63,18 +63,18 @@ impl Jobs {
     }
 
     /// Whether the job or run with this number was created before the last restore.
-    pub(super) fn is_restored(&self, number: u64) -> bool {
+    pub(crate) fn is_restored(&self, number: u64) -> bool {
         let last = self.counters.get(&Counter::LastRestored);
         last.is_some_and(|last| number <= last.0)
     }
 
     /// The end of the lost period, or 1970 if there is none.
-    pub(super) fn restored_until(&self) -> Timestamp {
+    pub(crate) fn restored_until(&self) -> Timestamp {
         Timestamp::from_nanos(self.counter(Counter::RestoredUntil) as i64)
     }
 
     /// The end of the lost period, if `at` is a time of `job` within that period.
-    pub(super) fn lost_until(&self, job: u64, at: Timestamp) -> Option<Timestamp> {
+    pub(crate) fn lost_until(&self, job: u64, at: Timestamp) -> Option<Timestamp> {
         let until = self.restored_until();
         (self.is_restored(job) && at <= until).then_some(until)
     }

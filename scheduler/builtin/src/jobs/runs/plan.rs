@@ -9,9 +9,9 @@ use shoal_api::task::Demand;
 use shoal_api::{AgentInfo, FormatLevel, Role, TaskSpec};
 use shoal_ledger::StateHash;
 
-use super::{Jobs, RunRow, arguments};
 use crate::extension::parameters;
 use crate::fleet::Fleet;
+use crate::jobs::{Jobs, RunRow, arguments};
 use crate::limits::PLACEMENTS_PER_PLAN;
 use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Search, role_in};
 use crate::plan::{Open, Plan};
@@ -85,7 +85,7 @@ impl Jobs {
     }
 }
 
-pub(super) fn task_spec(
+pub(crate) fn task_spec(
     name: &JobName,
     spec: &JobSpec,
     id: JobRunId,

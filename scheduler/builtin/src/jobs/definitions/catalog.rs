@@ -6,8 +6,8 @@ use shoal_api::Timestamp;
 use shoal_api::job::{JobName, JobRefusal};
 use shoal_ledger::{Snapshot, SnapshotError, Table, Violation};
 
-use super::row::{Mark, Named};
-use super::{JobRow, Jobs, Section, VERSION, section, violation};
+use crate::jobs::row::{Mark, Named};
+use crate::jobs::{JobRow, Jobs, Section, VERSION, section, violation};
 
 /// All jobs.
 ///
@@ -15,14 +15,14 @@ use super::{JobRow, Jobs, Section, VERSION, section, violation};
 /// - `names` has exactly the numbers of `jobs`, and a job's number never changes;
 /// - `times` has exactly the jobs with a next time.
 #[derive(Clone, Debug)]
-pub(super) struct Catalog {
+pub(crate) struct Catalog {
     jobs: Table<JobName, JobRow>,
     names: Table<u64, Named>,
     times: Table<(Timestamp, u64), Mark>,
 }
 
 impl Catalog {
-    pub(super) fn new() -> Catalog {
+    pub(crate) fn new() -> Catalog {
         Catalog {
             jobs: Table::new(section(1)),
             names: Table::new(section(2)),
@@ -30,7 +30,7 @@ impl Catalog {
         }
     }
 
-    pub(super) fn read(snapshot: &mut Snapshot) -> Result<Catalog, SnapshotError> {
+    pub(crate) fn read(snapshot: &mut Snapshot) -> Result<Catalog, SnapshotError> {
         Ok(Catalog {
             jobs: Table::read(section(1), VERSION, snapshot)?,
             names: Table::read(section(2), VERSION, snapshot)?,
@@ -38,35 +38,35 @@ impl Catalog {
         })
     }
 
-    pub(super) fn sections(&self) -> [&dyn Section; 3] {
+    pub(crate) fn sections(&self) -> [&dyn Section; 3] {
         [&self.jobs, &self.names, &self.times]
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.jobs.len()
     }
 
-    pub(super) fn contains(&self, number: u64) -> bool {
+    pub(crate) fn contains(&self, number: u64) -> bool {
         self.names.contains(&number)
     }
 
-    pub(super) fn get(&self, name: &JobName) -> Option<&JobRow> {
+    pub(crate) fn get(&self, name: &JobName) -> Option<&JobRow> {
         self.jobs.get(name)
     }
 
-    pub(super) fn require(&self, name: &JobName) -> Result<&JobRow, JobRefusal> {
+    pub(crate) fn require(&self, name: &JobName) -> Result<&JobRow, JobRefusal> {
         self.get(name)
             .ok_or_else(|| JobRefusal::NotFound(name.clone()))
     }
 
     /// The next job number after `number`, wrapping around.
-    pub(super) fn after(&self, number: u64) -> Option<u64> {
+    pub(crate) fn after(&self, number: u64) -> Option<u64> {
         let next = self.names.range(number.saturating_add(1)..).next();
         next.or_else(|| self.names.first()).map(|(job, _)| *job)
     }
 
     /// Adds or replaces a job.
-    pub(super) fn insert(&mut self, name: JobName, row: JobRow) {
+    pub(crate) fn insert(&mut self, name: JobName, row: JobRow) {
         let (number, next) = (row.number, row.next);
         let old = self.jobs.insert(name.clone(), row);
         debug_assert!(old.as_ref().is_none_or(|old| old.number == number));
@@ -75,7 +75,7 @@ impl Catalog {
     }
 
     /// Changes a job, if it exists. The index follows a change of `next`.
-    pub(super) fn update(&mut self, number: u64, change: impl FnOnce(&mut JobRow)) {
+    pub(crate) fn update(&mut self, number: u64, change: impl FnOnce(&mut JobRow)) {
         let Some(Named(name)) = self.names.get(&number) else {
             return;
         };
@@ -90,7 +90,7 @@ impl Catalog {
         }
     }
 
-    pub(super) fn remove(&mut self, name: &JobName) {
+    pub(crate) fn remove(&mut self, name: &JobName) {
         if let Some(row) = self.jobs.remove(name) {
             self.names.remove(&row.number);
             self.reindex(row.number, row.next, None);
@@ -107,13 +107,13 @@ impl Catalog {
     }
 
     /// Looks up a job by its number.
-    pub(super) fn numbered(&self, number: u64) -> Option<(&JobName, &JobRow)> {
+    pub(crate) fn numbered(&self, number: u64) -> Option<(&JobName, &JobRow)> {
         let Named(name) = self.names.get(&number)?;
         self.jobs.get(name).map(|row| (name, row))
     }
 
     /// Refuses missing parents and dependency cycles.
-    pub(super) fn check_parents(
+    pub(crate) fn check_parents(
         &self,
         job: &JobName,
         parents: &[JobName],
@@ -150,7 +150,7 @@ impl Catalog {
     }
 
     /// The edges from a job's parents to the job.
-    pub(super) fn parents_of(&self, job: u64) -> Vec<(u64, u64)> {
+    pub(crate) fn parents_of(&self, job: u64) -> Vec<(u64, u64)> {
         let parents = self.numbered(job).map_or(&[][..], |(_, row)| row.parents());
         let numbers = parents
             .iter()
@@ -159,7 +159,7 @@ impl Catalog {
     }
 
     /// Whether all these parents descend from one root job.
-    pub(super) fn share_a_beginning(&self, edges: &[(u64, u64)]) -> bool {
+    pub(crate) fn share_a_beginning(&self, edges: &[(u64, u64)]) -> bool {
         let [first, rest @ ..] = edges else {
             return false;
         };
@@ -188,7 +188,7 @@ impl Catalog {
         !common.is_empty()
     }
 
-    pub(super) fn check(&self) -> Result<(), Violation> {
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let mut timed = 0;
         for (name, row) in self.jobs.iter() {
             if self.names.get(&row.number).map(|named| &named.0) != Some(name) {

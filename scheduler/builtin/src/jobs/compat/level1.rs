@@ -6,15 +6,15 @@
 use shoal_api::job::{Delivery, JobSpec, Step, Trigger};
 use shoal_api::{FormatLevel, TaskState, Timestamp};
 
-use super::{JobWrite, Jobs, JobsCommand, calendar, cron};
+use crate::jobs::{JobWrite, Jobs, JobsCommand, calendar, cron};
 
 /// Whether a run that the cluster kills ends like one that its owner kills.
-pub(super) fn ignores_who_kills(level: FormatLevel) -> bool {
+pub(crate) fn ignores_who_kills(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Whether a placed run starts again when its task goes from `before` to `state`. Later levels decide in `interrupt`.
-pub(super) fn restarts(
+pub(crate) fn restarts(
     level: FormatLevel,
     delivery: Delivery,
     before: TaskState,
@@ -33,32 +33,32 @@ pub(super) fn restarts(
 }
 
 /// Whether an abandoned run is ordinary history, which later reports from its agent do not change.
-pub(super) fn forgets_abandoned_runs(level: FormatLevel) -> bool {
+pub(crate) fn forgets_abandoned_runs(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Whether a restored ledger catches up as after any outage.
-pub(super) fn catches_up_after_restore(level: FormatLevel) -> bool {
+pub(crate) fn catches_up_after_restore(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Whether each time of a job with `catchUp = "all"` needs its own entry, even if it cannot run.
-pub(super) fn fires_one_by_one(level: FormatLevel) -> bool {
+pub(crate) fn fires_one_by_one(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Whether a time that was taken before an edit can run again after it.
-pub(super) fn retakes_times(level: FormatLevel) -> bool {
+pub(crate) fn retakes_times(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Whether a job whose schedule has no times is disabled after its first run.
-pub(super) fn disables_manual_jobs(level: FormatLevel) -> bool {
+pub(crate) fn disables_manual_jobs(level: FormatLevel) -> bool {
     level == FormatLevel::FIRST
 }
 
 /// Replaces what a ledger or an agent of `level` cannot decode.
-pub(super) fn downgrade(spec: &mut JobSpec, level: FormatLevel) {
+pub(crate) fn downgrade(spec: &mut JobSpec, level: FormatLevel) {
     let (FormatLevel::FIRST, Trigger::Schedule(schedule)) = (level, &mut spec.trigger) else {
         return;
     };

@@ -7,9 +7,9 @@ use shoal_api::job::{
 };
 use shoal_api::{FormatLevel, TaskState, Timestamp};
 
-use super::calendar::{Due, Series, due_by, just_after, later};
-use super::history::Why;
-use super::{Cause, Consequence, Counter, Fate, JobRow, Jobs, Moment, RunRow, Stage, level1};
+use crate::jobs::calendar::{Due, Series, due_by, just_after, later};
+use crate::jobs::history::Why;
+use crate::jobs::{Cause, Consequence, Counter, Fate, JobRow, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::JOB_RUNS;
 use crate::reasons::reason;
 use shoal_calendar::cursor::Cursor;
@@ -85,7 +85,7 @@ impl Jobs {
     }
 
     /// Claims a job's due times. It does nothing if an earlier entry has claimed them.
-    pub(super) fn fire(
+    pub(crate) fn fire(
         &mut self,
         (job, from): (u64, Timestamp),
         found: &Due,
@@ -146,7 +146,7 @@ impl Jobs {
     }
 
     /// Applies the job's overlap policy to a new run. The runs in `unheard` do not block it.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         job: u64,
         mut run: RunRow,
@@ -203,7 +203,7 @@ impl Jobs {
     }
 
     /// Assigns a number to a new run, and stores it.
-    pub(super) fn insert_run(&mut self, job: u64, run: RunRow) -> Option<JobRunId> {
+    pub(crate) fn insert_run(&mut self, job: u64, run: RunRow) -> Option<JobRunId> {
         let urgency = self.numbered(job)?.1.spec.urgency;
         let number = self.next(Counter::LastRun);
         let id = JobRunId { job, number };
@@ -212,7 +212,7 @@ impl Jobs {
     }
 
     /// Queues runs for past times, which execute in order.
-    pub(super) fn backfill(&mut self, job: JobName, times: &[Timestamp]) -> Result<(), JobRefusal> {
+    pub(crate) fn backfill(&mut self, job: JobName, times: &[Timestamp]) -> Result<(), JobRefusal> {
         let number = self.catalog.require(&job)?.number;
         if self.runs_of(number).count() + times.len() > JOB_RUNS {
             let most = JOB_RUNS as u64;
@@ -230,7 +230,7 @@ impl Jobs {
     }
 
     /// Unblocks as many of a job's blocked runs as its overlap policy allows.
-    pub(super) fn advance(&mut self, job: u64) {
+    pub(crate) fn advance(&mut self, job: u64) {
         let Some((_, row)) = self.numbered(job) else {
             return;
         };
@@ -260,7 +260,7 @@ impl Jobs {
     }
 
     /// Records the runs that have passed their start deadline as missed.
-    pub(super) fn expire(&mut self, now: Moment) {
+    pub(crate) fn expire(&mut self, now: Moment) {
         while let Some(id) = self.runs.pop_late(now.wall) {
             let why = match self.runs.get(&id).map(|row| &row.stage) {
                 Some(Stage::Behind) => reason(
@@ -282,7 +282,7 @@ impl Jobs {
     }
 
     /// Handles expired start deadlines, retry backoffs and timeouts.
-    pub(super) fn tick(&mut self, now: Moment) {
+    pub(crate) fn tick(&mut self, now: Moment) {
         self.expire(now);
         while let Some(id) = self.runs.pop_timer(now.time) {
             match self.runs.get(&id).map(|run| &run.stage) {

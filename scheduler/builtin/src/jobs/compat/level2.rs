@@ -4,16 +4,16 @@ use shoal_api::FormatLevel;
 
 /// Whether an agent's report is compared only with the leader's clock, and a wrong one resets only that agent's pin.
 /// Each such report extends the agent's delay.
-pub(super) fn judges_reports_in_isolation(level: FormatLevel) -> bool {
+pub(crate) fn judges_reports_in_isolation(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
 
 /// Whether an agent that has lost its checkpoint continues from its last report, and so repeats its unreported runs.
-pub(super) fn repeats_unreported_runs(level: FormatLevel) -> bool {
+pub(crate) fn repeats_unreported_runs(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }
 
 /// Whether the history gives the schedule as the cause of a run that an operator started at an agent.
-pub(super) fn calls_all_local_runs_scheduled(level: FormatLevel) -> bool {
+pub(crate) fn calls_all_local_runs_scheduled(level: FormatLevel) -> bool {
     level <= FormatLevel(2)
 }

@@ -14,8 +14,8 @@ use shoal_api::task::Demand;
 use shoal_api::{Plant, Timestamp};
 use shoal_ledger::Proto;
 
-use super::row::Demands;
-use super::{JobRow, Jobs, Moment, Past, calendar};
+use crate::jobs::row::Demands;
+use crate::jobs::{JobRow, Jobs, Moment, Past, calendar};
 use shoal_calendar::cursor::Cursor;
 
 /// What a write means for a job that exists.
@@ -111,12 +111,12 @@ impl JobWrite {
         Some(self.schedule()?.times?.saturating_sub(passed))
     }
 
-    pub(super) fn is_apply(&self) -> bool {
+    pub(crate) fn is_apply(&self) -> bool {
         self.terms.0.is_apply
     }
 
     /// Takes over what the write leaves unchanged of the job that exists.
-    pub(super) fn inherit(&mut self, old: &JobRow) {
+    pub(crate) fn inherit(&mut self, old: &JobRow) {
         if self.is_apply() && self.past == Past::default() {
             self.past = old.past();
         }
@@ -155,7 +155,7 @@ fn is_same(stored: &Schedule, new: &Schedule) -> bool {
 }
 
 impl Jobs {
-    pub(super) fn write_job(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
+    pub(crate) fn write_job(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
         let (job, demands) = (write.job.clone(), std::mem::take(&mut write.demands));
         self.write_spec(write, now)?;
         let number = self.catalog.require(&job)?.number;

@@ -7,9 +7,11 @@ use shoal_api::TaskState;
 use shoal_api::job::{Completion, JobName, JobRefusal, JobRunId, Switch};
 use shoal_api::task::Exit;
 
-use super::calendar::Series;
-use super::history::Why;
-use super::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage};
+use crate::jobs::calendar::Series;
+use crate::jobs::history::Why;
+use crate::jobs::{
+    Cause, Consequence, EndedRow, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage,
+};
 use crate::reasons::reason;
 
 /// A command about individual runs.
@@ -52,7 +54,7 @@ impl Jobs {
         rows.map(|(id, _)| *id)
     }
 
-    pub(super) fn order(
+    pub(crate) fn order(
         &mut self,
         order: RunOrder,
         now: Moment,
@@ -85,7 +87,7 @@ impl Jobs {
     }
 
     /// Starts a manual run.
-    pub(super) fn start(
+    pub(crate) fn start(
         &mut self,
         job: JobName,
         arguments: Option<Arc<str>>,
