@@ -185,27 +185,27 @@ impl Jobs {
         rows.map(|((_, agent), row)| (*agent, row))
     }
 
-    /// Plans the changes to a local job's agents. `there` lists the schedulable agents. Others keep their rows while
+    /// Plans the changes to a local job's agents. `schedulable` lists the schedulable agents. Others keep their rows while
     /// `fleet` knows them.
     pub fn repin(
         &self,
         job: u64,
-        there: &BTreeMap<AgentId, Candidate<'_>>,
+        schedulable: &BTreeMap<AgentId, Candidate<'_>>,
         fleet: &dyn Fleet,
         time: Instant,
     ) -> Option<PinOrder> {
         let (_, row) = self.numbered(job)?;
         let is_local = row.spec.delivery == Delivery::Local;
-        let is_wanted = is_local && !self.rests(row);
-        let gives_up = |(agent, pin): &(AgentId, &PinRow)| {
+        let is_wanted = is_local && !self.is_suspended(row);
+        let must_unassign = |(agent, pin): &(AgentId, &PinRow)| {
             let run = pin.run.and_then(|id| self.runs.get(&id));
             let Some((run, own)) = run.and_then(|run| Some((run, run.pin?))) else {
                 return !is_local || fleet.agent(*agent).is_none();
             };
-            let waits_in_vain = run.stage == Stage::Waiting && !there.contains_key(agent);
-            !own.ends && (!is_wanted || own.written != row.written || waits_in_vain)
+            let is_stuck = run.stage == Stage::Waiting && !schedulable.contains_key(agent);
+            !own.ends && (!is_wanted || own.written != row.written || is_stuck)
         };
-        let off = self.pins_of(job).filter(gives_up).take(PINS_AT_ONCE);
+        let off = self.pins_of(job).filter(must_unassign).take(PINS_AT_ONCE);
         let off: Vec<(AgentId, Option<JobRunId>)> =
             off.map(|(agent, pin)| (agent, pin.run)).collect();
         let spread = Spread::new(&row.spec.task.constraints).in_fleet(fleet);
@@ -219,16 +219,16 @@ impl Jobs {
                 pin.run.is_none() && pin.not_before <= time && has_times
             })
         };
-        let on = there.iter().filter(|(agent, candidate)| {
+        let on = schedulable.iter().filter(|(agent, candidate)| {
             is_wanted && may_have(**agent) && spread.allows(candidate.info)
         });
         let on = on.take(PINS_AT_ONCE).map(|(agent, candidate)| {
             let pin = self.pins.get(&(job, *agent));
             // An agent that an edit of the constraints adds runs no time from before the edit.
             let added = row.written.max(candidate.registered);
-            let came = pin.map_or(added, |_| candidate.registered);
-            let came = (came > row.beginning.written).then_some(came);
-            (*agent, row.resume(pin, came))
+            let joined = pin.map_or(added, |_| candidate.registered);
+            let joined = (joined > row.beginning.written).then_some(joined);
+            (*agent, row.resume(pin, joined))
         });
         let on: Vec<(AgentId, Progress)> = on.collect();
         (!on.is_empty() || !off.is_empty()).then_some(PinOrder {
@@ -240,7 +240,7 @@ impl Jobs {
     }
 
     /// Whether the job is disabled, or all jobs are paused.
-    pub(super) fn rests(&self, row: &JobRow) -> bool {
+    pub(super) fn is_suspended(&self, row: &JobRow) -> bool {
         row.spec.switch == Switch::Off || self.is_paused()
     }
 
@@ -251,7 +251,7 @@ impl Jobs {
             return;
         };
         let is_local = row.spec.delivery == Delivery::Local;
-        let may_begin = is_local && !self.rests(row) && row.beginning == order.beginning;
+        let may_begin = is_local && !self.is_suspended(row) && row.beginning == order.beginning;
         for (agent, run) in order.off {
             let key = (job, agent);
             if self.pins.get(&key).is_none_or(|pin| pin.run != run) {
@@ -263,7 +263,7 @@ impl Jobs {
             };
             let own = self.runs.get(&run).and_then(|run| run.pin);
             if own.is_some_and(|pin| !pin.ends) {
-                self.end_pin(run, PIN_GRACE, out);
+                self.kill_pin(run, PIN_GRACE, out);
             }
         }
         for (agent, progress) in order.on.into_iter().filter(|_| may_begin) {
@@ -314,10 +314,10 @@ impl Jobs {
     }
 
     /// Makes agents skip the times that passed while a local job was suspended, unless it still is.
-    pub(super) fn end_rest(&mut self, job: u64, now: Moment) {
+    pub(super) fn end_suspension(&mut self, job: u64, now: Moment) {
         let found = self.numbered(job);
         let found = found.filter(|(_, row)| row.spec.delivery == Delivery::Local);
-        if found.is_some_and(|(_, row)| !self.rests(row)) {
+        if found.is_some_and(|(_, row)| !self.is_suspended(row)) {
             self.catalog
                 .update(job, |row| row.beginning.taken = Some(now.wall));
         }
@@ -338,7 +338,7 @@ impl Jobs {
     }
 
     /// Kills a pin. Its active run has `grace` to finish.
-    fn end_pin(&mut self, id: JobRunId, grace: Duration, out: &mut Vec<Consequence>) {
+    fn kill_pin(&mut self, id: JobRunId, grace: Duration, out: &mut Vec<Consequence>) {
         if self.runs.get(&id).is_some_and(RunRow::is_placed) {
             let task = self.task_of(id);
             out.extend(task.map(|task| Consequence::Kill(task, Some(grace))));
@@ -357,16 +357,16 @@ impl Jobs {
     }
 
     /// Kills a job's pins and their runs. The agents then get new pins, and resume the schedule.
-    pub(super) fn end_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
+    pub(super) fn kill_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
         let runs: Vec<JobRunId> = self.pins_of(job).filter_map(|(_, pin)| pin.run).collect();
         for id in runs {
-            self.end_pin(id, Duration::ZERO, out);
+            self.kill_pin(id, Duration::ZERO, out);
         }
     }
 
     /// Kills and deletes the pins of a job that is being removed.
     pub(super) fn drop_pins(&mut self, job: u64, out: &mut Vec<Consequence>) {
-        self.end_pins(job, out);
+        self.kill_pins(job, out);
         for (agent, run) in Vec::from_iter(self.pins_of(job).map(|(agent, pin)| (agent, pin.run))) {
             if let Some(id) = run {
                 self.runs.remove(id);
@@ -377,7 +377,7 @@ impl Jobs {
     }
 
     /// Updates `locals` for a new definition.
-    pub(super) fn list_local(&mut self, job: u64, spec: &JobSpec) {
+    pub(super) fn index_local(&mut self, job: u64, spec: &JobSpec) {
         if spec.delivery == Delivery::Local {
             self.locals.insert(job, Mark);
         } else if self.pins_of(job).next().is_none() {
@@ -506,7 +506,7 @@ impl Jobs {
             }
         });
         if is_ahead {
-            self.distrust((id.job, agent), now, out);
+            self.reset_skewed_pin((id.job, agent), now, out);
         }
         self.share_progress(id.job);
         // Times without a run are not recorded if they precede the schedule or are in the future.
@@ -518,7 +518,7 @@ impl Jobs {
         {
             row.cause = Cause::Hand;
         }
-        if report.run.is_none() && self.history.joins_last(id.job, &row) {
+        if report.run.is_none() && self.history.merge_with_last(id.job, &row) {
             return;
         }
         let run = JobRunId {
@@ -527,25 +527,25 @@ impl Jobs {
         };
         self.record(run, row.clone(), now);
         if report.run.is_some() {
-            self.history.want_output(run);
+            self.history.request_output(run);
         }
-        let is_tried_again = report
+        let is_retried = report
             .progress
             .again
             .is_some_and(|again| again.due == first);
         match row.fate {
             Fate::Succeeded => self.succeeded(id.job, Some((run, row)), now, out),
-            Fate::Failed if !is_tried_again => self.count_error(id.job, Some((run, row)), now),
+            Fate::Failed if !is_retried => self.count_error(id.job, Some((run, row)), now),
             Fate::Missed => {
                 let what = format!("{host}: {}", report.message);
-                self.write_letter(id.job, News::Lateness, Some((run, row)), &what, now);
+                self.notify(id.job, News::Lateness, Some((run, row)), &what, now);
             }
             Fate::Failed | Fate::Killed | Fate::Skipped | Fate::Moved | Fate::Lost => {}
         }
     }
 
     /// Resets the pin of an agent whose clock was far ahead. Otherwise the agent would wait until that time.
-    fn distrust(&mut self, key: (u64, AgentId), now: Moment, out: &mut Vec<Consequence>) {
+    fn reset_skewed_pin(&mut self, key: (u64, AgentId), now: Moment, out: &mut Vec<Consequence>) {
         let is_isolated = level2::judges_reports_in_isolation(now.level);
         if !is_isolated && self.active_pin(key).is_none() {
             // This is a late report of a pin that is already being replaced.
@@ -563,7 +563,7 @@ impl Jobs {
             // The other holders may have skipped those times, which they do not report.
             let others = (self.pins_of(job)).filter_map(|(agent, _)| self.active_pin((job, agent)));
             for id in others.collect::<Vec<_>>() {
-                self.end_pin(id, PIN_GRACE, out);
+                self.kill_pin(id, PIN_GRACE, out);
             }
         }
     }
@@ -587,7 +587,7 @@ impl Jobs {
             pin.not_before = pin.not_before.max(now.time + delay);
         });
         if let Some(id) = self.active_pin(key) {
-            self.end_pin(id, PIN_GRACE, out);
+            self.kill_pin(id, PIN_GRACE, out);
         }
     }
 
@@ -628,9 +628,9 @@ impl Jobs {
 impl JobRow {
     /// The position of a new pin: the latest of the schedule's start, the agent's arrival and its earlier progress. No
     /// time is claimed twice, even across schedules.
-    pub(super) fn resume(&self, old: Option<&PinRow>, came: Option<Timestamp>) -> Progress {
+    pub(super) fn resume(&self, old: Option<&PinRow>, joined: Option<Timestamp>) -> Progress {
         let before = old.and_then(|pin| pin.progress.taken);
-        let taken = came.max(self.beginning.taken).max(before);
+        let taken = joined.max(self.beginning.taken).max(before);
         let own = old.filter(|pin| pin.since == self.beginning.written && before == taken);
         let Some(own) = own.map(|pin| pin.progress) else {
             return Progress {

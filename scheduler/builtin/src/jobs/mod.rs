@@ -304,11 +304,11 @@ impl Jobs {
             } => self.fire((job, from), &found, &unheard, now, out),
             JobsCommand::Start { job, arguments } => self.start(job, arguments, now, out)?,
             JobsCommand::Backfill { job, times } => self.backfill(job, &times)?,
-            JobsCommand::Turn { job, switch } => self.turn(job, switch, now)?,
+            JobsCommand::Turn { job, switch } => self.set_switch(job, switch, now)?,
             JobsCommand::Pause(switch) => self.pause(switch, now),
             JobsCommand::Doubt(runs) => {
                 for id in runs {
-                    self.doubt(id, now, out);
+                    self.reschedule_unconfirmed(id, now, out);
                 }
             }
             JobsCommand::Delivered(deliveries) => self.deliver(deliveries),

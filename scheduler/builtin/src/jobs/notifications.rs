@@ -55,7 +55,7 @@ impl Jobs {
     }
 
     /// Queues a notification, if the job subscribes to this event.
-    pub(super) fn write_letter(
+    pub(super) fn notify(
         &mut self,
         job: u64,
         news: News,

@@ -101,7 +101,7 @@ impl Jobs {
             };
             placed.push(agent);
             occupied += usize::from(!agents.lost.contains(&agent));
-            match own.written == row.written && !self.rests(row) {
+            match own.written == row.written && !self.is_suspended(row) {
                 _ if own.ends => {}
                 true => kept.push((agent, pin.run)),
                 false => off.push((agent, pin.run)),
@@ -110,7 +110,7 @@ impl Jobs {
         let is_over = self
             .newest_pin(row)
             .is_some_and(|pin| pin.progress.left == Some(0));
-        let is_wanted = !self.rests(row) && !is_over;
+        let is_wanted = !self.is_suspended(row) && !is_over;
         let vacancies = SITE_JOB_HOLDERS.saturating_sub(occupied);
         let mut chosen = Vec::new();
         if is_wanted && vacancies > 0 {

@@ -644,13 +644,13 @@ fn a_notification_stays_until_all_channels_have_it() {
             .map(|(number, letter)| (number, letter.news))
             .collect()
     };
-    let told = [
+    let expected = [
         (1, News::Failure),
         (2, News::Recovery),
         (3, News::Completion),
         (4, News::Lateness),
     ];
-    assert_eq!(news(&world), told);
+    assert_eq!(news(&world), expected);
     let delivered = |letter, is_over| LetterDelivery {
         letter,
         channels: vec![Arc::from("ops")],
@@ -658,7 +658,7 @@ fn a_notification_stays_until_all_channels_have_it() {
     };
     let deliveries = vec![delivered(1, false), delivered(2, true), delivered(1, false)];
     world.apply(JobsCommand::Delivered(deliveries)).unwrap();
-    assert_eq!(news(&world), [told[0], told[2], told[3]]);
+    assert_eq!(news(&world), [expected[0], expected[2], expected[3]]);
     assert_eq!(world.jobs.letters().next().unwrap().1.delivered.len(), 1);
 }
 
@@ -1011,7 +1011,7 @@ fn queued_runs_can_be_dropped_and_a_disabled_job_skips_requests() {
     world.apply(drop_all).unwrap();
     assert!(!world.jobs.is_waiting());
     assert_eq!(world.outcomes("job"), [(Fate::Killed, 0, 0)]);
-    let turn = |switch| JobsCommand::Turn {
+    let set_switch = |switch| JobsCommand::Turn {
         job: name("job"),
         switch,
     };
@@ -1019,11 +1019,11 @@ fn queued_runs_can_be_dropped_and_a_disabled_job_skips_requests() {
         job: name("job"),
         arguments: None,
     });
-    world.apply(turn(Switch::Off)).unwrap();
+    world.apply(set_switch(Switch::Off)).unwrap();
     world.apply(ask.clone()).unwrap();
     assert!(!world.jobs.is_waiting());
     assert_eq!(world.outcomes("job")[1].0, Fate::Skipped);
-    world.apply(turn(Switch::On)).unwrap();
+    world.apply(set_switch(Switch::On)).unwrap();
     world.apply(ask).unwrap();
     assert_eq!(world.run(TaskState::Finished), ["job"]);
     let (job, run) = (name("job"), world.jobs.ended_of(1).last().unwrap().0);

@@ -119,25 +119,26 @@ impl Catalog {
         parents: &[JobName],
     ) -> Result<(), JobRefusal> {
         // Pairs of a parent and its child.
-        let mut above: Vec<(&JobName, &JobName)> = parents.iter().map(|name| (name, job)).collect();
-        let mut below = BTreeMap::new();
-        while let Some((parent, child)) = above.pop() {
+        let mut ancestors: Vec<(&JobName, &JobName)> =
+            parents.iter().map(|name| (name, job)).collect();
+        let mut child_of = BTreeMap::new();
+        while let Some((parent, child)) = ancestors.pop() {
             if parent == job {
                 let mut path = vec![job.clone()];
                 let mut next = child;
                 while next != job {
                     path.push(next.clone());
-                    next = below[next];
+                    next = child_of[next];
                 }
                 path.push(job.clone());
                 return Err(JobRefusal::Cycle(path));
             }
-            if below.contains_key(parent) {
+            if child_of.contains_key(parent) {
                 continue;
             }
-            below.insert(parent, child);
+            child_of.insert(parent, child);
             match self.jobs.get(parent) {
-                Some(row) => above.extend(row.parents().iter().map(|name| (name, parent))),
+                Some(row) => ancestors.extend(row.parents().iter().map(|name| (name, parent))),
                 None => {
                     return Err(JobRefusal::NoParent {
                         job: job.clone(),
@@ -159,16 +160,17 @@ impl Catalog {
     }
 
     /// Whether all these parents descend from one root job.
-    pub(crate) fn share_a_beginning(&self, edges: &[(u64, u64)]) -> bool {
+    pub(crate) fn have_common_root(&self, edges: &[(u64, u64)]) -> bool {
         let [first, rest @ ..] = edges else {
             return false;
         };
         if rest.is_empty() {
             return true;
         }
-        let beginnings = |parent: u64| {
-            let (mut above, mut seen, mut found) = (vec![parent], BTreeSet::new(), BTreeSet::new());
-            while let Some(job) = above.pop() {
+        let roots = |parent: u64| {
+            let (mut ancestors, mut seen, mut found) =
+                (vec![parent], BTreeSet::new(), BTreeSet::new());
+            while let Some(job) = ancestors.pop() {
                 if !seen.insert(job) {
                     continue;
                 }
@@ -176,13 +178,13 @@ impl Catalog {
                 if parents.is_empty() {
                     found.insert(job);
                 }
-                above.extend(parents.iter().map(|(parent, _)| *parent));
+                ancestors.extend(parents.iter().map(|(parent, _)| *parent));
             }
             found
         };
-        let mut common = beginnings(first.0);
+        let mut common = roots(first.0);
         for (parent, _) in rest {
-            let own = beginnings(*parent);
+            let own = roots(*parent);
             common.retain(|job| own.contains(job));
         }
         !common.is_empty()

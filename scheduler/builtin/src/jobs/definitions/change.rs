@@ -30,21 +30,21 @@ impl Jobs {
         }
         let taken = old.and_then(|row| row.taken);
         let beginning = self.beginning(old, &spec, now);
-        let goes_on = old.filter(|row| row.spec.trigger == spec.trigger);
+        let unchanged = old.filter(|row| row.spec.trigger == spec.trigger);
         // A new schedule has missed nothing while the job was suspended, so it may start immediately.
-        let rested = goes_on.is_some_and(|row| self.rests(row));
-        let goes_on = goes_on.map(|row| (row.next, row.left));
+        let was_suspended = unchanged.is_some_and(|row| self.is_suspended(row));
+        let unchanged = unchanged.map(|row| (row.next, row.left));
         let number = match old.map(|row| row.number) {
             Some(number) => number,
             None => self.next(Counter::LastJob),
         };
-        let (next, left) = match (&spec.trigger, goes_on) {
+        let (next, left) = match (&spec.trigger, unchanged) {
             (Trigger::Schedule(_), Some(before)) => before,
             (Trigger::Schedule(schedule), None) => (next, schedule.times),
             (Trigger::Parents(_), _) => (None, None),
         };
 
-        self.list_local(number, &spec);
+        self.index_local(number, &spec);
         let urgency = spec.urgency;
 
         let row = JobRow {
@@ -65,8 +65,8 @@ impl Jobs {
         self.demands.remove(&number);
         self.catalog.insert(name, row);
         self.graph.set_parents(number, &self.catalog);
-        if rested {
-            self.end_rest(number, now);
+        if was_suspended {
+            self.end_suspension(number, now);
         }
         let waiting = self
             .runs_of(number)
@@ -74,33 +74,34 @@ impl Jobs {
         for id in Vec::from_iter(waiting.map(|(id, _)| id)) {
             self.runs.enqueue(id, urgency);
         }
-        self.advance(number);
+        self.unblock(number);
         Ok(())
     }
 
     /// Enables or disables a job.
-    pub(crate) fn turn(
+    pub(crate) fn set_switch(
         &mut self,
         job: JobName,
         switch: Switch,
         now: Moment,
     ) -> Result<(), JobRefusal> {
         let row = self.catalog.require(&job)?;
-        let (number, rested) = (row.number, self.rests(row));
+        let (number, was_suspended) = (row.number, self.is_suspended(row));
         self.catalog.update(number, |row| row.set_switch(switch));
-        if rested {
-            self.end_rest(number, now);
+        if was_suspended {
+            self.end_suspension(number, now);
         }
         Ok(())
     }
 
     /// Pauses all jobs with `Switch::On`, and resumes them with `Switch::Off`.
     pub(crate) fn pause(&mut self, switch: Switch, now: Moment) {
-        let rested = self.is_paused();
+        let was_suspended = self.is_paused();
         self.set(Counter::Paused, u64::from(switch == Switch::On));
-        if rested && switch == Switch::Off {
+        if was_suspended && switch == Switch::Off {
             let jobs: Vec<u64> = self.locals().collect();
-            jobs.into_iter().for_each(|job| self.end_rest(job, now));
+            jobs.into_iter()
+                .for_each(|job| self.end_suspension(job, now));
         }
     }
 
@@ -112,14 +113,14 @@ impl Jobs {
         out: &mut Vec<Consequence>,
     ) -> Result<(), JobRefusal> {
         let row = self.catalog.require(name)?.clone();
-        self.write_letter(row.number, News::Removed, None, "the job was removed", now);
+        self.notify(row.number, News::Removed, None, "the job was removed", now);
         let runs: Vec<JobRunId> = self.runs_of(row.number).map(|(id, _)| id).collect();
         for id in runs {
             self.drop_run(id, out);
         }
         self.drop_pins(row.number, out);
         for child in self.graph.remove(row.number) {
-            self.adopt(child, name, &row);
+            self.reparent(child, name, &row);
         }
         self.history.remove_job(row.number);
         self.demands.remove(&row.number);
@@ -129,31 +130,31 @@ impl Jobs {
     }
 
     /// Gives `child` the parents or the schedule of a removed parent.
-    fn adopt(&mut self, child: u64, parent: &JobName, gone: &JobRow) {
+    fn reparent(&mut self, child: u64, parent: &JobName, removed: &JobRow) {
         let Some((_, row)) = self.numbered(child) else {
             return;
         };
         let mut spec = JobSpec::clone(&row.spec);
         let mut parents = row.parents().to_vec();
         parents.retain(|own| own != parent);
-        for above in gone.parents() {
-            if !parents.contains(above) {
-                parents.push(above.clone());
+        for grandparent in removed.parents() {
+            if !parents.contains(grandparent) {
+                parents.push(grandparent.clone());
             }
         }
         let mut next = None;
-        spec.trigger = match &gone.spec.trigger {
+        spec.trigger = match &removed.spec.trigger {
             Trigger::Schedule(schedule) if parents.is_empty() => {
-                next = gone.next;
+                next = removed.next;
                 let mut schedule = schedule.clone();
-                schedule.times = gone.left;
+                schedule.times = removed.left;
                 Trigger::Schedule(schedule)
             }
             Trigger::Schedule(_) | Trigger::Parents(_) => Trigger::Parents(parents),
         };
         self.catalog.update(child, |row| {
             row.next = next;
-            row.left = next.and(gone.left);
+            row.left = next.and(removed.left);
             row.spec = Arc::new(spec);
         });
         self.graph.add_missing_parents(child, &self.catalog);
@@ -180,13 +181,13 @@ impl Jobs {
     pub(crate) fn stop(&mut self, job: u64, now: Moment, out: &mut Vec<Consequence>) {
         let runs: Vec<JobRunId> = self.runs_of(job).map(|(id, _)| id).collect();
         for id in runs {
-            self.end_run(id, "killed before it was placed", now, out);
+            self.kill_run(id, "killed before it was placed", now, out);
         }
-        self.end_pins(job, out);
+        self.kill_pins(job, out);
     }
 
     /// Kills a run. A placed run enters the history once its task has terminated.
-    pub(crate) fn end_run(
+    pub(crate) fn kill_run(
         &mut self,
         id: JobRunId,
         why: &str,

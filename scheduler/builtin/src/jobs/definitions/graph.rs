@@ -73,36 +73,36 @@ impl DependencyGraph {
     fn complete(&mut self, child: u64, wave: Timestamp, catalog: &Catalog) -> Option<Timestamp> {
         let edges = catalog.parents_of(child);
         let waves = |edge: &(u64, u64)| self.edges.get(edge).map_or(&[][..], |waves| &waves.0);
-        let is_whole = edges.iter().all(|edge| waves(edge).contains(&wave));
-        if catalog.share_a_beginning(&edges) {
-            if is_whole {
+        let all_succeeded = edges.iter().all(|edge| waves(edge).contains(&wave));
+        if catalog.have_common_root(&edges) {
+            if all_succeeded {
                 // Other waves stay, because a failed parent may be run again for them.
                 for edge in &edges {
                     let done = |at: &Timestamp| *at != wave;
                     self.edges.update(edge, |waves| waves.0.retain(done));
                 }
             }
-            return is_whole.then_some(wave);
+            return all_succeeded.then_some(wave);
         }
         // Parents without a common root have unrelated times, so one success of each is enough. Source: Chronos.
         let newest: Vec<&Timestamp> = edges.iter().filter_map(|edge| waves(edge).last()).collect();
-        let met = if is_whole {
+        let completed = if all_succeeded {
             Some(wave)
         } else {
             newest.iter().copied().max().copied()
         };
-        let met = met.filter(|_| newest.len() == edges.len())?;
+        let completed = completed.filter(|_| newest.len() == edges.len())?;
         for edge in &edges {
             self.edges.update(edge, |waves| waves.0.clear());
         }
-        Some(met)
+        Some(completed)
     }
 }
 
 impl Jobs {
     /// Records a parent's success in a wave, and starts each child whose parents are all done. The children of a
     /// backfill run are backfill runs too.
-    pub(crate) fn lead_on(
+    pub(crate) fn trigger_children(
         &mut self,
         parent: u64,
         wave: Timestamp,

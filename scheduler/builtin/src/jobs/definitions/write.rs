@@ -198,7 +198,7 @@ impl Jobs {
             (row.errors, row.last_error) = (past.errors, past.last_error);
             row.errors_since = past.errors_since;
         });
-        self.turn(job, switch, now)
+        self.set_switch(job, switch, now)
     }
 
     /// Writes a definition whose schedule starts at `next`, with `left` times.

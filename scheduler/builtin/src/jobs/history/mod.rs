@@ -15,11 +15,11 @@ use crate::reasons::reason;
 
 /// Why there is no run for a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Why {
+pub(super) enum Omission {
     /// There was no leader before the start deadline.
     TooLate,
     /// The catch-up policy skips it.
-    NotMadeUp,
+    NoCatchUp,
     /// The previous run was still active.
     Overlap,
     /// The job has this many unfinished runs, which is the limit.
@@ -32,41 +32,43 @@ pub(super) enum Why {
     Restored,
 }
 
-impl Why {
+impl Omission {
     fn fate(self) -> Fate {
         match self {
-            Why::TooLate | Why::TooMany(_) | Why::Restored => Fate::Missed,
-            Why::NotMadeUp | Why::Overlap | Why::Off | Why::Paused => Fate::Skipped,
+            Omission::TooLate | Omission::TooMany(_) | Omission::Restored => Fate::Missed,
+            Omission::NoCatchUp | Omission::Overlap | Omission::Off | Omission::Paused => {
+                Fate::Skipped
+            }
         }
     }
 
     pub(super) fn message(self, level: shoal_api::FormatLevel) -> Arc<str> {
         Arc::from(match self {
-            Why::TooLate => reason(
+            Omission::TooLate => reason(
                 level,
                 "no master could start it before the deadline",
                 "no master could begin it in time",
             ),
-            Why::NotMadeUp => reason(
+            Omission::NoCatchUp => reason(
                 level,
                 "the time passed without a leader, and `catch_up` skips it",
                 "it was over when a master was there, and the job does not make up for it",
             ),
-            Why::Overlap => reason(
+            Omission::Overlap => reason(
                 level,
                 "the previous run was still active",
                 "the run before it had not ended",
             ),
-            Why::TooMany(count) => {
+            Omission::TooMany(count) => {
                 return Arc::from(reason(
                     level,
                     format!("the job already has {count} unfinished runs"),
                     format!("{count} runs of the job are there"),
                 ));
             }
-            Why::Off => reason(level, "the job is disabled", "the job is off"),
-            Why::Paused => "all jobs are paused",
-            Why::Restored => {
+            Omission::Off => reason(level, "the job is disabled", "the job is off"),
+            Omission::Paused => "all jobs are paused",
+            Omission::Restored => {
                 "the cluster was restored, and the job may have run for this time before"
             }
         })
@@ -75,12 +77,12 @@ impl Why {
 
 impl Jobs {
     /// Records times without a run. Consecutive times with the same reason share a row.
-    pub(super) fn leave_out(
+    pub(super) fn record_omitted(
         &mut self,
         job: u64,
         cause: Cause,
         series: Series,
-        why: &Why,
+        why: &Omission,
         now: Moment,
     ) {
         let (fate, message) = (why.fate(), why.message(now.level));
@@ -104,8 +106,8 @@ impl Jobs {
                     format!("there are no runs for {times} times from {first} on"),
                 ),
             };
-            let told = format!("{what}: {message}");
-            self.write_letter(job, News::Lateness, None, &told, now);
+            let text = format!("{what}: {message}");
+            self.notify(job, News::Lateness, None, &text, now);
         }
         let number = self.next(Counter::LastRun);
         let row = EndedRow {
@@ -163,12 +165,12 @@ impl Jobs {
             local: None,
         };
         self.record(id, row.clone(), now);
-        let has_written = match fate {
+        let may_have_output = match fate {
             Fate::Succeeded | Fate::Failed | Fate::Killed => row.place.is_some(),
             Fate::Missed | Fate::Skipped | Fate::Moved | Fate::Lost => false,
         };
-        if has_written {
-            self.history.want_output(id);
+        if may_have_output {
+            self.history.request_output(id);
         }
         Some((id, row))
     }
@@ -183,12 +185,12 @@ impl Jobs {
         let kind = |row: &EndedRow| (row.taker(), is_apart && row.is_abandoned());
         let own = kind(&row);
         self.history.insert(id, row, |row| kind(row) == own);
-        self.forget_old(now);
+        self.expire_history(now);
     }
 
     /// Expires the old history of one job, in rotation, so that idle jobs are covered too. A job's last run is always
     /// kept.
-    fn forget_old(&mut self, now: Moment) {
+    fn expire_history(&mut self, now: Moment) {
         let Some(job) = self.catalog.after(self.counter(Counter::Swept)) else {
             return;
         };

@@ -69,7 +69,7 @@ impl History {
     ) {
         self.ended.insert(id, row);
         for id in self.surplus(id.job, is_of_kind) {
-            self.forget(id);
+            self.evict(id);
         }
     }
 
@@ -105,13 +105,13 @@ impl History {
         let old = rows.filter(|(_, row)| later(row.ended, JOB_HISTORY_AGE) < now);
         let old: Vec<JobRunId> = old.map(|(id, _)| id).collect();
         for id in old {
-            self.forget(id);
+            self.evict(id);
         }
     }
 
     pub(crate) fn remove_job(&mut self, job: u64) {
         for id in Vec::from_iter(self.of(job).map(|(id, _)| id)) {
-            self.forget(id);
+            self.evict(id);
         }
         self.reset_durations(job);
     }
@@ -121,7 +121,7 @@ impl History {
     }
 
     /// Adds a successful run to the statistics, measured from its start. Chronos measures from its due time.
-    pub(crate) fn note_time(&mut self, job: u64, run: &EndedRow) {
+    pub(crate) fn record_duration(&mut self, job: u64, run: &EndedRow) {
         let place = run.place.as_ref();
         let begun = place.map_or(run.due, |place| place.started.unwrap_or(place.staged));
         let nanos = run.ended.as_nanos().saturating_sub(begun.as_nanos());
@@ -132,7 +132,7 @@ impl History {
     }
 
     /// Merges `row` into its agent's last row if they have the same outcome. Returns whether it did.
-    pub(crate) fn joins_last(&mut self, job: u64, row: &EndedRow) -> bool {
+    pub(crate) fn merge_with_last(&mut self, job: u64, row: &EndedRow) -> bool {
         let last = self.of(job).filter(|(_, old)| old.taker() == row.taker());
         let same = last.last().filter(|(_, old)| {
             (old.fate, old.local, &old.message) == (row.fate, row.local, &row.message)
@@ -155,7 +155,7 @@ impl History {
     }
 
     /// Requests the collection of a run's log tails, unless it has been evicted.
-    pub(crate) fn want_output(&mut self, id: JobRunId) {
+    pub(crate) fn request_output(&mut self, id: JobRunId) {
         if self.ended.contains(&id) {
             self.unread.insert(key(id), Mark);
             evict_first(&mut self.unread, JOB_UNREAD);
@@ -163,7 +163,7 @@ impl History {
     }
 
     /// Stores the results of a collection. A run without a result is not requested again.
-    pub(crate) fn keep_outputs(&mut self, found: Vec<(JobRunId, Option<OutputRow>)>) {
+    pub(crate) fn store_outputs(&mut self, found: Vec<(JobRunId, Option<OutputRow>)>) {
         for (id, output) in found {
             let was_wanted = self.unread.remove(&key(id)).is_some();
             let Some(output) = output.filter(|_| was_wanted) else {
@@ -176,7 +176,7 @@ impl History {
     }
 
     /// Removes a run and its log tails.
-    fn forget(&mut self, id: JobRunId) {
+    fn evict(&mut self, id: JobRunId) {
         self.ended.remove(&id);
         self.outputs.remove(&key(id));
         self.unread.remove(&key(id));

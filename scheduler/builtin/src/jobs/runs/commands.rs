@@ -8,7 +8,7 @@ use shoal_api::job::{Completion, JobName, JobRefusal, JobRunId, Switch};
 use shoal_api::task::Exit;
 
 use crate::jobs::calendar::Series;
-use crate::jobs::history::Why;
+use crate::jobs::history::Omission;
 use crate::jobs::{
     Cause, Consequence, EndedRow, Fate, Jobs, Moment, OutputRow, RunRow, Seen, Stage,
 };
@@ -68,7 +68,7 @@ impl Jobs {
                     return self.start(job, arguments, now, out);
                 };
                 let series = Series::of(now.wall);
-                self.leave_out(number, Cause::Hand, series, &Why::Off, now);
+                self.record_omitted(number, Cause::Hand, series, &Omission::Off, now);
                 Ok(())
             }
             RunOrder::Drop(runs) => {
@@ -80,7 +80,7 @@ impl Jobs {
             RunOrder::Progress { job, run, elements } => self.progress(job, run, elements),
             RunOrder::Finish { job, run, status } => self.finish(job, run, status, now, out),
             RunOrder::Wrote(found) => {
-                self.history.keep_outputs(found);
+                self.history.store_outputs(found);
                 Ok(())
             }
         }
@@ -111,7 +111,7 @@ impl Jobs {
                 "dropped with all that waited",
             );
             self.close(id, Fate::Killed, why, now);
-            self.advance(id.job);
+            self.unblock(id.job);
             self.finish_schedule(id.job, now);
         }
     }
@@ -164,8 +164,8 @@ impl Jobs {
             exit: u8::try_from(status).ok().map(Exit::Code),
             message: &Arc::from(message),
         };
-        self.ended_as(id, run, &seen, now, out);
-        self.advance(id.job);
+        self.complete_run(id, run, &seen, now, out);
+        self.unblock(id.job);
         Ok(())
     }
 }

@@ -114,10 +114,10 @@ impl Jobs {
                 // The run met its deadline for starting.
                 self.runs.clear_deadline(id);
             }
-            self.move_on(id, &why, now, out);
+            self.reschedule(id, &why, now, out);
             self.observe_abandoned(id, seen, now);
         } else if !seen.state.is_terminal() {
-            self.goes_on(id, seen, now);
+            self.update_active(id, seen, now);
         } else if is_killed {
             self.close_with(id, Fate::Killed, exit, seen.message, now);
             self.finish_schedule(id.job, now);
@@ -135,7 +135,7 @@ impl Jobs {
             let failed = self.close_with(id, Fate::Failed, exit, &Arc::from(why), now);
             self.count_error(id.job, failed, now);
             if spec.failure == Failure::Soft {
-                self.lead_on(id.job, run.due, run.cause, now, out);
+                self.trigger_children(id.job, run.due, run.cause, now, out);
             }
         }
         true
@@ -173,7 +173,7 @@ impl Jobs {
                 row.fate = seen.fate();
                 row.message = Arc::from(format!("reported late: {}", seen.message));
             }
-            self.history.want_output(id);
+            self.history.request_output(id);
         }
         self.history.update(id, |old| *old = row);
     }

@@ -9,7 +9,7 @@ use shoal_api::{AgentId, Reason, TaskState, Timestamp};
 
 use crate::jobs::calendar::later;
 use crate::jobs::row::Ended;
-use crate::jobs::{Cause, Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Stage, level1};
+use crate::jobs::{Cause, Consequence, Fate, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::{JOB_CALL, LATE, RUN_AWAY, RUN_MOVES};
 use crate::reasons::reason;
 
@@ -43,11 +43,11 @@ impl Jobs {
         let mut seen = claims.to_vec();
         seen.sort_unstable();
         seen.dedup();
-        let waits = |id: &JobRunId| {
+        let backoff = |id: &JobRunId| {
             let row = self.runs.get(id);
             row.is_some_and(|row| row.stage == Stage::Waiting)
         };
-        seen.len() == claims.len() && seen.iter().all(waits)
+        seen.len() == claims.len() && seen.iter().all(backoff)
     }
 
     /// Records the launch of a claimed run.
@@ -85,36 +85,36 @@ impl Jobs {
         let Stage::Placed { state: before, .. } = &run.stage else {
             // The launch was rejected as invalid.
             if seen.state.is_terminal() {
-                self.ended_as(id, run, seen, now, out);
-                self.advance(id.job);
+                self.complete_run(id, run, seen, now, out);
+                self.unblock(id.job);
             }
             return;
         };
         if self.interrupt(id, &run, seen, now, out) {
-            self.advance(id.job);
+            self.unblock(id.job);
             return;
         }
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
-        let is_called = spec.is_some_and(|spec| spec.completion == Completion::Call);
+        let is_async = spec.is_some_and(|spec| spec.completion == Completion::Call);
         let delivery = spec.map_or(Delivery::AtMostOnce, |spec| spec.delivery);
-        let begins_again = level1::restarts(now.level, delivery, *before, seen.state);
-        if begins_again && run.moves < RUN_MOVES {
-            self.move_on(id, seen.message, now, out);
-        } else if seen.state.is_terminal() && !(is_called && seen.state == TaskState::Finished) {
-            self.ended_as(id, run, seen, now, out);
+        let restarts = level1::restarts(now.level, delivery, *before, seen.state);
+        if restarts && run.moves < RUN_MOVES {
+            self.reschedule(id, seen.message, now, out);
+        } else if seen.state.is_terminal() && !(is_async && seen.state == TaskState::Finished) {
+            self.complete_run(id, run, seen, now, out);
         } else {
-            self.goes_on(id, seen, now);
+            self.update_active(id, seen, now);
         }
-        self.advance(id.job);
+        self.unblock(id.job);
     }
 
     /// Handles an update after which the run stays active.
-    pub(crate) fn goes_on(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
-        let began = matches!(seen.state, TaskState::Starting | TaskState::Running);
+    pub(crate) fn update_active(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
+        let is_started = matches!(seen.state, TaskState::Starting | TaskState::Running);
         let written = self.numbered(id.job).map(|(_, row)| row.written);
         let has_just_started = self
             .runs
-            .set_state(id, seen.state, began.then_some(seen.at));
+            .set_state(id, seen.state, is_started.then_some(seen.at));
         let late = self.runs.get(&id).filter(|run| {
             let is_late =
                 run.cause == Cause::Time && run.attempt == 0 && later(run.due, LATE) < seen.at;
@@ -123,7 +123,7 @@ impl Jobs {
         if let Some(due) = late.map(|run| run.due) {
             let late = seen.at.as_seconds() - due.as_seconds();
             let message = format!("the run that was due at {due} began {late:.0} s late");
-            self.write_letter(id.job, News::Lateness, None, &message, now);
+            self.notify(id.job, News::Lateness, None, &message, now);
         }
         if seen.state == TaskState::Unreachable {
             self.runs.set_timer(id, now.time + RUN_AWAY);
@@ -133,7 +133,7 @@ impl Jobs {
         }
     }
 
-    pub(crate) fn ended_as(
+    pub(crate) fn complete_run(
         &mut self,
         id: JobRunId,
         run: RunRow,
@@ -154,7 +154,12 @@ impl Jobs {
     }
 
     /// Reschedules a run whose agent never confirmed the launch, if the delivery policy allows that.
-    pub(crate) fn doubt(&mut self, id: JobRunId, now: Moment, out: &mut Vec<Consequence>) {
+    pub(crate) fn reschedule_unconfirmed(
+        &mut self,
+        id: JobRunId,
+        now: Moment,
+        out: &mut Vec<Consequence>,
+    ) {
         let is_sent = self.is_sent(id);
         let spec = self.numbered(id.job).map(|(_, row)| &row.spec);
         let may_move = spec.is_some_and(|spec| spec.delivery != Delivery::AtMostOnce);
@@ -169,14 +174,14 @@ impl Jobs {
                 self.close(id, Fate::Killed, &why, now);
                 self.finish_schedule(id.job, now);
             } else {
-                self.move_on(id, &why, now, out);
+                self.reschedule(id, &why, now, out);
             }
-            self.advance(id.job);
+            self.unblock(id.job);
         }
     }
 
     /// Kills a run's task, which may have started, and queues the run again unless its deadline has passed.
-    pub(crate) fn move_on(
+    pub(crate) fn reschedule(
         &mut self,
         id: JobRunId,
         why: &Arc<str>,
@@ -191,7 +196,7 @@ impl Jobs {
         let fate = if is_late { Fate::Missed } else { Fate::Moved };
         let ended = self.close_with(id, fate, None, why, now);
         if is_late {
-            self.write_letter(id.job, News::Lateness, ended, why, now);
+            self.notify(id.job, News::Lateness, ended, why, now);
             self.finish_schedule(id.job, now);
             return;
         }
@@ -220,19 +225,19 @@ impl Jobs {
         let errors = row.errors_since;
         if errors > 0 {
             let message = format!("it succeeded after {errors} runs that had failed");
-            self.write_letter(job, News::Recovery, run.clone(), &message, now);
+            self.notify(job, News::Recovery, run.clone(), &message, now);
         }
         if let Some((_, run)) = &run {
-            self.history.note_time(job, run);
+            self.history.record_duration(job, run);
         }
-        self.write_letter(job, News::Completion, run, "it succeeded", now);
+        self.notify(job, News::Completion, run, "it succeeded", now);
         self.catalog.update(job, |row| {
             row.successes = row.successes.saturating_add(1);
             row.errors_since = 0;
             row.last_success = Some(now.wall);
         });
         self.finish_schedule(job, now);
-        self.lead_on(job, wave, cause, now, out);
+        self.trigger_children(job, wave, cause, now, out);
     }
 
     fn failed(
@@ -248,15 +253,15 @@ impl Jobs {
         };
         let spec = Arc::clone(&row.spec);
         // Disabling a job stops the retries of scheduled runs only.
-        let goes_on = spec.switch == Switch::On || run.cause != Cause::Time;
+        let may_retry = spec.switch == Switch::On || run.cause != Cause::Time;
         let (wave, cause) = (run.due, run.cause);
-        if run.attempt < spec.retries && goes_on {
+        if run.attempt < spec.retries && may_retry {
             self.retry(job, run, &spec, now);
             return;
         }
         self.count_error(job, ended, now);
         if spec.failure == Failure::Soft {
-            self.lead_on(job, wave, cause, now, out);
+            self.trigger_children(job, wave, cause, now, out);
         }
     }
 
@@ -264,7 +269,7 @@ impl Jobs {
     pub(crate) fn count_error(&mut self, job: u64, run: Option<Ended>, now: Moment) {
         let message = run.as_ref().map(|(_, row)| Arc::clone(&row.message));
         let message = message.unwrap_or_default();
-        self.write_letter(job, News::Failure, run, &message, now);
+        self.notify(job, News::Failure, run, &message, now);
         self.catalog.update(job, |row| {
             row.errors = row.errors.saturating_add(1);
             row.errors_since = row.errors_since.saturating_add(1);
@@ -275,7 +280,7 @@ impl Jobs {
 
     fn retry(&mut self, job: u64, run: RunRow, spec: &JobSpec, now: Moment) {
         // The backoff has reached its maximum by 1,000 attempts.
-        let waits = (0..=run.attempt.min(1_000))
+        let backoff = (0..=run.attempt.min(1_000))
             .fold(Duration::ZERO, |last, _| spec.retry_wait.after(last));
         let row = RunRow {
             attempt: run.attempt + 1,
@@ -285,7 +290,7 @@ impl Jobs {
             ..run
         };
         if let Some(id) = self.insert_run(job, row) {
-            self.runs.set_timer(id, now.time + waits);
+            self.runs.set_timer(id, now.time + backoff);
         }
     }
 
@@ -305,7 +310,7 @@ impl Jobs {
         if over && row.spec.switch == Switch::On && is_last() {
             self.catalog.update(job, |row| row.set_switch(Switch::Off));
             let message = "it has exhausted all of its recurrences and has been disabled";
-            self.write_letter(job, News::Disabled, None, message, now);
+            self.notify(job, News::Disabled, None, message, now);
         }
     }
 }

@@ -8,7 +8,7 @@ use shoal_api::job::{
 use shoal_api::{FormatLevel, TaskState, Timestamp};
 
 use crate::jobs::calendar::{Due, Series, due_by, just_after, later};
-use crate::jobs::history::Why;
+use crate::jobs::history::Omission;
 use crate::jobs::{Cause, Consequence, Counter, Fate, JobRow, Jobs, Moment, RunRow, Stage, level1};
 use crate::limits::JOB_RUNS;
 use crate::reasons::reason;
@@ -35,7 +35,7 @@ impl Jobs {
         let is_pointless = || {
             row.spec.delivery == Delivery::Local
                 || row.spec.overlap == Overlap::Replace
-                || self.barred(&row.spec).is_some()
+                || self.suspension(&row.spec).is_some()
                 || self.runs_of(job).count() >= JOB_RUNS
         };
         let catch_up = match row.spec.catch_up {
@@ -46,16 +46,16 @@ impl Jobs {
     }
 
     /// Why no time of a job can run at the moment.
-    fn barred(&self, spec: &JobSpec) -> Option<Why> {
+    fn suspension(&self, spec: &JobSpec) -> Option<Omission> {
         match (spec.switch, self.is_paused()) {
-            (Switch::Off, _) => Some(Why::Off),
-            (Switch::On, true) => Some(Why::Paused),
+            (Switch::Off, _) => Some(Omission::Off),
+            (Switch::On, true) => Some(Omission::Paused),
             (Switch::On, false) => None,
         }
     }
 
     /// Records the times that a leader passed over.
-    fn pass_over(
+    fn record_passed_times(
         &mut self,
         job: u64,
         spec: &JobSpec,
@@ -67,20 +67,20 @@ impl Jobs {
         let expected = |series: &Series| series.last >= written;
         if let Some(series) = found.missed.filter(expected) {
             let why = match self.lost_until(job, series.last) {
-                Some(_) => self.barred(spec).unwrap_or(Why::Restored),
-                None => Why::TooLate,
+                Some(_) => self.suspension(spec).unwrap_or(Omission::Restored),
+                None => Omission::TooLate,
             };
-            self.leave_out(job, Cause::Time, series, &why, now);
+            self.record_omitted(job, Cause::Time, series, &why, now);
         }
         if let Some(series) = found.skipped.filter(expected) {
             let wants_all = spec.catch_up == CatchUp::All && spec.overlap != Overlap::Replace;
             let is_full = wants_all && self.runs_of(job).count() >= JOB_RUNS;
             let why = self
-                .barred(spec)
-                .or(is_full.then_some(Why::TooMany(JOB_RUNS)));
+                .suspension(spec)
+                .or(is_full.then_some(Omission::TooMany(JOB_RUNS)));
             let why = why.filter(|_| !level1::fires_one_by_one(now.level));
-            let why = why.unwrap_or(Why::NotMadeUp);
-            self.leave_out(job, Cause::Time, series, &why, now);
+            let why = why.unwrap_or(Omission::NoCatchUp);
+            self.record_omitted(job, Cause::Time, series, &why, now);
         }
     }
 
@@ -102,7 +102,7 @@ impl Jobs {
         let before_edit = before_edit.filter(|_| !level1::retakes_times(now.level));
         let left = row.left.map(|left| left.saturating_sub(found.times()));
         let next = found.next.filter(|_| left != Some(0));
-        self.note_gap(job, from, found, now);
+        self.record_gap(job, from, found, now);
         self.catalog.update(job, |row| {
             row.next = next;
             row.left = left;
@@ -112,13 +112,13 @@ impl Jobs {
             // The agents claim the times. The ledger's position is only displayed.
             return;
         }
-        self.pass_over(job, &spec, found, written, now);
+        self.record_passed_times(job, &spec, found, written, now);
         let Some(at) = found.at.filter(|at| Some(*at) > before_edit) else {
             self.finish_schedule(job, now);
             return;
         };
-        if let Some(why) = self.barred(&spec) {
-            self.leave_out(job, Cause::Time, Series::of(at), &why, now);
+        if let Some(why) = self.suspension(&spec) {
+            self.record_omitted(job, Cause::Time, Series::of(at), &why, now);
             return;
         }
         // A run that is queued behind another may start after the next scheduled time.
@@ -137,7 +137,7 @@ impl Jobs {
     }
 
     /// Whether a run is part of a catch-up, whose runs execute sequentially.
-    fn is_made_up_for(&self, job: &JobRow, run: &RunRow, now: Moment) -> bool {
+    fn is_catch_up(&self, job: &JobRow, run: &RunRow, now: Moment) -> bool {
         let all = job.spec.catch_up == CatchUp::All;
         let is_behind = |row: &RunRow| row.stage == Stage::Behind && row.cause == Cause::Time;
         let is_late = later(run.due, ON_TIME) < now.wall;
@@ -164,14 +164,14 @@ impl Jobs {
         match overlap {
             _ if all.len() >= JOB_RUNS => {
                 let series = Series::of(run.due);
-                self.leave_out(job, run.cause, series, &Why::TooMany(all.len()), now);
+                self.record_omitted(job, run.cause, series, &Omission::TooMany(all.len()), now);
                 return;
             }
             // Backfill runs are queued, and never skipped.
             _ if run.cause == Cause::Backfill => {
                 run.stage = Stage::Behind;
                 self.insert_run(job, run);
-                self.advance(job);
+                self.unblock(job);
                 return;
             }
             Overlap::Allow => {}
@@ -179,20 +179,20 @@ impl Jobs {
             Overlap::Queue if is_free && self.first_blocked(job).is_some() => {
                 run.stage = Stage::Behind;
                 self.insert_run(job, run);
-                self.begin_next(job);
+                self.unblock_next(job);
                 return;
             }
             Overlap::Skip | Overlap::Queue | Overlap::Replace if is_free => {}
-            Overlap::Skip if self.is_made_up_for(row, &run, now) => run.stage = Stage::Behind,
+            Overlap::Skip if self.is_catch_up(row, &run, now) => run.stage = Stage::Behind,
             Overlap::Skip => {
                 let series = Series::of(run.due);
-                self.leave_out(job, run.cause, series, &Why::Overlap, now);
+                self.record_omitted(job, run.cause, series, &Omission::Overlap, now);
                 return;
             }
             Overlap::Queue => run.stage = Stage::Behind,
             Overlap::Replace => {
                 for id in all {
-                    self.end_run(id, "replaced by the run that was due next", now, out);
+                    self.kill_run(id, "replaced by the run that was due next", now, out);
                 }
                 if self.runs_of(job).any(|(_, row)| row.is_in_the_way()) {
                     run.stage = Stage::Behind;
@@ -225,19 +225,19 @@ impl Jobs {
             };
             self.insert_run(number, run);
         }
-        self.advance(number);
+        self.unblock(number);
         Ok(())
     }
 
     /// Unblocks as many of a job's blocked runs as its overlap policy allows.
-    pub(crate) fn advance(&mut self, job: u64) {
+    pub(crate) fn unblock(&mut self, job: u64) {
         let Some((_, row)) = self.numbered(job) else {
             return;
         };
         let overlap = row.spec.overlap;
         loop {
             let is_held = self.runs_of(job).any(|(_, row)| row.is_in_the_way());
-            if (is_held && overlap != Overlap::Allow) || !self.begin_next(job) {
+            if (is_held && overlap != Overlap::Allow) || !self.unblock_next(job) {
                 return;
             }
         }
@@ -249,7 +249,7 @@ impl Jobs {
     }
 
     /// Queues the oldest blocked run. Returns false if there is none.
-    fn begin_next(&mut self, job: u64) -> bool {
+    fn unblock_next(&mut self, job: u64) -> bool {
         let next = self.first_blocked(job);
         let urgency = self.numbered(job).map(|(_, row)| row.spec.urgency);
         let (Some(id), Some(urgency)) = (next, urgency) else {
@@ -275,8 +275,8 @@ impl Jobs {
                 ),
             };
             let missed = self.close(id, Fate::Missed, why, now);
-            self.write_letter(id.job, News::Lateness, missed, why, now);
-            self.advance(id.job);
+            self.notify(id.job, News::Lateness, missed, why, now);
+            self.unblock(id.job);
             self.finish_schedule(id.job, now);
         }
     }
@@ -319,6 +319,6 @@ impl Jobs {
         };
         let lost = self.close(id, Fate::Lost, why, now);
         self.count_error(id.job, lost, now);
-        self.advance(id.job);
+        self.unblock(id.job);
     }
 }

@@ -7,7 +7,7 @@
 use shoal_api::Timestamp;
 use shoal_api::job::{JobRunId, News};
 
-use crate::jobs::history::Why;
+use crate::jobs::history::Omission;
 use crate::jobs::{Counter, Fate, Jobs, Moment, level1};
 
 impl Jobs {
@@ -25,14 +25,14 @@ impl Jobs {
         let queued = runs.filter(|(_, run)| !run.is_placed());
         let queued: Vec<(JobRunId, bool)> =
             queued.map(|(id, run)| (*id, run.pin.is_some())).collect();
-        let why = Why::Restored.message(now.level);
+        let why = Omission::Restored.message(now.level);
         for (id, is_pin) in queued {
             if is_pin {
                 self.drop_queued_pin(id);
                 continue;
             }
             let missed = self.close(id, Fate::Missed, &why, now);
-            self.write_letter(id.job, News::Lateness, missed, &why, now);
+            self.notify(id.job, News::Lateness, missed, &why, now);
             self.finish_schedule(id.job, now);
         }
     }
@@ -51,7 +51,9 @@ impl Jobs {
         self.set(Counter::RestoredUntil, now.wall.as_nanos().max(0) as u64);
         // An agent that receives a local job again would start from the progress in the backup.
         let locals: Vec<u64> = self.locals().collect();
-        locals.into_iter().for_each(|job| self.end_rest(job, now));
+        locals
+            .into_iter()
+            .for_each(|job| self.end_suspension(job, now));
     }
 
     /// Ends the lost period now, if a clock that was ahead has recorded its end.

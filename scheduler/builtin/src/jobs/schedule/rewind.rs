@@ -114,7 +114,7 @@ impl Jobs {
     ///
     /// The times in `found` can be later than `now`: the clock may have been corrected since the leader chose them, or
     /// since it ended the lost period of a restore.
-    pub(crate) fn note_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
+    pub(crate) fn record_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
         let end = found.last().map_or(now.wall, |last| last.max(now.wall));
         let is_late = later(due, CLOCK_JUMP) < end && now.level >= FormatLevel(3);
         let Some((_, row)) = self.numbered(job).filter(|_| is_late) else {

@@ -43,12 +43,15 @@ impl World {
     /// The pins that a leader proposes for the agents `a` and `b`.
     pub(super) fn plan_pins(&self) -> Vec<JobsCommand> {
         let infos = [(World::agent(), info("a")), (other(), info("b"))];
-        let there = infos.iter().map(|(agent, info)| {
+        let schedulable = infos.iter().map(|(agent, info)| {
             let registered = at("2025-12-31T00:00:00Z");
             (*agent, Candidate { info, registered })
         });
-        let there: BTreeMap<AgentId, Candidate<'_>> = there.collect();
-        let repin = |job| self.jobs.repin(job, &there, &infos.to_vec(), self.now.time);
+        let schedulable: BTreeMap<AgentId, Candidate<'_>> = schedulable.collect();
+        let repin = |job| {
+            self.jobs
+                .repin(job, &schedulable, &infos.to_vec(), self.now.time)
+        };
         let orders = self.jobs.locals().filter_map(repin);
         orders.map(JobsCommand::Pin).collect()
     }
@@ -297,13 +300,13 @@ fn a_job_uses_a_remote_agent_only_if_a_constraint_asks_for_it() {
             info: &far,
             registered: world.now.wall,
         };
-        let there = BTreeMap::from([(other(), candidate)]);
+        let schedulable = BTreeMap::from([(other(), candidate)]);
         let (number, time) = (world.jobs.locals().next().unwrap(), world.now.time);
         let at_home = crate::services::tests::Agents {
             list: vec![(other(), far.clone())],
             cordoned: [].into(),
         };
-        let repin = |fleet: &dyn crate::Fleet| world.jobs.repin(number, &there, fleet, time);
+        let repin = |fleet: &dyn crate::Fleet| world.jobs.repin(number, &schedulable, fleet, time);
         assert_eq!(repin(&at_home).iter().count(), placed);
         let order = repin(&at_home.list).unwrap();
         world.apply(JobsCommand::Pin(order)).unwrap();
@@ -371,11 +374,11 @@ fn agents_skip_the_times_while_a_job_was_disabled() {
     for pin in world.place() {
         world.update(pin, TaskState::Running);
     }
-    let turn = |switch| JobsCommand::Turn {
+    let set_switch = |switch| JobsCommand::Turn {
         job: name("tidy"),
         switch,
     };
-    world.apply(turn(Switch::Off)).unwrap();
+    world.apply(set_switch(Switch::Off)).unwrap();
     assert_eq!(world.reconcile_pins().len(), 2);
     let pins: Vec<JobRunId> = world
         .jobs
@@ -387,7 +390,7 @@ fn agents_skip_the_times_while_a_job_was_disabled() {
     }
     assert!(world.reconcile_pins().is_empty());
     world.pass(600);
-    world.apply(turn(Switch::On)).unwrap();
+    world.apply(set_switch(Switch::On)).unwrap();
     let on = world.now.wall;
     // No agent holds the job, but the times from here on are still due.
     world.pass(600);
@@ -400,13 +403,13 @@ fn agents_skip_the_times_while_a_job_was_disabled() {
 fn a_late_pin_keeps_the_remaining_repetitions() {
     let mut world = World::new();
     world.set("tidy", local(60, Some(5))).unwrap();
-    let turn = |switch| JobsCommand::Turn {
+    let set_switch = |switch| JobsCommand::Turn {
         job: name("tidy"),
         switch,
     };
-    world.apply(turn(Switch::Off)).unwrap();
+    world.apply(set_switch(Switch::Off)).unwrap();
     world.pass(90);
-    world.apply(turn(Switch::On)).unwrap();
+    world.apply(set_switch(Switch::On)).unwrap();
     let on = world.now.wall;
     // Two more times pass before an agent gets the job and catches up.
     world.pass(100);
