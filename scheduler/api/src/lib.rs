@@ -9,7 +9,7 @@
 //!
 //! | directory | contents |
 //! | --- | --- |
-//! | `base` | ids, clocks, format levels, the seeded RNG and injected bugs |
+//! | `base` | ids, fences, clocks, format levels, the seeded RNG and injected bugs |
 //! | `resource` | resources, reservations and quotas |
 //! | `cluster` | members, agents, frameworks and maintenance |
 //! | `workload` | tasks, containers, networks, volumes, services, jobs and sites |
@@ -46,6 +46,7 @@
 //! | lease, epoch | an agent's right to run its tasks; the number of its session |
 //! | fence | (incarnation, epoch, index): an agent refuses a command with a lower one |
 //! | format level | the commands, tables and apply rules that a cluster uses; one per release |
+//! | "Ours", "Source: X" | in a comment: the value or rule is Shoal's own choice; it follows system X |
 
 mod base;
 mod cluster;

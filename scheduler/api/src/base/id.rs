@@ -1,4 +1,4 @@
-//! Newtypes for ids, indexes and epochs.
+//! Newtypes for ids, indexes and epochs, and the fencing token.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -533,7 +533,7 @@ impl fmt::Display for TaskKey {
     }
 }
 
-/// The fencing token of a command to an agent, ordered by its fields.
+/// The fencing token of a command to an agent, ordered by incarnation, then epoch, then index.
 ///
 /// The agent persists the highest fence that it has accepted, and rejects lower ones.
 #[derive(

@@ -29,7 +29,7 @@ impl Ring {
         Ring(ring)
     }
 
-    /// The home of a node; `None` on an empty ring.
+    /// The ring member that a node hashes to; `None` on an empty ring.
     pub fn home(&self, of: NodeId) -> Option<NodeId> {
         self.0.get(&of).map(|point| point.node)
     }

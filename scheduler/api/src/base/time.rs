@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// A point on a monotonic clock, in nanoseconds since an arbitrary start.
 ///
 /// Two instants compare only when they come from the same clock: one process, or the ledger.
-/// Arithmetic saturates at both ends, so that a far deadline is "never" and not a wrap. Source: ours.
+/// Arithmetic saturates at both ends, so that a far deadline is "never" and not a wrap.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -72,7 +72,7 @@ impl fmt::Display for Instant {
 /// A point in calendar time, in nanoseconds since 1970-01-01T00:00:00Z.
 ///
 /// It may jump in either direction between two readings: it is for records and for cron, never for
-/// waiting. Source: ours.
+/// waiting.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

@@ -80,7 +80,7 @@ pub enum Launch {
 }
 
 impl Launch {
-    /// The number of tasks that it launches.
+    /// The number of tasks that it requests, including invalid and unauthorized ones.
     pub fn tasks(&self) -> usize {
         match self {
             Launch::Hosted(hosted) => hosted.tasks.len(),

@@ -33,7 +33,7 @@ pub enum Change {
         /// The reduction, in MB.
         subtract: Amount,
     },
-    /// Replaces the reservations of resources, which may be unreserved.
+    /// Replaces the reservations of resources. `source` may be unreserved.
     Exchange {
         /// The original resources.
         source: Resources,

@@ -1,4 +1,4 @@
-//! Tells an agent which earlier container's writable layer a task continues, and which volumes get data from it.
+//! Specifies which earlier container's writable layer a task reuses, and which volumes get data from it.
 
 use serde::{Deserialize, Serialize};
 

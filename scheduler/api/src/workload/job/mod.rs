@@ -217,21 +217,21 @@ pub enum Step {
         months: u32,
         /// Calendar days.
         days: u32,
-        /// The exact remainder of the period.
+        /// The hours, minutes and seconds of the period, as a fixed duration.
         nanos: u64,
     },
     /// A cron expression.
     Cron(Arc<str>),
-    /// A period of days or months whose start was written in an hour that clocks skip. Later times return to the
-    /// hour that was written. From format level 2.
+    /// A period of days or months whose configured start falls in a daylight saving gap. Later times return to the
+    /// configured hour. From format level 2.
     PeriodFromGap {
         /// Calendar months.
         months: u32,
         /// Calendar days.
         days: u32,
-        /// The exact remainder of the period.
+        /// The hours, minutes and seconds of the period, as a fixed duration.
         nanos: u64,
-        /// How far the local time of `first` is after the written one.
+        /// How far the local time of `first` is after the configured start.
         gap_seconds: u32,
     },
 }

@@ -52,7 +52,7 @@ impl TaskKey {
         }
     }
 
-    /// Whether it is an interim task. Masters never hear of one.
+    /// Whether it is an interim task, which repeats another task's launch. It is never reported to masters.
     pub fn is_interim(&self) -> bool {
         self.launch.0 >> 63 == 1 && self.framework.as_str() == INTERIM_FRAMEWORK
     }

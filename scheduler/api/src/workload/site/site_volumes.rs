@@ -15,7 +15,7 @@ pub type Rank = (u64, u64, u64);
 /// Names the authoritative copy of a volume. Of two generations with one subject and origin, the higher rank wins.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct VolumeGeneration {
-    /// The name of a named volume, or the id of a home.
+    /// The name of a named volume, or the id of a *home*: the persistent volumes reserved for one instance.
     #[prost(string, tag = "1")]
     pub subject: String,
     /// Distinguishes a named volume from earlier ones of the same name. 0 for a home.
@@ -50,7 +50,7 @@ pub struct Loss {
     /// When the snapshot was taken.
     #[prost(uint64, tag = "2")]
     pub from: u64,
-    /// When the previous owner was last heard.
+    /// The last contact with the previous owner.
     #[prost(uint64, tag = "3")]
     pub until: u64,
 }

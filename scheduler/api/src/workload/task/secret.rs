@@ -48,10 +48,10 @@ impl Secret {
         )
     }
 
-    /// Validates the name and the place.
+    /// Validates the name and the destination.
     ///
     /// # Errors
-    /// Says which of them is invalid.
+    /// The name or the destination is invalid.
     pub fn check(&self) -> Result<(), String> {
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
         let is_path = |path: &str| path.split('/').all(is_plain);
