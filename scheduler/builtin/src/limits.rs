@@ -1,4 +1,4 @@
-//! Bounds of the built-in schedulers.
+//! Bounds of the built-in schedulers. "Ours" marks a value that is Shoal's own choice, not another system's.
 
 use std::time::Duration;
 

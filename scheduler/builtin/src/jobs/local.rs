@@ -71,7 +71,7 @@ pub fn coming(job: &LocalJob, progress: &Progress, now: Timestamp) -> Coming {
 pub struct PinRow {
     /// The current pin, which is stored as a run.
     pub run: Option<JobRunId>,
-    /// The agent's last reported position.
+    /// The agent's last reported position in the schedule.
     pub progress: Progress,
     /// The [`Beginning::written`] of the schedule that `progress` refers to.
     pub since: Timestamp,
@@ -112,9 +112,9 @@ impl EndedRow {
 pub struct PinOrder {
     /// The job's number.
     pub job: u64,
-    /// The value that the leader planned with. If it is outdated, `on` is ignored.
+    /// The schedule's starting point when the leader planned this change. If it has changed since, `on` is ignored.
     pub beginning: Beginning,
-    /// The agents to assign, with their positions. The leader computes these, because that needs time zone data.
+    /// The agents to assign, with their schedule positions. The leader computes these, which needs time zone data.
     pub on: Vec<(AgentId, Progress)>,
     /// The agents to unassign, with their pins. They may get a newer definition afterwards.
     pub off: Vec<(AgentId, Option<JobRunId>)>,

@@ -90,7 +90,7 @@ impl Jobs {
     pub fn choose_holders(&self, job: u64, agents: &Agents<'_>, time: Instant) -> Option<PinOrder> {
         let (name, row) = self.numbered(job)?;
         let (mut placed, mut idle, mut off) = (Vec::new(), Vec::new(), Vec::new());
-        // A pin that is ending keeps its place: its agent gets the new definition afterwards.
+        // A pin that is stopping leaves no vacancy: its agent gets the new definition afterwards.
         let (mut kept, mut occupied) = (Vec::new(), 0);
         for (agent, pin) in self.pins_of(job) {
             let run = pin.run.and_then(|id| self.runs.get(&id));

@@ -170,7 +170,9 @@ impl<'a> Spread<'a> {
     }
 }
 
-/// Tests agents against constraints, as if no task were placed yet. Confinement does not apply.
+/// Tests agents against constraints, as if no task were placed yet.
+///
+/// An agent that is confined to its site can pass even if no constraint names that site.
 pub fn agent_filter(constraints: &[Constraint]) -> impl Fn(&AgentInfo) -> bool {
     let spread = Spread::new(constraints);
     move |agent| (0..spread.rules.len()).all(|at| spread.holds(at, agent))

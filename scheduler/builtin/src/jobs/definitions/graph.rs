@@ -1,4 +1,4 @@
-//! Triggers dependent jobs. Source: Chronos; that parents must succeed for the same scheduled time is ours.
+//! Triggers dependent jobs. Source: Chronos; Shoal also requires the parents to succeed for the same scheduled time.
 
 use shoal_api::Timestamp;
 use shoal_api::job::Switch;

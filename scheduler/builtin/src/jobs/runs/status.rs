@@ -240,6 +240,7 @@ impl Jobs {
         self.trigger_children(job, wave, cause, now, out);
     }
 
+    /// Retries a failed run after a backoff if it has retries left. Otherwise records the failure.
     fn failed(
         &mut self,
         job: u64,

@@ -1,4 +1,6 @@
 //! Decides which scheduled times run: normally, after a restore and after a clock jump.
+//!
+//! `fire` applies the catch-up and overlap policies.
 
 mod fire;
 mod restore;

@@ -37,7 +37,7 @@ impl Jobs {
         }
     }
 
-    /// Whether the ledger was restored and the end of the lost period is not recorded yet.
+    /// Whether the ledger was restored and the end of the period of lost history is not recorded yet.
     pub(crate) fn is_restoring(&self) -> bool {
         self.counters.contains(&Counter::LastRestored)
             && !self.counters.contains(&Counter::RestoredUntil)
