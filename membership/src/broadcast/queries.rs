@@ -13,7 +13,7 @@ use shoal_api::{Instant, NodeId};
 use crate::io::Output;
 use crate::limits;
 use crate::members::Table;
-use crate::runtime::Runtime;
+use crate::runtime::{Phase, Runtime};
 use crate::wire::{
     AnswerBody, AnswerPart, Identity, LamportTime, Query, QueryEnd, QueryKey, QueryPart,
     QueryRequest, QueryToken, Reply, kind, proto,
@@ -186,7 +186,7 @@ impl Queries {
     /// Answers a query that is open; each is answered once.
     pub fn answer(&mut self, rt: &mut Runtime, table: &Table, key: QueryKey, body: AnswerBody) {
         match self.open.remove(&key) {
-            Some(open) if open.deadline > rt.now => {
+            Some(open) if open.deadline > rt.now && rt.phase != Phase::Ended => {
                 rt.stats.answers_sent += 1;
                 self.reply(rt, table, key, &open, Some(body.into_bytes()));
             }

@@ -346,3 +346,23 @@ fn a_partitioned_member_rejoins_after_its_removal() {
         assert!(back.is_some(), "prune {prune}");
     }
 }
+
+#[test]
+fn an_answer_after_leaving_is_dropped() {
+    let mut network = joined(14, Profile::Local, 3);
+    network.nodes.get_mut(&id(2)).expect("it runs").answers = false;
+    let options = QueryOptions {
+        timeout: Some(60 * SECOND),
+        ..QueryOptions::default()
+    };
+    ask(&mut network, 1, 1, options);
+    network.run(SECOND);
+    network.input(id(2), Input::Leave);
+    network.run(3 * SECOND);
+    assert!(network.machine(2).has_left());
+    let query = network.nodes[&id(2)].queries[0].key;
+    let body = shoal_membership::AnswerBody::new(Bytes::new()).expect("short");
+    network.input(id(2), Input::Answer { query, body });
+    assert_eq!(network.machine(2).next_deadline(), None);
+    assert_eq!(network.machine(2).stats().answers_late, 1);
+}
