@@ -240,10 +240,11 @@ impl Queries {
             answer: Some(answer),
         };
         let origin = outgoing.origin.node;
-        for through in table.choose_up(usize::from(relays) + 1, &mut rt.dice) {
-            if through.node != origin {
-                rt.send_message(through.address(), kind::RELAY, &relay);
-            }
+        // One spare candidate replaces the originator if that is drawn.
+        let mut candidates = table.choose_up(usize::from(relays) + 1, &mut rt.dice);
+        candidates.retain(|candidate| candidate.node != origin);
+        for through in candidates.iter().take(usize::from(relays)) {
+            rt.send_message(through.address(), kind::RELAY, &relay);
         }
         let wait = rt.timing.receipt * (1 << outgoing.tries.min(4));
         outgoing.tries += 1;

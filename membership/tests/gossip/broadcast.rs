@@ -366,3 +366,22 @@ fn an_answer_after_leaving_is_dropped() {
     assert_eq!(network.machine(2).next_deadline(), None);
     assert_eq!(network.machine(2).stats().answers_late, 1);
 }
+
+#[test]
+fn each_reply_uses_as_many_relays_as_the_relay_factor() {
+    for relay in [0, 2] {
+        let mut network = joined(15, Profile::Local, 8);
+        network.run(5 * SECOND);
+        let options = QueryOptions {
+            relay,
+            ..QueryOptions::default()
+        };
+        ask(&mut network, 1, 1, options);
+        network.run(5 * SECOND);
+        assert_eq!(replies(&network, 1), (0, 8));
+        let relayed: u64 = (network.nodes.values())
+            .map(|node| node.machine.stats().answers_relayed)
+            .sum();
+        assert_eq!(relayed, 7 * u64::from(relay));
+    }
+}
