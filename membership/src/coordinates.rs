@@ -165,6 +165,11 @@ impl Vivaldi {
         self.samples.remove(&node);
     }
 
+    #[cfg(test)]
+    pub fn has_samples(&self, node: NodeId) -> bool {
+        self.samples.contains_key(&node)
+    }
+
     fn median(&mut self, node: NodeId, rtt: f64) -> f64 {
         let samples = self.samples.entry(node).or_default();
         if samples.len() == RTT_WINDOW {

@@ -167,11 +167,8 @@ impl Membership {
             return false;
         }
         if prune {
-            let incarnation = row.incarnation;
-            self.table.remove(identity.node);
-            self.table.add_tombstone(identity, incarnation);
-            self.swim.forget(identity);
-            self.emit_event(MemberEvent::Reaped(identity.node));
+            self.table.add_tombstone(identity, row.incarnation);
+            self.forget(identity);
             return true;
         }
         let event = self.table.set_removed(identity);

@@ -244,3 +244,17 @@ fn an_implausible_lamport_time_is_refused() {
     assert_eq!(machine.stats().broadcasts_refused, 1);
     assert_eq!(machine.clocks(), crate::Clocks::default());
 }
+
+#[test]
+fn pruning_a_member_forgets_its_round_trip_samples() {
+    let mut machine = machine();
+    let two = identity(2, 1, 0, "10.0.0.2:1");
+    add_member(&mut machine, two);
+    let (node, rtt) = (two.node, std::time::Duration::from_millis(1));
+    let coordinate = crate::Coordinate::default();
+    (machine.vivaldi).update(node, &coordinate, rtt, &mut machine.rt.dice);
+    machine.apply_update(Member::new(two, 0, State::Down), false);
+    assert!(machine.vivaldi.has_samples(node));
+    machine.step(Instant::ZERO, Input::Remove { node, prune: true });
+    assert!(!machine.vivaldi.has_samples(node));
+}
