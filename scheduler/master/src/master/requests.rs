@@ -162,6 +162,7 @@ impl Master {
         let (framework, stream, mut call) = (call.framework, call.stream, call.call);
         self.frameworks
             .resolve_aliases(&framework, stream, &mut call);
+        reject_undecodable(&self.replica.state, &mut call);
         let command = match call {
             Call::Teardown => {
                 let cause = RemovalCause::Teardown { stream };
@@ -175,7 +176,7 @@ impl Master {
                 framework,
                 stream,
                 offers,
-                launches: reject_undecodable(&self.replica.state, launches),
+                launches,
                 filters,
                 claim: None,
             },

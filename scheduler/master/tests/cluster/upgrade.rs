@@ -425,3 +425,35 @@ fn agents_wait_until_the_cluster_is_bootstrapped() {
     assert_eq!(agent.origin, state.origin());
     assert_eq!(row.incarnation, Incarnation(1));
 }
+
+#[test]
+fn a_task_that_its_agent_cannot_decode_is_rejected_with_or_without_operations() {
+    for has_steps in [false, true] {
+        let mut cluster = Cluster::new(1);
+        cluster.run(Duration::from_secs(5));
+        // Its agent runs release 0.1.
+        let fixture = Fixture::new(&mut cluster, RaftId(1));
+        let (agent, mut spec) = (AgentName::Id(fixture.agent), spec("t1"));
+        Arc::make_mut(&mut spec).demands = vec![task::Demand::Terminal(Default::default())].into();
+        let launch = Launch::Task { agent, spec };
+        let (offers, filters) = (vec![Ok(fixture.offer.id)], Filters::default());
+        let call = match has_steps {
+            true => Call::Operate {
+                offers,
+                steps: vec![operation::Step::Launch(Box::new(launch))],
+                filters,
+            },
+            false => Call::Accept {
+                offers,
+                launches: vec![launch],
+                filters,
+            },
+        };
+        cluster.ask(fixture.on, fixture.call(call));
+        let is_rejected = cluster.notices.iter().any(|(.., notice)| {
+            matches!(notice, Notice::Update(it) if it.state == TaskState::Error && it.message.contains("finalize"))
+        });
+        let tasks = cluster.masters[&fixture.on].state().offers.tasks().count();
+        assert_eq!((is_rejected, tasks), (true, 0), "has_steps: {has_steps}");
+    }
+}

@@ -4,13 +4,28 @@
 
 use std::sync::Arc;
 
-use shoal_api::call::{AgentName, Launch};
+use shoal_api::call::{AgentName, Call, Launch};
+use shoal_api::operation::Step;
 use shoal_api::{FormatLevel, TaskSpec};
 
 use crate::ledger::state::State;
 
-/// Marks the tasks among `launches` that need a higher level than the ledger or their agent has.
-pub(crate) fn reject_undecodable(state: &State, mut launches: Vec<Launch>) -> Vec<Launch> {
+/// Marks the tasks of a call that need a higher level than the ledger or their agent has.
+pub(crate) fn reject_undecodable(state: &State, call: &mut Call) {
+    if let Call::Accept { launches, .. } = call {
+        launches
+            .iter_mut()
+            .for_each(|it| restrict_launch(state, it));
+    } else if let Call::Operate { steps, .. } = call {
+        for step in steps {
+            if let Step::Launch(launch) = step {
+                restrict_launch(state, launch);
+            }
+        }
+    }
+}
+
+fn restrict_launch(state: &State, launch: &mut Launch) {
     let level = |agent: &AgentName| {
         let AgentName::Id(id) = agent else {
             return state.level();
@@ -19,23 +34,20 @@ pub(crate) fn reject_undecodable(state: &State, mut launches: Vec<Launch>) -> Ve
         let own = row.map(|row| FormatLevel::of_agent(&row.info.version));
         own.map_or(state.level(), |own| own.min(state.level()))
     };
-    for launch in &mut launches {
-        match launch {
-            Launch::Task { agent, spec } | Launch::TaskIn { agent, spec, .. } => {
-                restrict(spec, level(agent));
-            }
-            Launch::Hosted(hosted) => {
-                let level = level(&hosted.agent);
-                restrict(&mut hosted.executor, level);
-                hosted
-                    .tasks
-                    .iter_mut()
-                    .for_each(|spec| restrict(spec, level));
-            }
-            Launch::Invalid { .. } | Launch::InvalidGroup { .. } | Launch::Unauthorized { .. } => {}
+    match launch {
+        Launch::Task { agent, spec } | Launch::TaskIn { agent, spec, .. } => {
+            restrict(spec, level(agent));
         }
+        Launch::Hosted(hosted) => {
+            let level = level(&hosted.agent);
+            restrict(&mut hosted.executor, level);
+            hosted
+                .tasks
+                .iter_mut()
+                .for_each(|spec| restrict(spec, level));
+        }
+        Launch::Invalid { .. } | Launch::InvalidGroup { .. } | Launch::Unauthorized { .. } => {}
     }
-    launches
 }
 
 fn restrict(spec: &mut Arc<TaskSpec>, level: FormatLevel) {
