@@ -252,9 +252,12 @@ impl Allocator {
         filters.into_iter().chain(self.revisit_at).min()
     }
 
-    /// Whether a pass has something to visit.
+    /// Whether a pass has changes to read or agents to visit.
     pub fn is_wanted(&self) -> bool {
-        !self.dirty_agents.is_empty() || !self.dirty_frameworks.is_empty() || self.touched.len() > 0
+        self.roles_dirty
+            || !self.dirty_agents.is_empty()
+            || !self.dirty_frameworks.is_empty()
+            || self.touched.len() > 0
     }
 
     /// The number of active decline filters.

@@ -172,6 +172,23 @@ fn reservations_count_toward_a_limit_until_it_is_removed() {
     assert_eq!(cpus(&offers, "a"), 3_000);
 }
 
+#[test]
+fn a_quota_change_alone_requests_a_pass() {
+    let mut fake = Fake::default();
+    fake.add_agent(1, "cpus:4;mem:100");
+    fake.add_framework("a", &["limited"]);
+    quota(&mut fake, "limited", "", "cpus:0;mem:0");
+    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    assert!(settle(&mut allocator, seconds(0), &mut fake).is_empty());
+    assert!(!allocator.is_wanted());
+    fake.quotas.clear();
+    allocator.roles_changed();
+    assert!(allocator.is_wanted());
+    let offers = settle(&mut allocator, seconds(0), &mut fake);
+    assert_eq!(cpus(&offers, "a"), 4_000);
+    assert!(!allocator.is_wanted());
+}
+
 /// A cluster of roles with quotas.
 #[derive(Clone, Debug)]
 struct Cluster {
