@@ -33,6 +33,8 @@ pub(crate) struct StatusUpdates {
     streams: BTreeMap<TaskKey, Stream>,
     /// At most [`limits::TOMBSTONES`].
     tombstones: BTreeMap<TaskKey, Tombstone>,
+    /// The number of tombstones so far.
+    created: u64,
     /// For update ids.
     rng: Dice,
     plants: Plants,
@@ -50,6 +52,8 @@ struct Stream {
 /// It ends with the session, because the master repeats its command in the next one.
 #[derive(Debug)]
 struct Tombstone {
+    /// Its position in the order of creation.
+    number: u64,
     update: StatusUpdate,
     /// The record that must be on disk before it is sent.
     fenced: Ticket,
@@ -97,6 +101,7 @@ impl StatusUpdates {
             connection: None,
             streams: BTreeMap::new(),
             tombstones: BTreeMap::new(),
+            created: 0,
             rng,
             plants,
         }
@@ -203,17 +208,17 @@ impl StatusUpdates {
     pub fn add_tombstone(&mut self, task: &TaskKey, draft: Draft, fenced: Ticket) {
         debug_assert!(draft.state().is_terminal() && !self.has_tombstone(task));
         if self.tombstones.len() >= limits::TOMBSTONES {
-            self.tombstones.pop_first();
+            let oldest = self.tombstones.values().map(|it| it.number).min();
+            self.tombstones.retain(|_, it| Some(it.number) != oldest);
         }
-        let update = draft.numbered(task, 1, UpdateId(self.rng.next_u128()));
-        self.tombstones.insert(
-            task.clone(),
-            Tombstone {
-                update,
-                fenced,
-                flight: None,
-            },
-        );
+        self.created += 1;
+        let tombstone = Tombstone {
+            number: self.created,
+            update: draft.numbered(task, 1, UpdateId(self.rng.next_u128())),
+            fenced,
+            flight: None,
+        };
+        self.tombstones.insert(task.clone(), tombstone);
     }
 
     /// Sends a task's tombstone for the first time, if it is ready.

@@ -4,4 +4,5 @@ mod dependencies;
 mod local_jobs;
 mod script;
 mod standbys;
+mod tombstones;
 mod transcripts;
