@@ -75,6 +75,9 @@ pub struct Entry {
     /// Whether the processes that the command leaves behind run until the task ends.
     #[serde(skip)]
     pub keeps_children: bool,
+    /// Whether the task is a privileged container, which can move processes between cgroups.
+    #[serde(skip)]
+    pub is_privileged: bool,
 }
 
 /// The fields that follow those of the released [`Entry`].
@@ -84,6 +87,7 @@ struct ContainerRules {
     is_confined: bool,
     survives_oom_kill: bool,
     keeps_children: bool,
+    is_privileged: bool,
 }
 
 #[derive(Serialize)]
@@ -104,6 +108,7 @@ impl Entry {
             is_confined: self.is_confined,
             survives_oom_kill: self.survives_oom_kill,
             keeps_children: self.keeps_children,
+            is_privileged: self.is_privileged,
         };
         serde_json::to_string(&EntryWithRules { entry: self, rules })
     }
@@ -115,6 +120,7 @@ impl Entry {
             is_confined: rules.is_confined,
             survives_oom_kill: rules.survives_oom_kill,
             keeps_children: rules.keeps_children,
+            is_privileged: rules.is_privileged,
             ..entry
         })
     }
@@ -182,7 +188,8 @@ fn supervised(control: &mut UnixStream) -> Result<Outcome, String> {
     let entry = Entry::decode(&text).map_err(|error| error.to_string())?;
     let shield = entry.shield();
     join_groups(&entry)?;
-    let group = (!entry.keeps_children).then(|| ExecCgroup::below(&entry.groups));
+    let group =
+        (!entry.keeps_children).then(|| ExecCgroup::below(&entry.groups, entry.is_privileged));
     let group = group.flatten();
     let failed = |what: &'static str| move |error: rustix::io::Errno| format!("{what}: {error}");
     // The command's orphans become children of this process, which can then find them.

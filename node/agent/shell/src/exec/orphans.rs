@@ -44,11 +44,15 @@ pub fn avoid_oom_kill(groups: &[PathBuf]) {
 
 /// The cgroup of one command and its supervisor. It is removed on drop or, if still populated, with the task's.
 #[derive(Debug)]
-pub struct ExecCgroup(PathBuf);
+pub struct ExecCgroup {
+    path: PathBuf,
+    /// Whether the task can move processes out of this cgroup, as a privileged container can.
+    is_escapable: bool,
+}
 
 impl ExecCgroup {
     /// Creates and joins a child of one of `groups`. `None` if that is not possible.
-    pub fn below(groups: &[PathBuf]) -> Option<ExecCgroup> {
+    pub fn below(groups: &[PathBuf], is_escapable: bool) -> Option<ExecCgroup> {
         let is_usable = |group: &&PathBuf| is_hierarchical(group) && !is_v1_cpuset(group);
         let mut unlimited = groups.iter().filter(|group| !has_v1_limits(group));
         let parent = unlimited
@@ -59,12 +63,15 @@ impl ExecCgroup {
             Err(error) if error.kind() != ErrorKind::AlreadyExists => return None,
             Ok(()) | Err(_) => {}
         }
-        let own = ExecCgroup(own);
-        join(&own.0).ok().map(|()| own)
+        let own = ExecCgroup {
+            path: own,
+            is_escapable,
+        };
+        join(&own.path).ok().map(|()| own)
     }
 
     fn processes(&self) -> BTreeSet<u32> {
-        let text = fs::read_to_string(self.0.join("cgroup.procs")).unwrap_or_default();
+        let text = fs::read_to_string(self.path.join("cgroup.procs")).unwrap_or_default();
         let numbers = text.lines().filter_map(|line| line.parse().ok());
         // A process outside this PID namespace is listed as 0.
         numbers.filter(|number| *number > 0).collect()
@@ -73,8 +80,8 @@ impl ExecCgroup {
 
 impl Drop for ExecCgroup {
     fn drop(&mut self) {
-        let _left = self.0.parent().map(join);
-        let _removed = fs::remove_dir(&self.0);
+        let _left = self.path.parent().map(join);
+        let _removed = fs::remove_dir(&self.path);
     }
 }
 
@@ -142,9 +149,10 @@ fn left_behind(command: u32, group: Option<&ExecCgroup>) -> BTreeSet<u32> {
     left
 }
 
-/// The processes to examine besides those in the command's cgroup. Only a command without one needs a scan of `/proc`.
+/// The processes to examine besides those in the command's cgroup. A scan of `/proc` is needed only if there is no
+/// cgroup, or if processes can leave it.
 fn candidates(group: Option<&ExecCgroup>) -> Vec<u32> {
-    if group.is_some()
+    if group.is_some_and(|it| !it.is_escapable)
         && let Ok(children) = fs::read_to_string("/proc/thread-self/children")
     {
         return children.split_whitespace().flat_map(str::parse).collect();
@@ -152,4 +160,32 @@ fn candidates(group: Option<&ExecCgroup>) -> Vec<u32> {
     let all = fs::read_dir("/proc").into_iter().flatten().flatten();
     all.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    #[test]
+    fn an_orphan_that_a_privileged_task_moved_out_of_the_cgroup_is_found() {
+        // The command exits at once. Its child has its own process group, and runs until standard input closes.
+        let script = "exec 3<&0; timeout 600 cat <&3 & echo $!";
+        let mut command = Command::new("setsid")
+            .args(["sh", "-c", script])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        let _input = command.stdin.take();
+        let mut output = BufReader::new(command.stdout.take().unwrap()).lines();
+        let orphan: u32 = output.next().unwrap().unwrap().parse().unwrap();
+        command.wait().unwrap();
+
+        let task = tempfile::tempdir().unwrap();
+        let empty = ExecCgroup::below(&[task.path().to_owned()], true).unwrap();
+        assert!(left_behind(command.id(), Some(&empty)).contains(&orphan));
+    }
 }

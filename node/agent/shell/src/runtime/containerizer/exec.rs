@@ -73,6 +73,7 @@ pub fn entry(
         is_confined,
         survives_oom_kill: task.spec.settings().docker_rules,
         has_terminal: wanted.terminal.is_some(),
+        is_privileged: task.spec.is_privileged(),
         ..Entry::default()
     };
     let root = image::configure_exec(&mut entry, task, context, &isolators, own)?;

@@ -49,6 +49,7 @@ pub fn entry(
         seclusion: restrictions::as_running(Seclusion::default(), &status),
         has_terminal: wanted.terminal.is_some(),
         survives_oom_kill: true,
+        is_privileged: task.spec.is_privileged(),
         ..Entry::default()
     })
 }
