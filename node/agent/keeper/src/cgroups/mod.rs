@@ -39,6 +39,7 @@ use crate::sys::procfs;
 /// # Invariants
 /// - A task is in at most one of `succeeded`, `removing` and `spare`, and only after it has ended.
 /// - `spare_until` is set if `spare` is not empty.
+/// - `retry` is set exactly if `removing` is not empty.
 #[derive(Debug, Default)]
 pub(crate) struct Cgroups {
     tasks: BTreeMap<String, TaskCgroups>,
@@ -78,6 +79,7 @@ impl Cgroups {
         self.spare.retain(|spare| spare != key);
         self.succeeded.retain(|it| it != key);
         self.removing.remove(key);
+        self.retry.take_if(|_| self.removing.is_empty());
         let task = TaskCgroups {
             paths,
             reuse_key: None,
@@ -344,6 +346,7 @@ impl Cgroups {
     /// When [`Cgroups::tick`] has something to do.
     pub fn next_deadline(&self) -> Option<Instant> {
         debug_assert!(self.spare.is_empty() || self.spare_until.is_some());
+        debug_assert_eq!(self.retry.is_none(), self.removing.is_empty());
         let retry = self.retry.map(|(at, _)| at);
         let succeeded = (!self.succeeded.is_empty()).then(Instant::now);
         let (protection, ranking) = (
@@ -607,5 +610,20 @@ mod tests {
         fs::write(path("c/tasks"), "7\n").unwrap();
         groups.end("c", End::Code(0));
         assert!(!start(&mut groups, "d", "10"));
+    }
+
+    #[test]
+    fn reusing_the_key_of_the_only_pending_removal_stops_its_timer() {
+        // A plain directory with a file cannot be removed, like a cgroup with a process.
+        let busy = cgroup(&[(cgroupfs::PROCESSES, "")]);
+        let paths = [busy.path().display().to_string()];
+        let mut groups = Cgroups::default();
+        groups.add("t", &paths);
+        groups.end("t", End::Code(1));
+        assert!(groups.has_pending_removals());
+        groups.add("t", &paths);
+        groups.protection = Protection::default();
+        groups.tick();
+        assert_eq!(groups.next_deadline(), None);
     }
 }
