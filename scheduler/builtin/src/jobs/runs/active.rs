@@ -2,7 +2,7 @@
 
 use shoal_api::job::{JobRunId, Urgency};
 use shoal_api::{AgentId, Instant, TaskState, Timestamp};
-use shoal_ledger::{Snapshot, SnapshotError, StateHash, Table};
+use shoal_ledger::{Snapshot, SnapshotError, Sorted, StateHash, Table};
 
 use crate::jobs::definitions::catalog::Catalog;
 use crate::jobs::row::{Mark, Pin, RunRow, Stage};
@@ -22,6 +22,8 @@ pub(crate) struct ActiveRuns {
     queue: Table<(Urgency, JobRunId), Mark>,
     /// Timers for retries, unreachable agents and completion callbacks. They are never cancelled.
     due: Table<(Instant, JobRunId), Mark>,
+    /// The entries of `due`, by run. Derived, so it is neither stored nor hashed.
+    timers_by_run: Sorted<(JobRunId, Instant), ()>,
     late: Table<(Timestamp, JobRunId), Mark>,
     sent: Table<JobRunId, Mark>,
     /// Runs that a user or the overlap policy is killing. From level 2.
@@ -34,6 +36,7 @@ impl ActiveRuns {
             rows: Table::new(section(4)),
             queue: Table::new(section(5)),
             due: Table::new(section(8)),
+            timers_by_run: Sorted::new(),
             late: Table::new(section(10)),
             sent: Table::new(section(11)),
             killed: Table::new(section(22)),
@@ -41,10 +44,12 @@ impl ActiveRuns {
     }
 
     pub(crate) fn read(snapshot: &mut Snapshot) -> Result<ActiveRuns, SnapshotError> {
+        let due = Table::read(section(8), VERSION, snapshot)?;
         Ok(ActiveRuns {
             rows: Table::read(section(4), VERSION, snapshot)?,
             queue: Table::read(section(5), VERSION, snapshot)?,
-            due: Table::read(section(8), VERSION, snapshot)?,
+            timers_by_run: due.iter().map(|(&(at, id), _)| ((id, at), ())).collect(),
+            due,
             late: Table::read(section(10), VERSION, snapshot)?,
             sent: Table::read(section(11), VERSION, snapshot)?,
             killed: Table::read_or_empty(section(22), VERSION, snapshot)?,
@@ -179,16 +184,20 @@ impl ActiveRuns {
 
     pub(crate) fn set_timer(&mut self, id: JobRunId, at: Instant) {
         self.due.insert((at, id), Mark);
+        self.timers_by_run.insert((id, at), ());
     }
 
     pub(crate) fn has_timer(&self, id: JobRunId) -> bool {
-        self.due.iter().any(|((_, other), _)| *other == id)
+        let own = (id, Instant::ZERO)..=(id, Instant::NEVER);
+        self.timers_by_run.range(own).next().is_some()
     }
 
     /// Takes the next expired timer. Its run may have ended.
     pub(crate) fn pop_timer(&mut self, now: Instant) -> Option<JobRunId> {
         let (&(at, id), _) = self.due.first().filter(|((at, _), _)| *at <= now)?;
         self.due.remove(&(at, id));
+        self.timers_by_run.remove(&(id, at));
+        debug_assert_eq!(self.due.len(), self.timers_by_run.len());
         Some(id)
     }
 

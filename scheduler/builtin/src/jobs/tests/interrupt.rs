@@ -4,7 +4,7 @@ use shoal_api::Reason;
 use shoal_api::task::Exit;
 
 use super::*;
-use crate::limits::JOB_HISTORY;
+use crate::limits::{JOB_HISTORY, RUN_AWAY};
 
 const ENDS: [(TaskState, Reason); 5] = [
     (TaskState::Killed, Reason::AgentDraining),
@@ -127,4 +127,28 @@ fn a_run_that_was_given_up_shows_its_real_end() {
     world.update(run, TaskState::Running);
     world.end(run, TaskState::Finished, None, Some(Exit::Code(0)));
     assert_eq!(world.outcomes("job"), [(Fate::Succeeded, 0, 0)]);
+}
+
+#[test]
+fn the_last_timer_of_each_unreachable_run_counts_after_a_snapshot() {
+    let (mut world, first) = sent(Delivery::Once);
+    world.update(first, TaskState::Running);
+    world.update(first, TaskState::Unreachable);
+    world.pass(100);
+    let second = world.place()[0];
+    for run in [second, first] {
+        world.update(run, TaskState::Running);
+        world.update(run, TaskState::Unreachable);
+        world.pass(10);
+    }
+    let mut writer = Writer::new();
+    world.jobs.write(&mut writer);
+    let mut snapshot = Snapshot::open(&writer.finish(world.jobs.hash())).unwrap();
+    world.jobs = Jobs::read(&mut snapshot).unwrap();
+
+    world.pass(RUN_AWAY.as_secs() - 20);
+    assert_eq!(world.jobs.ended(second).unwrap().fate, Fate::Lost);
+    assert!(world.jobs.run(first).is_some());
+    world.pass(10);
+    assert_eq!(world.jobs.ended(first).unwrap().fate, Fate::Lost);
 }
