@@ -183,7 +183,7 @@ fn query() -> QueryRequest {
 fn send_event_and_query(machine: &mut Membership, now: Instant) {
     let name = EventName::new("deploy").expect("a name");
     let body = EventBody::new(name, Bytes::from_static(b"1.4"), true).expect("it is short");
-    machine.step(now, Input::TellEvent(body));
+    machine.step(now, Input::PublishEvent(body));
     let (token, request) = (QueryToken(1), query());
     machine.step(now, Input::Ask { token, request });
 }
@@ -244,7 +244,7 @@ fn chunk(head: u8, body: &[u8]) -> Vec<u8> {
 
 /// Fuzzes the section bodies of events, queries, answers and event digests while a local query is open. The
 /// first byte of each chunk selects the section type.
-pub fn talk(input: &[u8]) -> bool {
+pub fn broadcasts(input: &[u8]) -> bool {
     let mut cipher = Cipher::new(label(), secrecy(Policy::Incoming), 1);
     let mut harness = Harness::new();
     let (token, request) = (QueryToken(1), query());
@@ -277,8 +277,8 @@ pub fn talk(input: &[u8]) -> bool {
     harness.accepted() > before
 }
 
-/// Seeds for [`talk`]: recorded sections, separately and concatenated.
-pub fn talk_sent() -> Vec<Vec<u8>> {
+/// Seeds for [`broadcasts`]: recorded sections, separately and concatenated.
+pub fn broadcasts_sent() -> Vec<Vec<u8>> {
     let sections = opened(Carrier::Datagram, recorded().iter().map(|(_, bytes)| bytes));
     let chunks = (sections.iter().flatten())
         .filter(|section| section.kind >= kind::BROADCASTS)

@@ -56,7 +56,7 @@ pub enum Input {
     /// Replaces the encryption policy and the keys.
     SetSecrecy(Secrecy),
     /// Broadcasts a user event to all members, including this node. It is ignored while this node leaves.
-    TellEvent(EventBody),
+    PublishEvent(EventBody),
     /// Queries the matching members, which may include this node. Each [`Output::Reply`] and the final
     /// [`Output::QueryEnded`] carry the token.
     Ask {
@@ -130,7 +130,7 @@ pub enum Output {
     SeedAnswered { seed: SocketAddr },
     /// This node has adopted its seed's primary key, which it already had as a secondary key. The shell
     /// must record that, because the next [`Input::SetSecrecy`] sets the primary key again.
-    SealsWith { key: KeyId },
+    PrimaryKeyChanged { key: KeyId },
     /// Another live node has this node's name. A joining node stays out of the cluster and retries. A
     /// member keeps running, and should be renamed. Emitted once per holder.
     NameRefused { name: Name, holder: NodeId },

@@ -207,7 +207,7 @@ pub struct Stats {
     /// Updates skipped because the table was full.
     pub updates_skipped: u64,
     /// Unknown members refused by the rate limit.
-    pub strangers_refused: u64,
+    pub admissions_refused: u64,
     /// Departed members evicted from a full table.
     pub members_displaced: u64,
     /// Notices dropped from a full queue.
@@ -229,13 +229,13 @@ pub struct Stats {
     /// State syncs started.
     pub syncs: u64,
     /// Batches of sync entries that changed the table.
-    pub syncs_fruitful: u64,
+    pub syncs_with_changes: u64,
     /// Times another live node was seen with this node's name.
     pub name_conflicts: u64,
     /// User events that this node published.
-    pub events_told: u64,
+    pub events_published: u64,
     /// New events that were gossiped or published locally.
-    pub events_heard: u64,
+    pub events_received: u64,
     /// New events that gossip missed and a sync brought.
     pub events_caught_up: u64,
     /// Events not delivered because they precede this node's join.
@@ -243,7 +243,7 @@ pub struct Stats {
     /// Queries that this node started.
     pub queries_asked: u64,
     /// Distinct queries seen, including local ones.
-    pub queries_heard: u64,
+    pub queries_received: u64,
     /// Queries for this node that it left unanswered, because too many were open.
     pub queries_unanswered: u64,
     /// Answers that this node gave.

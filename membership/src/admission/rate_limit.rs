@@ -42,7 +42,7 @@ impl RateLimiter {
     /// Whether the sender behind `via` may add one more unknown member. Counts a refusal.
     pub fn admit(&mut self, rt: &mut Runtime, via: Via) -> bool {
         let admitted = self.acquire(rt.now, via.address().ip());
-        rt.stats.strangers_refused += u64::from(!admitted);
+        rt.stats.admissions_refused += u64::from(!admitted);
         admitted
     }
 

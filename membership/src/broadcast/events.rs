@@ -61,7 +61,7 @@ impl Events {
     /// Records a local event, and returns its broadcast.
     pub(super) fn create(&mut self, rt: &mut Runtime, body: EventBody) -> Bytes {
         let event = body.at(self.clock.tick());
-        rt.stats.events_told += 1;
+        rt.stats.events_published += 1;
         let broadcast = proto::Broadcast {
             event: Some(proto::Event::from(&event)),
             ..proto::Broadcast::default()
@@ -75,7 +75,7 @@ impl Events {
     /// Records a gossiped event. Returns whether to forward it.
     pub fn on_gossip(&mut self, rt: &mut Runtime, event: UserEvent) -> bool {
         let outcome = self.record(rt, event);
-        rt.stats.events_heard += u64::from(outcome == Some(Outcome::New));
+        rt.stats.events_received += u64::from(outcome == Some(Outcome::New));
         matches!(outcome, Some(Outcome::New | Outcome::Before))
     }
 

@@ -150,7 +150,7 @@ impl Queries {
         if self.seen.len() > limits::QUERIES_KEPT {
             self.seen.pop_first();
         }
-        rt.stats.queries_heard += 1;
+        rt.stats.queries_received += 1;
         let is_new = key.ltime >= self.first;
         if is_new && part.filter.matches(table.me().member()) && rt.is_running() {
             self.open(rt, table, part);

@@ -176,7 +176,7 @@ impl Swim {
     }
 
     /// Adds live members without gossiping them.
-    pub fn acquaint(&mut self, identities: impl Iterator<Item = Identity>) -> Effects {
+    pub fn preload(&mut self, identities: impl Iterator<Item = Identity>) -> Effects {
         let members = identities.map(Member::alive);
         let outcome = self.foca.apply_many(members, false, &mut self.runtime);
         assert!(outcome.is_ok(), "identities always encode");

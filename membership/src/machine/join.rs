@@ -92,7 +92,7 @@ impl Membership {
         if let Some(key) = self.inbound.key
             && rt.cipher.prefer(key)
         {
-            rt.emit(Output::SealsWith { key });
+            rt.emit(Output::PrimaryKeyChanged { key });
         }
         if !self.gate.is_open() {
             // Only the seed's packets after this welcome are known to be fresh.

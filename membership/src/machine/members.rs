@@ -16,16 +16,16 @@ use crate::wire::{Identity, Life, Meta, NodeTags, proto};
 impl Membership {
     /// Adds live members as if a sync had brought them, so that a simulation of thousands can skip the
     /// joins. Skips members that are known or do not fit, and emits no member events.
-    pub fn acquaint<'a>(&mut self, members: impl IntoIterator<Item = &'a Arc<Member>>) {
+    pub fn preload<'a>(&mut self, members: impl IntoIterator<Item = &'a Arc<Member>>) {
         let room = limits::MEMBERS - self.table.len();
         let new = members.into_iter().filter(|member| {
             member.status == MemberStatus::Alive && self.table.get(member.id).is_none()
         });
         let new: Vec<_> = new.take(room).map(Arc::clone).collect();
-        self.table.acquaint(self.rt.now, &new);
+        self.table.preload(self.rt.now, &new);
         let identities =
             (new.iter()).map(|member| Identity::new(member.id, member.generation, member.gossip));
-        let effects = self.swim.acquaint(identities);
+        let effects = self.swim.preload(identities);
         self.apply_effects(effects);
         self.finish_step();
     }

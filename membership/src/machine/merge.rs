@@ -23,7 +23,7 @@ impl Membership {
         let changed = (self.rt.outputs().iter().skip(before))
             .any(|output| matches!(output, Output::Event(_)));
         if changed {
-            self.rt.stats.syncs_fruitful += 1;
+            self.rt.stats.syncs_with_changes += 1;
             self.push_pull.accelerate(&mut self.rt);
         }
     }

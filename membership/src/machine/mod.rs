@@ -146,7 +146,7 @@ impl Membership {
             Input::Leave => self.begin_leaving(),
             Input::SetTags(tags) => self.set_tags(tags),
             Input::SetSecrecy(secrecy) => self.set_secrecy(secrecy),
-            Input::TellEvent(body) => self.broadcaster.publish(rt, table, body),
+            Input::PublishEvent(body) => self.broadcaster.publish(rt, table, body),
             Input::Ask { token, request } => self.broadcaster.ask(rt, table, token, &request),
             Input::Answer { query, body } => {
                 self.broadcaster.queries.answer(rt, table, query, body)

@@ -434,7 +434,7 @@ impl Table {
     }
 
     /// Adds unknown live members in bulk, which packs the B-tree much more densely than single inserts.
-    pub fn acquaint(&mut self, now: Instant, members: &[Arc<Member>]) {
+    pub fn preload(&mut self, now: Instant, members: &[Arc<Member>]) {
         let rows = members.iter().map(|member| {
             let row = Row {
                 member: Arc::clone(member),

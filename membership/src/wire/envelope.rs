@@ -236,7 +236,7 @@ impl Cipher {
     }
 
     fn open_plain(&self, datagram: &Bytes) -> Result<Bytes, DropReason> {
-        if !self.secrecy.policy().takes_plain() {
+        if !self.secrecy.policy().accepts_plaintext() {
             return Err(DropReason::Plain);
         }
         let (head, mut rest) = datagram.split_at(CHECKED_HEAD_BYTES);

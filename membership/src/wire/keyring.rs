@@ -205,12 +205,12 @@ pub enum Policy {
 
 impl Policy {
     /// Whether outbound packets are encrypted.
-    pub fn seals(self) -> bool {
+    pub fn encrypts(self) -> bool {
         matches!(self, Policy::Outgoing | Policy::Required)
     }
 
     /// Whether inbound packets may be unencrypted.
-    pub fn takes_plain(self) -> bool {
+    pub fn accepts_plaintext(self) -> bool {
         !matches!(self, Policy::Required)
     }
 }
@@ -258,15 +258,15 @@ impl Secrecy {
 
     /// The key at index `key_index`, wrapping around, if the policy encrypts.
     pub(crate) fn encryption_key(&self, key_index: u32) -> Option<&Key> {
-        let ring = self.keyring.as_ref().filter(|_| self.policy.seals())?;
+        let ring = self.keyring.as_ref().filter(|_| self.policy.encrypts())?;
         let keys = ring.keys();
         keys.get(key_index as usize % keys.len())
     }
 
     /// Makes an installed key the primary one, if the policy encrypts. Returns whether that is a change.
     pub(crate) fn prefer(&mut self, id: KeyId) -> bool {
-        let seals = self.policy.seals();
-        let Some(ring) = self.keyring.as_mut().filter(|_| seals) else {
+        let encrypts = self.policy.encrypts();
+        let Some(ring) = self.keyring.as_mut().filter(|_| encrypts) else {
             return false;
         };
         let key = ring.keys().iter().find(|key| key.id() == id).cloned();

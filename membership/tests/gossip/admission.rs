@@ -191,7 +191,7 @@ fn forged_members_fail_soon_and_hide_no_crash() {
     attacker.secrecy = secrecy(1);
     network.start(attacker, &[address(1)]);
     let attacker = network.nodes.get_mut(&id(9)).expect("it runs");
-    attacker.machine.acquaint(&forged_members(1_000));
+    attacker.machine.preload(&forged_members(1_000));
     network.run(5 * SECOND);
     let living = |network: &Network, at| network.machine(at).living();
     assert!(living(&network, 1) > 500, "forged members were admitted");
@@ -215,11 +215,11 @@ fn ten_thousand_forged_members_are_rate_limited() {
     attacker.secrecy = secrecy(1);
     network.start(attacker, &[address(1)]);
     let attacker = network.nodes.get_mut(&id(9)).expect("it runs");
-    attacker.machine.acquaint(&forged_members(9_990));
+    attacker.machine.preload(&forged_members(9_990));
     network.run(Duration::from_secs(5));
     let known = |number| network.machine(number).members().count();
     assert!(known(1) > 500, "forged members were admitted: {}", known(1));
-    assert!(network.machine(1).stats().strangers_refused > 5_000);
+    assert!(network.machine(1).stats().admissions_refused > 5_000);
     let failures = network.failures();
     for number in numbers(3) {
         // One burst from the attacker, and one from each other member.

@@ -26,7 +26,7 @@ fn name(text: &str) -> EventName {
 
 fn publish(network: &mut Network, number: u8, payload: Bytes) {
     let body = EventBody::new(name("deploy"), payload, false).expect("it is short");
-    network.input(id(number), Input::TellEvent(body));
+    network.input(id(number), Input::PublishEvent(body));
 }
 
 fn ask(network: &mut Network, number: u8, token: u64, options: QueryOptions) {

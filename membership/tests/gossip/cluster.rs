@@ -608,7 +608,7 @@ fn datagrams_replace_filtered_streams() {
     let synced = network.run_till(30 * SECOND, |network| {
         let machines = network.nodes.values().map(|node| &node.machine);
         machines
-            .map(|machine| machine.stats().syncs_fruitful)
+            .map(|machine| machine.stats().syncs_with_changes)
             .sum::<u64>()
             > 0
     });

@@ -199,7 +199,7 @@ fn a_node_that_missed_a_rotation_rejoins_with_the_new_key() {
     });
     assert!(back.is_some(), "it tries the keys that it has");
     let outputs = &network.nodes[&id(4)].outputs;
-    assert_eq!(*outputs, [Output::SealsWith { key: new }]);
+    assert_eq!(*outputs, [Output::PrimaryKeyChanged { key: new }]);
 }
 
 #[test]

@@ -81,7 +81,7 @@ pub fn recorded() -> (Network, Vec<(SocketAddr, Bytes)>) {
 fn send_event_and_query(network: &mut Network) {
     let name = EventName::new("deploy").expect("a name");
     let body = EventBody::new(name.clone(), Bytes::from("all"), true).expect("it is short");
-    network.input(id(1), Input::TellEvent(body));
+    network.input(id(1), Input::PublishEvent(body));
     let options = QueryOptions {
         tags: vec![("number".into(), "[0-9]+".into())],
         acks: true,

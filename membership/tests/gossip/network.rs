@@ -271,7 +271,7 @@ impl Network {
                 Output::SeedAnswered { seed } => process.answered.push(seed),
                 Output::QueryEnded { .. }
                 | Output::Direct { .. }
-                | Output::SealsWith { .. }
+                | Output::PrimaryKeyChanged { .. }
                 | Output::Time { .. }
                 | Output::NameRefused { .. }
                 | Output::Superseded { .. }

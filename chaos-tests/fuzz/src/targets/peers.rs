@@ -37,8 +37,8 @@ pub(super) const GOSSIP_SECTIONS: Target = Target {
 pub(super) const GOSSIP_TALK: Target = Target {
     name: "gossip-talk",
     covers: "events, queries, answers and what is compared of them, in envelopes that are right",
-    run: |input| Verdict::when(shoal_membership::fuzzing::talk(input)),
-    seeds: shoal_membership::fuzzing::talk_sent,
+    run: |input| Verdict::when(shoal_membership::fuzzing::broadcasts(input)),
+    seeds: shoal_membership::fuzzing::broadcasts_sent,
     memory: GOSSIP,
 };
 

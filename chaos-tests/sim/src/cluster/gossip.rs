@@ -205,7 +205,7 @@ impl Cluster {
                 | Output::UserEvent(_)
                 | Output::Query(_)
                 | Output::Reply { .. }
-                | Output::SealsWith { .. }
+                | Output::PrimaryKeyChanged { .. }
                 | Output::QueryEnded { .. } => {}
             }
         }

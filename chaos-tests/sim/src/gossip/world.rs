@@ -117,14 +117,14 @@ const MANY: usize = 500;
 const TOGETHER: usize = 256;
 
 /// Tells some machines of all members, which in a large world is long work for each.
-fn acquaint(machines: &mut [(u32, Membership)], members: &[Arc<Member>]) {
+fn preload(machines: &mut [(u32, Membership)], members: &[Arc<Member>]) {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = machines.len().div_ceil(threads);
     std::thread::scope(|scope| {
         for some in machines.chunks_mut(share) {
             scope.spawn(move || {
                 for (_, machine) in some {
-                    machine.acquaint(members);
+                    machine.preload(members);
                 }
             });
         }
@@ -241,7 +241,7 @@ impl World {
             if some.is_empty() {
                 return;
             }
-            acquaint(&mut some, &members);
+            preload(&mut some, &members);
             for (index, machine) in some {
                 self.nodes.push(Node {
                     machine: Some(machine),
@@ -282,7 +282,7 @@ impl World {
     pub fn tell(&mut self, index: u32) {
         let name = EventName::new("deploy").expect("a name");
         let body = EventBody::new(name, Bytes::from_static(b"1.4.2"), false);
-        self.step(index, Input::TellEvent(body.expect("it is short")));
+        self.step(index, Input::PublishEvent(body.expect("it is short")));
     }
 
     /// Ends a process without a word.
@@ -509,7 +509,7 @@ impl World {
             | Output::NameRefused { .. }
             | Output::Direct { .. }
             | Output::SeedAnswered { .. }
-            | Output::SealsWith { .. }
+            | Output::PrimaryKeyChanged { .. }
             | Output::Time { .. }
             | Output::Superseded { .. }
             | Output::Left => {}

@@ -143,7 +143,7 @@ impl Call<'_> {
             .api
             .keys
             .get()
-            .is_some_and(|keys| keys.secrecy().policy().seals());
+            .is_some_and(|keys| keys.secrecy().policy().encrypts());
         let serf = section([
             ("members", own.members.values().sum::<u64>().to_string()),
             ("failed", count("failed")),

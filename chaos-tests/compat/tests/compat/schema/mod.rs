@@ -98,7 +98,10 @@ const MOVED_TABLES: &[(&str, &str)] = &[
 ];
 
 /// The files whose `u8` constants are tags in a hand-written encoding.
-const TAG_FILES: [&str; 2] = ["membership/src/codec.rs", "membership/src/message.rs"];
+const TAG_FILES: [&str; 2] = [
+    "membership/src/wire/codec.rs",
+    "membership/src/wire/message.rs",
+];
 
 /// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
 const TEXT_CRATES: [&str; 14] = [

@@ -103,8 +103,8 @@ fn plain() -> Vec<Plain> {
         (streams("broken"), |stats| stats.streams_failed),
         (streams("refused"), |stats| stats.streams_refused),
         (syncs("started"), |stats| stats.syncs),
-        (syncs("fruitful"), |stats| stats.syncs_fruitful),
-        (refused("strangers"), |stats| stats.strangers_refused),
+        (syncs("fruitful"), |stats| stats.syncs_with_changes),
+        (refused("strangers"), |stats| stats.admissions_refused),
         (refused("members"), |stats| stats.updates_skipped),
         (refused("gone_members"), |stats| stats.members_displaced),
         (refused("news"), |stats| stats.news_dropped),
@@ -201,12 +201,12 @@ fn talk() -> Vec<Plain> {
     let (events, queries) = (&catalogue::GOSSIP_EVENTS, &catalogue::GOSSIP_QUERIES);
     let (replies, broadcasts) = (&catalogue::GOSSIP_REPLIES, &catalogue::GOSSIP_BROADCASTS);
     vec![
-        of(events, "told", |stats| stats.events_told),
-        of(events, "heard", |stats| stats.events_heard),
+        of(events, "told", |stats| stats.events_published),
+        of(events, "heard", |stats| stats.events_received),
         of(events, "caught_up", |stats| stats.events_caught_up),
         of(events, "before", |stats| stats.events_before),
         of(queries, "asked", |stats| stats.queries_asked),
-        of(queries, "heard", |stats| stats.queries_heard),
+        of(queries, "heard", |stats| stats.queries_received),
         of(queries, "unanswered", |stats| stats.queries_unanswered),
         of(replies, "sent", |stats| stats.answers_sent),
         of(replies, "repeated", |stats| stats.replies_repeated),

@@ -222,7 +222,7 @@ impl Drive {
                 drop(answer.send(told));
             }
             Request::Picture(answer) => drop(answer.send(self.picture())),
-            Request::Tell(event) => self.step(Input::TellEvent(event)),
+            Request::Tell(event) => self.step(Input::PublishEvent(event)),
             Request::Direct(to, bytes) => self.step(Input::Direct { to, bytes }),
             Request::Ask(request, asker) => {
                 let token = self.waiting.add(asker);
@@ -301,7 +301,7 @@ impl Drive {
                 }
             }
             Output::QueryEnded { token, end } => self.waiting.end(token, end),
-            Output::SealsWith { key } => {
+            Output::PrimaryKeyChanged { key } => {
                 info!(%key, "switched to the primary gossip key that the cluster uses");
                 self.shown.seals_with.send_replace(Some(key));
             }

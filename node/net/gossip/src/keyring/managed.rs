@@ -42,9 +42,9 @@ impl Managed {
             Slot::Configured => configured,
         });
         let ring = Keyring::of(keys.take(KEYS).cloned()).expect("it has 1 to KEYS keys");
-        let policy = if !self.uses_configured() || !own.policy().takes_plain() {
+        let policy = if !self.uses_configured() || !own.policy().accepts_plaintext() {
             Policy::Required
-        } else if self.0[0] == Slot::Configured && !own.policy().seals() {
+        } else if self.0[0] == Slot::Configured && !own.policy().encrypts() {
             Policy::Incoming
         } else {
             Policy::Outgoing
@@ -61,9 +61,9 @@ mod tests {
 
     /// Whether `to` accepts what `from` sends.
     fn reaches(from: &Secrecy, to: &Secrecy) -> bool {
-        match from.keyring().filter(|_| from.policy().seals()) {
+        match from.keyring().filter(|_| from.policy().encrypts()) {
             Some(ring) => to.keyring().is_some_and(|own| own.has(ring.primary())),
-            None => to.policy().takes_plain(),
+            None => to.policy().accepts_plaintext(),
         }
     }
 
@@ -92,7 +92,9 @@ mod tests {
             for pair in seen.windows(2) {
                 assert!(reaches(&pair[0], &pair[1]), "{pair:?}");
                 assert!(reaches(&pair[1], &pair[0]), "{pair:?}");
-                assert!(pair[0].policy().takes_plain() || !pair[1].policy().takes_plain());
+                assert!(
+                    pair[0].policy().accepts_plaintext() || !pair[1].policy().accepts_plaintext()
+                );
             }
         }
     }
