@@ -40,7 +40,6 @@ pub use ledger::built_in::{is_built_in, jobs_framework, runs_framework, services
 pub use ledger::events::{
     EntryEvents, Event, KilledBy, OfServices, Ordered, Position, Reported, What,
 };
-pub use ledger::incarnation as life;
 pub use ledger::metadata::{Charter, CharterChange, CharterCommand, Identity};
 pub use ledger::networking::{hostnames, listeners, networks};
 pub use ledger::refusal::Refused;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use shoal_api::{Incarnation, Index, NodeId, RaftId, Term};
-use shoal_master::{State, life};
+use shoal_master::{State, incarnation};
 use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
 
 use super::master::MasterNode;
@@ -53,7 +53,7 @@ impl Cluster {
                 index: next,
                 term,
                 kind: EntryKind::Data,
-                data: life::entry(incarnation, None, wall),
+                data: incarnation::entry(incarnation, None, wall),
             }],
         };
         for (at, raft) in ids.into_iter().enumerate() {

@@ -11,7 +11,7 @@ use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::Sign;
 use shoal_master::State;
-use shoal_master::life::{self, Replayed};
+use shoal_master::incarnation::{self, Replayed};
 use shoal_quorum::Recovered;
 use shoal_v1::quorum::Quorum;
 
@@ -32,7 +32,7 @@ pub struct AtRest {
 /// Waits until no other life gets this number: of two tries within a minute the second would take for its own
 /// what the first one began.
 pub fn settle(life: Incarnation) {
-    let Some(end) = life::settled(life, clock::calendar()) else {
+    let Some(end) = incarnation::settled(life, clock::calendar()) else {
         return;
     };
     let left = |now: Timestamp| end.as_nanos().saturating_sub(now.as_nanos());
@@ -64,7 +64,7 @@ impl AtRest {
         };
         let recovered = recovered.ok_or_else(nothing)?;
         let id = directory.identity().raft;
-        let replayed = life::replay(&recovered, id).map_err(|error| failed(&error))?;
+        let replayed = incarnation::replay(&recovered, id).map_err(|error| failed(&error))?;
         drop(sign);
         if replayed.state.charter.identity().is_none() {
             return Err(nothing());

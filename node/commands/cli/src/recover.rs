@@ -13,7 +13,7 @@ use shoal_disk::append;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
-use shoal_master::{Identity, MasterInfo, life};
+use shoal_master::{Identity, MasterInfo, incarnation};
 
 use crate::list::confirm;
 use crate::offline::{Asked, AtRest, Life, ago, contents, failed, refuse_living, settle};
@@ -43,7 +43,7 @@ pub fn run(form: OutputForm, data: &Path, sure: bool) -> Result<(), Failure> {
     settle(plan.life);
     let wall = clock::calendar();
     let id = plan.rest.directory.identity().raft;
-    let entry = life::entry(plan.life, Some(id), wall);
+    let entry = incarnation::entry(plan.life, Some(id), wall);
     let batch = plan.rest.recovered.force_alone(id, entry);
     let batch = batch.map_err(|error| failed(&error))?;
     let forced = during("recover: writing the log", || {
@@ -83,7 +83,7 @@ impl Plan {
         let own = masters.iter().find(|info| info.raft == id);
         Ok(Plan {
             name: own.map_or_else(|| id.to_string(), |info| info.name.to_string()),
-            life: life::next(identity.incarnation, clock::calendar()),
+            life: incarnation::next(identity.incarnation, clock::calendar()),
             nameless: membership.members().len() - 1 - others.len(),
             identity,
             others,

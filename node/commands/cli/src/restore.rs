@@ -14,7 +14,7 @@ use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
 use shoal_master::State;
-use shoal_master::life::{self, Replayed};
+use shoal_master::incarnation::{self, Replayed};
 use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 
@@ -95,7 +95,7 @@ fn fill(
             directory.folder().display()
         ))
     };
-    let incarnation = life::next(header.incarnation, clock::calendar());
+    let incarnation = incarnation::next(header.incarnation, clock::calendar());
     let id = directory.identity().raft;
     let folder = directory.master();
     let old = header.membership.members();
@@ -127,14 +127,14 @@ fn fill(
             index: next,
             term,
             kind: EntryKind::Data,
-            data: life::entry(incarnation, None, wall),
+            data: incarnation::entry(incarnation, None, wall),
         }],
         snapshot: None,
     };
     let sign = Sign::of("restore: verifying the written data");
     append(&folder, &batch).map_err(|error| failed(&error))?;
     let recovered = recover(&folder).map_err(|error| failed(&error))?;
-    let replayed = life::replay(&recovered.unwrap_or_default(), id);
+    let replayed = incarnation::replay(&recovered.unwrap_or_default(), id);
     drop(sign);
     let replayed = replayed.map_err(|error| unreadable(file, header, &error))?;
     match replayed.state.charter.identity() {

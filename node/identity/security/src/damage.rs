@@ -6,7 +6,7 @@ use shoal_api::Name;
 use shoal_disk::{DataDirectory, DirectoryError};
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
-use shoal_master::life;
+use shoal_master::incarnation;
 use shoal_master_shell::records::AppliedRecords;
 use shoal_pki::records::NodeRecord;
 use shoal_pki::{Authority, Bundle, PkiError, StoreFile, TrustStore};
@@ -122,7 +122,7 @@ fn rebuild_state(data: &Path) -> Option<TrustStore> {
     let directory = DataDirectory::hold(data).ok()?;
     let identity = directory.identity();
     let log = shoal_disk::recover(&directory.master()).ok()??;
-    let state = life::replay(&log, identity.raft).ok()?.state;
+    let state = incarnation::replay(&log, identity.raft).ok()?.state;
     let public_key = TrustStore::read_node_key(data).ok()?.public_key();
     let key = TrustStore::read_cluster_key(data).ok()?;
     let node = state.records.get::<NodeRecord>(&identity.node.to_string());

@@ -8,7 +8,7 @@ use shoal_api::session::TaskReport;
 use shoal_api::task::Assignment;
 use shoal_builtin::services::{INDEX_VARIABLE, Others, Placed, Scale, ServiceChange, Wanted};
 use shoal_builtin::{Services, ServicesCommand};
-use shoal_master::{State, life};
+use shoal_master::{State, incarnation};
 use shoal_quorum::{EntryKind, HardState, LogEntry, Membership, Recovered, Snapshot};
 
 use super::*;
@@ -150,7 +150,7 @@ impl World {
                 index: next,
                 term,
                 kind: EntryKind::Data,
-                data: life::entry(Incarnation(7), None, Timestamp::from_nanos(1)),
+                data: incarnation::entry(Incarnation(7), None, Timestamp::from_nanos(1)),
             }],
         };
         let master = Master::new(config(id.0), self.cluster.now, disk).unwrap();

@@ -4,7 +4,7 @@ use shoal_builtin::JobsCommand;
 use shoal_ledger::snapshot::{ChunkSeen, look_at};
 use shoal_ledger::{Entry, Header, Module, ModuleNumber, SnapshotError};
 use shoal_master::format::Format;
-use shoal_master::{CharterCommand, State, life};
+use shoal_master::{CharterCommand, State, incarnation};
 use shoal_quorum::{EntryKind, LogEntry, Recovered};
 
 use super::*;
@@ -345,7 +345,7 @@ fn level_2_stops_at_an_undecodable_command() {
     for command in [unknown(), with_trailing_byte(tick())] {
         let raise = LedgerCommand::LevelRaised(FormatLevel(2)).encode();
         let log = log_of(vec![(2, raise), (2, command), (2, tick())]);
-        assert!(life::replay(&log, RaftId(1)).is_err());
+        assert!(incarnation::replay(&log, RaftId(1)).is_err());
         let (master, reports) = start_on(log);
         assert_eq!(reports, ["raised", "too old"]);
         assert_eq!(master.stats().entries, 2);
@@ -382,7 +382,7 @@ fn a_snapshot_of_a_newer_level_needs_a_newer_build() {
 fn a_restored_ledger_stays_at_level_1() {
     let founded = LedgerCommand::Charter(CharterCommand::Founded { cluster: CLUSTER });
     let mut log = log_of(vec![(1, founded.encode()), (1, tick())]);
-    let restore = life::entry(Incarnation(5), None, Timestamp::default());
+    let restore = incarnation::entry(Incarnation(5), None, Timestamp::default());
     assert_eq!(
         Entry::decode(&restore).unwrap().commands[0].header.version,
         1
