@@ -92,7 +92,8 @@ impl Controller for Autoscaler {
         }
         if self.definitions.replace(services.definitions_hash()) != self.definitions {
             let active = services
-                .scaled()
+                .definitions
+                .autoscaled()
                 .filter(|(_, row, _)| row.spec.instances > 0);
             self.scaled = active
                 .map(|(_, row, scaling)| (row.number, period(scaling)))

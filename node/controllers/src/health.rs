@@ -25,7 +25,8 @@ pub fn latest_deployments(
 ) -> BTreeMap<u64, Deployment<'_>> {
     let mut latest = BTreeMap::new();
     for (id, row) in services
-        .all_deployments()
+        .deployments
+        .all()
         .filter(|(_, row)| is_visible(row))
     {
         for action in row.steps.iter().flatten() {
@@ -113,12 +114,12 @@ impl<'a> Assessor<'a> {
             matches!(it.done, Done::Not)
                 && it.paused.is_none()
                 && it.undoes.is_none()
-                && !services.waits_for_word(*number)
+                && !services.awaits_promotion(*number)
         });
         // A cancelled deployment leaves a service at its goal, and only the goal counts the agents of a system service.
         let is_changing = running.is_some() || services.gate(row.number).is_some();
         let wanted = match is_changing && row.spec.kind != ServiceKind::Everywhere {
-            true => services.unfinished(row),
+            true => services.indexes.unfinished(row),
             false => row.goal.instances,
         };
         // An update stops no instance before it has passed its gates.
@@ -168,7 +169,7 @@ impl<'a> Assessor<'a> {
     /// healthy between its crashes.
     pub fn is_crashing(&self, row: &ServiceRow) -> bool {
         let services = &self.view.state.services;
-        let mut delays = services.index_delays(row.number, row.goal.configured);
+        let mut delays = services.indexes.delays(row.number, row.goal.configured);
         row.goal.failures > 1
             && (row.delay.is_for_ever()
                 || delays

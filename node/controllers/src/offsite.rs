@@ -179,7 +179,7 @@ pub fn groups(state: &State) -> Vec<(AgentId, Vec<Subject>)> {
     );
     let mut groups = Vec::new();
     while let Some(first) = left.pop_first() {
-        if let Some(agent) = services.agent_of(&first) {
+        if let Some(agent) = services.volumes.agent_of(&first) {
             let group = state.moves_with(&first);
             left.retain(|it| !group.contains(it));
             groups.push((agent, Vec::from_iter(group)));

@@ -67,6 +67,7 @@ impl Controller for Prefetches {
     fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
         let (services, offers) = (&view.state.services, &view.state.offers);
         services
+            .gates
             .is_prefetching()
             .then(|| Inputs::default().module(services).module(offers))
     }

@@ -181,7 +181,7 @@ fn conclude(services: &Services, records: &Records, transaction: &mut Transactio
         if fallback.pinned.is_some() || records.get::<Pending>(service).is_some() {
             continue;
         }
-        fallback.pinned = services.restored_secret(records, &id, secret);
+        fallback.pinned = services.definitions.restored_secret(records, &id, secret);
         if fallback.pinned.is_some() {
             transaction.put(name, &fallback);
         } else if locking(services, &id).is_none() {
@@ -196,7 +196,7 @@ fn follow_upstream(
     records: &Records,
     (id, row): (&ServiceId, &ServiceRow),
 ) -> Option<Step> {
-    let (upstream, own) = (services.upstream(id), secrets_of(&row.spec));
+    let (upstream, own) = (services.definitions.upstream(id), secrets_of(&row.spec));
     let is_rotating = |other: &&ServiceId| {
         let shares = |it: &ServiceRow| !secrets_of(&it.spec).is_disjoint(&own);
         records.get::<Pending>(other.as_str()).is_some()
@@ -210,7 +210,7 @@ fn follow_upstream(
         let mut fallback = fallback.filter(|it| it.pinned.is_none())?;
         let version = upstream
             .iter()
-            .find_map(|other| services.restored_secret(records, other, secret))?;
+            .find_map(|other| services.definitions.restored_secret(records, other, secret))?;
         fallback.pinned = Some(version);
         Some(Step::Pin(SecretFallback::name(id, secret), fallback))
     })

@@ -61,7 +61,7 @@ pub fn is_moving(state: &State, subject: &Subject) -> bool {
 
 /// The agent of volumes whose data can be read or replaced now.
 pub fn settled_agent(state: &State, subject: &Subject) -> Result<AgentId, String> {
-    match state.services.agent_of(subject) {
+    match state.services.volumes.agent_of(subject) {
         _ if is_moving(state, subject) => {
             Err("a move or a restore of the volumes is in progress".to_owned())
         }

@@ -29,6 +29,7 @@ pub fn answer(state: &State, key: &ClusterKey, node: NodeId, request: &Request) 
         |secret| {
             state
                 .services
+                .definitions
                 .restored_secret(&state.records, service?, secret)
         },
     )

@@ -269,7 +269,8 @@ fn scaling(dice: &mut Dice) -> Scaling {
 /// What the leader measured of a service that scales itself, true or not.
 fn measured(dice: &mut Dice, services: &Services) -> Option<ServicesCommand> {
     let (_, row, _) = services
-        .scaled()
+        .definitions
+        .autoscaled()
         .find(|(_, row, _)| !super::whole::autoscaler::has_load(row))?;
     let least = dice.below(6_000);
     let need = Measured::Need {

@@ -350,7 +350,7 @@ impl Cluster {
         if let Some((id, _)) = services.services().next() {
             return Some(format!("{id} is not removed"));
         }
-        if services.has_homes() {
+        if services.volumes.has_homes() {
             return Some("a volume is not destroyed".to_owned());
         }
         self.unsettled_tasks().or_else(|| self.unsettled_world())

@@ -130,7 +130,7 @@ impl Cluster {
 
     /// What removed the services has come to its end, unless somebody has it stand still.
     fn unsettled_services(&self) -> Option<String> {
-        let mut all = self.newest.1.services.all_deployments();
+        let mut all = self.newest.1.services.deployments.all();
         let (id, row) = all.find(|(_, row)| row.runs() && row.paused.is_none())?;
         Some(format!("deployment {id} does not end: {row:?}"))
     }

@@ -54,7 +54,7 @@ pub(super) fn next_command(
         .named_volumes()
         .map(|it| Subject::Named(it.name.to_string()));
     let subject = homes.chain(named).last()?;
-    let (from, agents) = (services.agent_of(&subject)?, state.fleet().agents());
+    let (from, agents) = (services.volumes.agent_of(&subject)?, state.fleet().agents());
     let to = *agents.get(dice.below(agents.len().max(1) as u64) as usize)?;
     let mut start = Start::of_move(subject.clone(), to);
     if !agents.contains(&from) || (restores == Restores::IfDisconnected && !state.has_session(from))

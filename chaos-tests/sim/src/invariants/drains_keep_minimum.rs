@@ -69,7 +69,8 @@ impl DrainsKeepMinimum {
             if self.unwanted.contains(&id) || may_stop(id, was.agent, before, after) {
                 return Ok(());
             }
-            let moves = after.services.is_migrating(id) || after.drains.get(was.agent).is_some();
+            let moves =
+                after.services.instances.is_migrating(id) || after.drains.get(was.agent).is_some();
             let is_healthy = Placed {
                 fate: Fate::Stays,
                 ..is.clone()
@@ -103,7 +104,7 @@ fn may_stop(id: InstanceId, agent: AgentId, before: &State, after: &State) -> bo
     let Some(drain) = drain.filter(|_| after.migrating_drain(agent).is_none()) else {
         return false;
     };
-    let replacement = before.services.replacement_of(id);
+    let replacement = before.services.instances.replacement_of(id);
     let is_replaced =
         replacement.is_some_and(|new| placed(before, new).and(placed(after, new)).is_some());
     !drain.safe && (drain.deadline() <= after.charter.time() || !is_replaced)

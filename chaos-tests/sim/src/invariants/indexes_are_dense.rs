@@ -28,9 +28,10 @@ impl Invariant for IndexesAreDense {
             }
             let count = row.goal.spec.instances;
             let finished = services
-                .finished_indexes(row.number)
+                .indexes
+                .finished(row.number)
                 .filter(|it| *it < count);
-            let mut all = Vec::from_iter(services.indexes_of(row.number).chain(finished));
+            let mut all = Vec::from_iter(services.indexes.active(row.number).chain(finished));
             all.sort_unstable();
             if !all.iter().copied().eq(0..count) {
                 return Err(format!(

@@ -17,7 +17,12 @@ impl Invariant for ScalingKeepsCapacity {
         let Fact::Ledger { state, .. } = fact else {
             return Ok(());
         };
-        for (id, row, _) in state.services.scaled().filter(|(_, row, _)| has_load(row)) {
+        for (id, row, _) in state
+            .services
+            .definitions
+            .autoscaled()
+            .filter(|(_, row, _)| has_load(row))
+        {
             let changed = state.services.scale(row.number).and_then(|it| it.changed);
             if let Some(resized) = changed.filter(|it| it.to < it.from.min(NEEDED)) {
                 return Err(format!("{id} needs {NEEDED} instances: {resized:?}"));

@@ -44,7 +44,7 @@ impl Invariant for SecretsReachInstances {
         let mut staying = instances().filter(|(_, it)| it.configured == row.configured);
         let id = ServiceId::new(WEB).expect("it is a path");
         if state.records.get::<Pending>(WEB).is_none()
-            && !state.services.is_rolled_back(&id, row)
+            && !state.services.definitions.is_rolled_back(&id, row)
             && let Some((instance, _)) = staying.find(|(id, _)| self.outdated.contains(id))
         {
             return Err(format!(

@@ -39,7 +39,7 @@ impl Invariant for SecretsRestartOnce {
             && row.configured != configured
         {
             let id = ServiceId::new(WEB).expect("it is a path");
-            if state.services.is_rolled_back(&id, row) {
+            if state.services.definitions.is_rolled_back(&id, row) {
                 self.due += 1;
             } else if row.spec.config == config {
                 self.due = self

@@ -50,7 +50,7 @@ impl UpdatesAreOrderly {
             if replaces(&old.goal) && replaces(&row.goal) {
                 let (_, most) = services.update_bounds(row);
                 // A migration may start one extra instance.
-                let is_migrating = is.keys().any(|id| services.is_migrating(*id));
+                let is_migrating = is.keys().any(|id| services.instances.is_migrating(*id));
                 not_too_many(id, most.saturating_add(is_migrating.into()), (&was, &is))?;
             }
         }
@@ -70,7 +70,9 @@ impl UpdatesAreOrderly {
         // of a system service on one agent, which a restore can leave.
         let agent = |one: &InstanceRow| one.placed().map(|placed| placed.agent);
         let is_duplicate = |id: InstanceId, one: &InstanceRow| {
-            let index = services.index_of(id).filter(|_| !services.is_migrating(id));
+            let index = services
+                .index_of(id)
+                .filter(|_| !services.instances.is_migrating(id));
             is.iter().any(|(other, twin)| {
                 let is_twin = index.is_some() && services.index_of(*other) == index
                     || goal.spec.kind == ServiceKind::Everywhere && agent(twin) == agent(one);
@@ -108,8 +110,11 @@ impl UpdatesAreOrderly {
 /// Whether an instance stops for a reason other than an update: its agent no longer matches its system service, its
 /// shard is removed, or an orphan shows that its volumes were given up after the backup.
 fn has_lost_its_place(services: &Services, goal: &Goal, id: InstanceId) -> bool {
-    let home = services.home_of(id).and_then(|home| services.home(home));
-    let mut active = services.indexes_of(id.service);
+    let home = services
+        .volumes
+        .home_of(id)
+        .and_then(|home| services.volumes.home(home));
+    let mut active = services.indexes.active(id.service);
     let is_unbound = services
         .index_of(id)
         .is_some_and(|own| active.all(|index| index != own));
@@ -174,7 +179,7 @@ fn not_too_many(
 
 /// What comes in a later step of a deployment has not begun.
 fn in_order(services: &Services) -> Result<(), String> {
-    for (id, deployment) in services.all_deployments().filter(|(_, row)| row.runs()) {
+    for (id, deployment) in services.deployments.all().filter(|(_, row)| row.runs()) {
         let next = deployment.current as usize + 1;
         for action in deployment.steps.iter().skip(next).flatten() {
             let row = services.service(&action.service);
@@ -269,7 +274,7 @@ mod tests {
                 networks: &[],
             };
             assert!(services.observe(*instance, &seen, now, &mut out));
-            services.settle(number, now.without_agents(), &mut out);
+            services.reconcile(number, now.without_agents(), &mut out);
         }
         (services, all)
     }

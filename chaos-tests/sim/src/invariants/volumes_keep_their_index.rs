@@ -78,7 +78,7 @@ impl Invariant for VolumesKeepTheirIndex {
                 return Err(format!(
                     "{instance:?} starts on an empty volume, although index {index} has {own:?}; \
                      the ledger gives that volume the index {:?}",
-                    state.services.index_of_home(own)
+                    state.services.volumes.index_of_home(own)
                 ));
             }
             let owner = *self.owners.entry(home).or_insert(index);

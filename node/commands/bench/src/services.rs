@@ -196,6 +196,6 @@ fn hear(services: &mut Services, id: &ServiceId, one: InstanceId, state: TaskSta
     };
     let mut out = Vec::new();
     if services.observe(one, &seen, now, &mut out) {
-        services.settle(one.service, now.without_agents(), &mut out);
+        services.reconcile(one.service, now.without_agents(), &mut out);
     }
 }

@@ -89,7 +89,7 @@ impl World {
                 networks: &[],
             };
             services.observe(instance, &seen, now(), out);
-            services.settle(number, now().without_agents(), out);
+            services.reconcile(number, now().without_agents(), out);
             let mut all = services.instances_of(number);
             next = all.find_map(|(id, it)| (it.placed()?.fate == Fate::Ends).then_some(id));
             state = TaskState::Killed;
@@ -134,6 +134,7 @@ impl World {
     fn restored(&self) -> [Option<u64>; 2] {
         ["/db", "/app"].map(|name| {
             self.services
+                .definitions
                 .restored_secret(&self.records, &id(name), "pw")
         })
     }

@@ -98,7 +98,7 @@ pub(super) fn awaits_dependency(state: &State, app: &CompiledService, site: &str
         app.spec.supervision().ordered.unwrap_or_default(),
     );
     let has_started = |path: &str| {
-        services.services_below(path).any(|(id, row)| {
+        services.definitions.services_below(path).any(|(id, row)| {
             row.spec.site().is_some_and(|it| *it.site == *site)
                 && locking(services, id).is_some()
                 && services.has_started(row)

@@ -133,7 +133,7 @@ fn predates_restore(services: &Services, member: &str) -> bool {
         .and_then(|id| services.service(&id));
     // A restore advances the numbers of services and of instances to the same value.
     row.is_some_and(|it| {
-        services.predates_restore(InstanceId {
+        services.recovery.predates_restore(InstanceId {
             service: it.number,
             number: it.number,
         })
@@ -196,7 +196,7 @@ fn health(view: &View, member: &str, written: Timestamp) -> Health {
     let revision = history.iter().find(|revision| revision.version == written);
     match (
         revision.and_then(|revision| revision.failure),
-        services.is_rolled_back(&id, row),
+        services.definitions.is_rolled_back(&id, row),
     ) {
         (Some(why), true) => Health::Failed(format!("rolled back: {why}")),
         (None, true) => Health::Failed("rolled back".to_owned()),
@@ -243,7 +243,10 @@ fn progress(view: &View, id: &ServiceId, row: &ServiceRow) -> Health {
     if deployment.is_none() && uptime >= watch {
         Health::Healthy
     } else if goal.failures >= CRASH_LOOP_FAILURES && uptime.is_zero() {
-        let last = services.last_crash(id, row).unwrap_or("unknown reason");
+        let last = services
+            .definitions
+            .last_crash(id, row)
+            .unwrap_or("unknown reason");
         Health::Failed(format!("crash loop: {last}"))
     } else if waited > SITE_START && uptime.is_zero() {
         let minutes = SITE_START.as_secs() / 60;

@@ -73,7 +73,7 @@ pub fn all(state: &State) -> BTreeMap<Subject, Schedule> {
     for record in SnapshotRecord::all(state) {
         for subject in record.subjects() {
             if let Some(schedule) = all.get_mut(&subject)
-                && state.services.agent_of(&subject) != Some(record.agent())
+                && state.services.volumes.agent_of(&subject) != Some(record.agent())
                 && !record.is_lost(state)
                 && record.is_of_present(state, &subject)
             {

@@ -28,7 +28,7 @@ pub fn unhealthy(services: &Services, id: &ServiceId, row: &ServiceRow) -> Optio
             .iter()
             .map(|it| (Some(&*it.name), it.health.as_ref()));
         containers
-            .chain([(None, services.health(instance))])
+            .chain([(None, services.instances.health(instance))])
             .find_map(|(name, health)| {
                 let own = name
                     .and_then(|it| service.sidecars.get(it).cloned())

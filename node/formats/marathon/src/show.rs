@@ -218,7 +218,7 @@ pub fn task(
     }
     if placed.checked {
         // What is known is known of all of them together.
-        let mut result = health(services.health(own));
+        let mut result = health(services.instances.health(own));
         result["alive"] = json!(placed.healthy == Some(true));
         result["instanceId"] = json!(own.name(id));
         let checks = row.goal.definition(instance.configured).health.iter();
@@ -237,7 +237,10 @@ pub(crate) fn local_volumes(
     own: InstanceId,
 ) -> Value {
     let volumes = &row.spec.holding.volumes;
-    let home = services.home_of(own).filter(|_| !volumes.is_empty());
+    let home = services
+        .volumes
+        .home_of(own)
+        .filter(|_| !volumes.is_empty());
     let all = home.into_iter().flat_map(|home| {
         volumes.iter().enumerate().map(move |(at, volume)| {
             json!({

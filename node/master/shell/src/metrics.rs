@@ -136,7 +136,7 @@ impl Cluster {
         let services = &view.state.services;
         let mut instances = [0_u32; INSTANCES.len()];
         for (_, row) in services.services() {
-            instances[0] = instances[0].saturating_add(services.unfinished(row));
+            instances[0] = instances[0].saturating_add(services.indexes.unfinished(row));
             for (_, instance) in services.instances_of(row.number) {
                 match instance.placed().map(|placed| placed.state) {
                     Some(TaskState::Running) => instances[1] += 1,
@@ -150,7 +150,7 @@ impl Cluster {
             jobs[usize::from(row.spec.switch == Switch::Off)] += 1;
         }
         set_all(&self.instances, &instances);
-        self.rollbacks.absolute(services.rollbacks());
+        self.rollbacks.absolute(services.counters.rollbacks());
         set_all(&self.jobs, &jobs);
     }
 
@@ -167,7 +167,7 @@ impl Cluster {
                 None => {}
             }
         }
-        let moves = u32::try_from(state.services.moves().count()).unwrap_or(u32::MAX);
+        let moves = u32::try_from(state.services.instances.moves().count()).unwrap_or(u32::MAX);
         let mut migrations = [0, 0, moves];
         for one in progress(state, view.time, None) {
             migrations[usize::from(one.step.is_blocked())] += u32::from(one.step != Step::System);

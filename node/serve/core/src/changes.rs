@@ -107,7 +107,7 @@ pub fn last_deployed<'a>(
     let rows = ids.clone().filter_map(|id| services.service(id));
     let version = rows.map(|row| row.version).max()?;
     let running = ids.flat_map(|id| locking(services, id));
-    let all = services.all_deployments();
+    let all = services.deployments.all();
     let mut made = running.chain(all.filter(|(_, row)| row.version == version));
     Some(Deployed {
         deployment: made.next().map_or(DeploymentId(0), |(id, _)| id),
@@ -138,7 +138,7 @@ pub fn is_in_progress(
         );
         (old.config, &old.definition, old.instances) == (new.config, &new.definition, new.instances)
             && range.as_deref() == indexes
-            && !services.awaits_retry(row)
+            && !services.indexes.awaits_retry(row)
             && !services.is_paused_at_gate(row.number)
             && locking(services, &change.service).next().is_some()
     })

@@ -29,7 +29,6 @@ mod counters;
 mod definitions;
 mod deployment;
 mod events;
-mod forward;
 mod instances;
 mod launch;
 mod reconcile;

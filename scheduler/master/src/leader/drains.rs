@@ -63,7 +63,8 @@ impl DrainSupervisor {
         let movable = instances.iter();
         let movable = movable.filter(|one| !matches!(one.step, Step::Volumes | Step::System));
         let is_overdue = row.deadline() <= now;
-        let is_unmarked = |one: &InstanceProgress| !state.services.is_migrating(one.instance);
+        let is_unmarked =
+            |one: &InstanceProgress| !state.services.instances.is_migrating(one.instance);
         if (row.safe || !is_overdue) && movable.clone().any(is_unmarked) {
             return Some(DrainCommand::Refresh(agent));
         }
@@ -98,7 +99,7 @@ impl DrainSupervisor {
     }
 
     fn moves(&mut self, state: &State, now: Instant) -> Option<DrainCommand> {
-        let moves: Vec<_> = state.services.moves().collect();
+        let moves: Vec<_> = state.services.instances.moves().collect();
         let mut left: BTreeMap<u64, usize> = BTreeMap::new();
         for one in &moves {
             *left.entry(one.instance.service).or_default() += 1;

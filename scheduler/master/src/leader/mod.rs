@@ -239,7 +239,7 @@ impl Leader {
         let (jobs, wall) = (&replica.state.jobs, replica.wall);
         let command = if self.ticking {
             return;
-        } else if is_due(replica.state.services.next_due()) {
+        } else if is_due(replica.state.services.timers.next_due()) {
             LedgerCommand::Services(ServicesCommand::Tick)
         } else if is_due(jobs.next_due()) || jobs.next_late().is_some_and(|at| at <= wall) {
             LedgerCommand::Jobs(JobsCommand::Tick)

@@ -68,7 +68,7 @@ impl State {
     /// The orphans of services that were created again and are healthy or blocked by them, and those that the services
     /// module stopped while it did not know their service, and so could not name their tasks.
     fn replaced_instances(&self, now: Moment) -> Vec<TaskRef<'_>> {
-        if !self.services.was_restored() {
+        if !self.services.recovery.was_restored() {
             return Vec::new();
         }
         let unmanaged = self.services.unmanaged();
@@ -98,7 +98,10 @@ impl State {
 /// reserves what it needs, which masters do from level 3.
 pub(super) fn free_ownerless_reservations(replica: &mut Replica) {
     let (state, services) = (&replica.state, &replica.state.services);
-    if !services.was_restored() || services.hold().is_some() || state.level() < FormatLevel(3) {
+    if !services.recovery.was_restored()
+        || services.hold().is_some()
+        || state.level() < FormatLevel(3)
+    {
         return;
     }
     let agents = state

@@ -51,7 +51,7 @@ pub(super) fn sync_system_services(replica: &mut Replica, deadlines: &mut Deadli
 
 /// The layout of a system service depends on time during an update, and until an unreachable instance is inactive.
 fn register_waits(state: &State, deadlines: &mut Deadlines) {
-    for (number, row) in state.services.everywhere() {
+    for (number, row) in state.services.definitions.system_services() {
         if row.goal.former.is_some() {
             deadlines.repeat();
         }

@@ -270,7 +270,7 @@ impl Applier<'_> {
                 self.state.runs.begin_life(last);
                 self.fail_waiting_runs();
                 (self.state.kv).begin_incarnation(incarnation, &mut self.applied.kv);
-                self.state.services.begin_life(last);
+                self.state.services.counters.begin_incarnation(last);
                 self.begin_recovery(last);
                 let now = self.moment();
                 self.state.jobs.begin_life(last, now);
@@ -360,7 +360,7 @@ impl State {
     fn queued(&self) -> Queued {
         Queued {
             runs: self.runs.queued(),
-            services: self.services.newest(),
+            services: self.services.counters.last_instance(),
             jobs: self.jobs.queued(),
             job_queue: Some(self.jobs.queue_hash()),
         }

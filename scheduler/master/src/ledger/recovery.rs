@@ -39,7 +39,7 @@ impl Applier<'_> {
         let now = self.moment();
         let agents = self.state.offers.agents().map(|(agent, _)| agent);
         self.state.services.begin_recovery(last_number, agents, now);
-        if self.state.services.was_restored() {
+        if self.state.services.recovery.was_restored() {
             // Without the framework, the status updates of orphans would never be acknowledged.
             self.ensure_subscribed(services_framework(), "marathon", SERVICES_STREAM);
         }
@@ -51,7 +51,9 @@ impl Applier<'_> {
         let abandons_volumes = |claim: &Claim| {
             let kept =
                 || services.indexes_with_volumes(claim.instance.service, &self.state.fleet());
-            claim.home.is_some_and(|home| services.home(home).is_none())
+            claim
+                .home
+                .is_some_and(|home| services.volumes.home(home).is_none())
                 && (services.index_of(claim.instance)).is_some_and(|index| kept().contains(&index))
         };
         services.can_claim(claims)
@@ -117,7 +119,7 @@ impl Applier<'_> {
     /// Stops waiting for an agent if it has been removed.
     pub(crate) fn forget_removed(&mut self, agent: AgentId) {
         if self.state.services.hold().is_some() && self.state.offers.agent(agent).is_none() {
-            self.state.services.stop_awaiting(agent);
+            self.state.services.recovery.stop_awaiting(agent);
         }
     }
 
@@ -125,12 +127,13 @@ impl Applier<'_> {
     pub(crate) fn take_report(&mut self, agent: AgentId) -> Vec<UnchangedTask> {
         self.forget_removed(agent);
         let row = self.state.offers.agent(agent);
-        let Some(row) = row.filter(|row| row.is_connected() && self.state.services.was_restored())
+        let Some(row) =
+            row.filter(|row| row.is_connected() && self.state.services.recovery.was_restored())
         else {
             return Vec::new();
         };
         let (host, snapshot) = (Arc::clone(&row.info.http.host), self.state.clone());
-        let is_first = self.state.services.stop_awaiting(agent);
+        let is_first = self.state.services.recovery.stop_awaiting(agent);
         self.adopt_volumes(agent);
         let mut unchanged = Vec::new();
         for (instance, tasks) in older_instances(&snapshot, agent) {
@@ -140,7 +143,7 @@ impl Applier<'_> {
             for TaskRef { key, row } in tasks {
                 let is_missing = is_first && is_missing(row);
                 if is_missing && !is_alive {
-                    self.state.services.excuse(instance);
+                    self.state.services.instances.excuse(instance);
                 } else if is_missing || (row.holds() && row.pending.is_empty()) {
                     unchanged.push(UnchangedTask {
                         instance,
@@ -199,7 +202,7 @@ impl Applier<'_> {
                 networks: &networks,
             };
             self.change_services(|services, now, out| {
-                services.presume_well(one.instance, &seen, now, out);
+                services.presume_healthy(one.instance, &seen, now, out);
             });
             touched.insert(one.instance.service, Trigger::Other);
         }
@@ -219,7 +222,8 @@ fn older_instances(state: &State, agent: AgentId) -> BTreeMap<InstanceId, Vec<Ta
             true => InstanceId::of_executor(id.executor().as_str()),
             false => InstanceId::parse(id.as_str()),
         };
-        if let Some(instance) = instance.filter(|id| state.services.predates_restore(*id)) {
+        if let Some(instance) = instance.filter(|id| state.services.recovery.predates_restore(*id))
+        {
             instances.entry(instance).or_default().push(task);
         }
     }

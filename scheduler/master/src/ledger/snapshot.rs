@@ -135,6 +135,6 @@ impl State {
 
     /// Whether release 0.2 may have written a snapshot of this state that it cannot read.
     pub(crate) fn may_be_unreadable_by_0_2(&self) -> bool {
-        level2::shares_section(self.level()) && self.services.dark_services().next().is_some()
+        level2::shares_section(self.level()) && self.services.sites.dark_services().next().is_some()
     }
 }

@@ -42,7 +42,7 @@ impl SessionManager {
         let edges = Vec::from_iter(
             services
                 .services()
-                .flat_map(|(id, _)| services.dependency_edges(id)),
+                .flat_map(|(id, _)| services.definitions.dependency_edges(id)),
         );
         if edges == watch.edges {
             return;
@@ -66,7 +66,7 @@ impl SessionManager {
         let Some((id, (_, session))) = task.service_id().zip(session) else {
             return;
         };
-        let edges = replica.state.services.dependency_edges(&id);
+        let edges = replica.state.services.definitions.dependency_edges(&id);
         let sent = session
             .dependencies
             .iter()
@@ -98,7 +98,7 @@ impl SessionManager {
         let ids = BTreeSet::from_iter(tasks.filter_map(|it| it.row.assignment.service_id()));
         let edges = ids
             .iter()
-            .flat_map(|id| state.services.dependency_edges(id));
+            .flat_map(|id| state.services.definitions.dependency_edges(id));
         let wanted = Dependencies {
             edges: edges.take(AGENT_DEPENDENCIES).collect(),
         };

@@ -19,7 +19,7 @@ pub(crate) fn override_reported(replica: &mut Replica, agent: AgentId, bytes: &[
         let row = services.service(&ServiceId::new(&heard.service).ok()?)?;
         let is_own = replica.state.offers.agent(agent)?.info.site()? == row.goal.spec.site()?.site;
         heard
-            .merged(services.known_override(row.number))
+            .merged(services.sites.known_override(row.number))
             .filter(|_| is_own)
     });
     let command = news.map(|it| LedgerCommand::Services(ServicesCommand::Override(Proto(it))));

@@ -360,11 +360,11 @@ fn a_move_that_cannot_be_placed_is_given_up() {
         fleet.deploy("/full", constrained(4, "rack", Rule::Is(Arc::from("b"))));
         assert_eq!(fleet.rebalance(), 0);
         fleet.ask(Request::Drain(DrainCommand::Rebalance(moves)));
-        assert_eq!(fleet.state().services.moves().count(), 1);
+        assert_eq!(fleet.state().services.instances.moves().count(), 1);
         fleet.run(20);
         assert_eq!((fleet.healthy(), fleet.fewest), (vec![2, 0], 2));
-        assert_eq!(fleet.state().services.moves().count(), 0);
-        assert_eq!(fleet.state().services.queued(), 0);
+        assert_eq!(fleet.state().services.instances.moves().count(), 0);
+        assert_eq!(fleet.state().services.instances.pending_count(), 0);
     }
 }
 

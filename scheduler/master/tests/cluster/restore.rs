@@ -469,7 +469,7 @@ fn orphans_of_a_service_that_is_removed_on_hold_stop() {
     world.connect(1);
     world.pass(2);
     assert_eq!(world.tasks().len(), 0);
-    assert!(!world.services().has_homes());
+    assert!(!world.services().volumes.has_homes());
 }
 
 #[test]

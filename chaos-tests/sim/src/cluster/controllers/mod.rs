@@ -220,8 +220,12 @@ impl Cluster {
         }
         // The deployment of a system service waits for a first matching agent.
         let lacks_agents = |service| {
-            state.services.everywhere().any(|it| it.0 == service)
-                && state.services.indexes_of(service).next().is_none()
+            state
+                .services
+                .definitions
+                .system_services()
+                .any(|it| it.0 == service)
+                && state.services.indexes.active(service).next().is_none()
         };
         let mut running = state.services.deployments().filter(|(_, row)| row.runs());
         if let Some((id, row)) =

@@ -36,7 +36,11 @@ pub(crate) fn has_load(row: &ServiceRow) -> bool {
 /// The running instances of a service share its load.
 fn usage(services: &Services) -> Vec<(AgentId, String, Usage)> {
     let mut all = Vec::new();
-    for (service, row, _) in services.scaled().filter(|(_, row, _)| has_load(row)) {
+    for (service, row, _) in services
+        .definitions
+        .autoscaled()
+        .filter(|(_, row, _)| has_load(row))
+    {
         let placed = services
             .instances_of(row.number)
             .filter_map(|(id, it)| Some((id, it.placed()?)));

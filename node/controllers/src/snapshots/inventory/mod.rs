@@ -70,7 +70,10 @@ pub fn is_reported_by(state: &State, agent: AgentId) -> bool {
 
 /// The site of a subject's agent, or that of its services if the agent is gone.
 pub fn site_of(state: &State, subject: &Subject) -> Option<Arc<str>> {
-    if let Some(row) = state.offers.agent(state.services.agent_of(subject)?) {
+    if let Some(row) = state
+        .offers
+        .agent(state.services.volumes.agent_of(subject)?)
+    {
         return row.info.site();
     }
     services_of(state, subject).iter().find_map(|id| {
@@ -200,7 +203,7 @@ fn learn(
     for (at, label) in held.labels.iter().enumerate() {
         let (key, path) = label.split_once(':')?;
         let subject = Subject::parse(key);
-        if state.services.agent_of(&subject).is_none() || site_of(state, &subject) != site {
+        if state.services.volumes.agent_of(&subject).is_none() || site_of(state, &subject) != site {
             return None;
         }
         let owner = match &subject {

@@ -59,7 +59,7 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
             // Restored masters may hear of a snapshot before they hear of its volume.
             if last.ignored > 0
                 && !last.prompt.is_urgent
-                && read(master).await?.services.was_restored()
+                && read(master).await?.services.recovery.was_restored()
             {
                 last = commit(master, node, &inventory, basis).await?.0;
             }

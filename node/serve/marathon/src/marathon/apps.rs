@@ -73,7 +73,7 @@ impl Call<'_> {
         let write = move || {
             let services = &view.state.services;
             let deploying = Deploying::of(services);
-            let rows = services.services_below(&group);
+            let rows = services.definitions.services_below(&group);
             let rows = rows.filter(|(id, row)| sees_app(&sight, id, row) && is_wanted(id, row));
             // One tree of all apps would take many times the memory of their text.
             let rows = rows.map(|row| show::app(services, &deploying, row, embed).to_string());

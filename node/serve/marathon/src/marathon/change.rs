@@ -141,12 +141,12 @@ impl Call<'_> {
             let GroupWanted::There(needs) = wanted else {
                 continue;
             };
-            let known = services.group(group);
+            let known = services.definitions.group(group);
             let known = known.map_or(&[][..], |row| &row.dependencies[..]);
             if known != needs.as_slice() {
                 allowed(authorization::depend(self.caller, needs, known))?;
                 // All that is in a group waits for what the group needs.
-                let mut below = services.services_below(group.as_str());
+                let mut below = services.definitions.services_below(group.as_str());
                 below.try_for_each(|(id, row)| self.may(id, &row.spec))?;
             }
         }

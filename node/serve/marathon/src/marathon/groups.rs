@@ -58,7 +58,7 @@ impl Call<'_> {
         let view = self.view().await?;
         let services = &view.state.services;
         own(services, path).ok_or_else(|| no_group(path))?;
-        let versions = services.group_versions(path);
+        let versions = services.definitions.group_versions(path);
         let versions = versions.iter().rev().map(Timestamp::to_string);
         Ok(reply::json(StatusCode::OK, &Value::from_iter(versions)))
     }
@@ -160,9 +160,9 @@ impl Call<'_> {
 /// The change that removes a group with all that is in it. `None` if there is no such group.
 pub(super) fn removal_of(services: &Services, path: &str) -> Option<Change> {
     own(services, path)?;
-    let all = services.services_below(path);
+    let all = services.definitions.services_below(path);
     let own = ServiceId::new(path).ok();
-    let groups = services.groups_below(path).map(|(id, _)| id);
+    let groups = services.definitions.groups_below(path).map(|(id, _)| id);
     Some(Change {
         services: all.map(|(id, row)| removal(id, row.version)).collect(),
         groups: groups.chain(&own).map(gone).collect(),
@@ -223,7 +223,7 @@ fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<R
     if let Some(problem) = wrong {
         return Err(refused(&problem));
     }
-    let removed = services.services_below(path);
+    let removed = services.definitions.services_below(path);
     let removed = removed.filter(|(id, row)| match row.spec.is_pod() {
         true => update.removes_pod(id),
         false => update.removes(id),
@@ -231,11 +231,14 @@ fn grouped(view: &View, path: &str, given: &Outline<'_>) -> Result<Change, Box<R
     for (id, row) in removed {
         changes.insert(id.clone(), removal(id, row.version));
     }
-    let removed = services.groups_below(path).map(|(id, _)| id);
+    let removed = services.definitions.groups_below(path).map(|(id, _)| id);
     let removed = removed.filter(|id| update.removes_group(id.as_str()));
     let mut groups: Vec<GroupChange> = removed.map(gone).collect();
     for (group, needs) in &update.groups {
-        let known = services.group(group).map(|row| &row.dependencies);
+        let known = services
+            .definitions
+            .group(group)
+            .map(|row| &row.dependencies);
         let needs = needs.as_ref().or(known).cloned().unwrap_or_default();
         groups.push(GroupChange {
             group: group.clone(),
@@ -266,7 +269,7 @@ fn scaled(
     own(services, path).ok_or_else(|| no_group(path))?;
     let mut changes = Vec::new();
     // Source: Marathon, which has pods keep their number.
-    let apps = services.services_below(path);
+    let apps = services.definitions.services_below(path);
     for (id, row) in apps.filter(|(_, row)| !row.spec.is_pod()) {
         let mut spec = (*row.spec).clone();
         spec.instances = (f64::from(spec.instances) * factor).ceil() as u32;
@@ -299,11 +302,11 @@ fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>
             wanted: Wanted::Kept(Box::new((*old.spec).clone())),
         });
     }
-    let newer = services.services_below(path);
+    let newer = services.definitions.services_below(path);
     for (id, row) in newer.filter(|(id, _)| !past.services.contains_key(id)) {
         changes.push(removal(id, row.version));
     }
-    let newer = services.groups_below(path).map(|(id, _)| id);
+    let newer = services.definitions.groups_below(path).map(|(id, _)| id);
     let newer = newer.filter(|id| !past.groups.contains_key(id));
     let mut groups: Vec<GroupChange> = newer.map(gone).collect();
     groups.extend(past.groups.into_iter().map(|(group, needs)| GroupChange {
@@ -319,7 +322,7 @@ fn restored(view: &View, path: &str, version: &str) -> Result<Change, Box<Reply>
 /// What a caller sees below a path.
 fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
     let (mut tree, deploying) = (Tree::default(), Deploying::of(services));
-    for (id, row) in services.services_below(path) {
+    for (id, row) in services.definitions.services_below(path) {
         if row.spec.is_pod() && sees(sight, id, row) {
             let shown = show_pods::status(services, (id, row), clock::calendar());
             tree.add_pod(id, shown);
@@ -328,9 +331,9 @@ fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
             tree.add_app(id, shown);
         }
     }
-    for (id, row) in services.groups_below(path) {
+    for (id, row) in services.definitions.groups_below(path) {
         // Who sees some apps only sees the groups that these are in.
-        let mut below = services.services_below(id.as_str());
+        let mut below = services.definitions.services_below(id.as_str());
         let is_own = sight.prefix().is_some_and(|it| it.covers(id.as_str()));
         if !sight.is_limited() || is_own || below.any(|(id, row)| sees(sight, id, row)) {
             let needs = sight.covers(id.as_str()).then_some(&row.dependencies[..]);
@@ -343,9 +346,9 @@ fn tree(services: &Services, sight: &Sight, path: &str, embed: Embed) -> Tree {
 /// What a group itself needs, and when it was changed last; the root is always there.
 fn own<'a>(services: &'a Services, path: &str) -> Option<(&'a [Arc<str>], Timestamp)> {
     if path.trim_matches('/').is_empty() {
-        return Some((&[], services.root_version().unwrap_or_default()));
+        return Some((&[], services.definitions.root_version().unwrap_or_default()));
     }
-    let row = services.group(&ServiceId::new(path).ok()?)?;
+    let row = services.definitions.group(&ServiceId::new(path).ok()?)?;
     Some((&row.dependencies, row.version))
 }
 
@@ -354,7 +357,7 @@ fn refuse_known(services: &Services, path: &str) -> Result<(), Box<Reply>> {
         // What is wrong with it is told when it is read.
         return Ok(());
     };
-    let why = match (services.group(&id), services.service(&id)) {
+    let why = match (services.definitions.group(&id), services.service(&id)) {
         (Some(_), _) => format!("Group {path} is already created. Use PUT to change this group."),
         (None, Some(_)) => format!("An app with the path {path} already exists."),
         (None, None) => return Ok(()),
@@ -369,7 +372,14 @@ fn past<'a>(
     version: &str,
 ) -> Result<(Timestamp, GroupPast<'a>), Box<Reply>> {
     let at = version.parse::<Timestamp>().ok();
-    let found = at.and_then(|at| Some((at, services.at(path.trim_end_matches('/'), at)?)));
+    let found = at.and_then(|at| {
+        Some((
+            at,
+            services
+                .definitions
+                .group_at(path.trim_end_matches('/'), at)?,
+        ))
+    });
     let own = ServiceId::new(path).ok();
     let found = found.filter(|(_, past)| own.is_none_or(|id| past.groups.contains_key(&id)));
     found.ok_or_else(|| {

@@ -120,7 +120,7 @@ impl Call<'_> {
 }
 
 fn is_current(services: &Services, change: &GroupChange) -> bool {
-    let row = services.group(&change.group);
+    let row = services.definitions.group(&change.group);
     match &change.wanted {
         GroupWanted::There(needs) => row.is_some_and(|row| row.dependencies == *needs),
         GroupWanted::Nothing => row.is_none(),
@@ -129,7 +129,7 @@ fn is_current(services: &Services, change: &GroupChange) -> bool {
 
 /// Whether the version of a change already existed before the request.
 pub(super) fn is_earlier(made: Deployed, before: &View) -> bool {
-    Some(made.version) <= before.state.services.root_version()
+    Some(made.version) <= before.state.services.definitions.root_version()
 }
 
 /// Adds `Shoal-Unchanged: true` if the version of the reply already existed before the request.

@@ -116,8 +116,13 @@ fn service(
     let dotted = || dotted.get_or_init(|| DottedIds::of(ids()));
     let row = state.services.service(&id);
     let Some(row) = row.or_else(|| state.services.service(dotted().service(&name)?)) else {
-        let is_group =
-            state.services.services_below(&path).next().is_some() || dotted().contains(&name);
+        let is_group = state
+            .services
+            .definitions
+            .services_below(&path)
+            .next()
+            .is_some()
+            || dotted().contains(&name);
         return (is_group && port.is_empty()).then(Vec::new);
     };
     // Only the agents of its site answer for a site service.

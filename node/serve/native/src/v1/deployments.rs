@@ -25,7 +25,7 @@ impl Call<'_> {
         self.written(view, move |view| {
             let services = &view.state.services;
             let seen = Seen::new(&view.state, &sight);
-            let all = services.all_deployments();
+            let all = services.deployments.all();
             let all = all.filter(|(_, row)| (with_ended || row.runs()) && is_seen(&seen, row));
             let (page, total) = paging.page(all.filter(|(id, row)| {
                 let id = id.to_string();
@@ -84,7 +84,7 @@ pub(super) fn describe(services: &Services, id: DeploymentId, row: &DeploymentRo
     let gate = row.step().iter().find_map(|it| services.gate(it.number));
     let (state, why) = match &row.done {
         Done::Not if row.paused.is_some() => ("paused", row.paused.as_deref()),
-        Done::Not if services.waits_for_word(id) => ("stopped", None),
+        Done::Not if services.awaits_promotion(id) => ("stopped", None),
         Done::Not => ("running", gate.as_deref()),
         Done::Now | Done::All => ("succeeded", None),
         Done::Failed(why) => ("failed", Some(&**why)),
@@ -136,7 +136,7 @@ fn progress(services: &Services, action: &Action) -> StepProgress {
         serving: new,
         old,
         ending,
-        stop_at: stop_at.filter(|_| services.is_at_stop(action.number)),
+        stop_at: stop_at.filter(|_| services.is_at_canary_step(action.number)),
         failures: row.map_or(0, |row| row.goal.failures),
     }
 }

@@ -75,7 +75,7 @@ impl Call<'_> {
                 drains: draining
                     .map(|(id, _)| status(view, &seen, id, &all))
                     .collect(),
-                moves: rebalance::describe(state, &seen, state.services.moves()),
+                moves: rebalance::describe(state, &seen, state.services.instances.moves()),
             }
         })
         .await

@@ -88,7 +88,7 @@ fn skip_reason(state: &State, row: &ServiceRow) -> Option<&'static str> {
         Some("its upgrade strategy allows no extra instance")
     } else if actions.any(|action| action.number == row.number) {
         Some("a deployment is in progress")
-    } else if instances.any(|(id, _)| services.is_migrating(id)) {
+    } else if instances.any(|(id, _)| services.instances.is_migrating(id)) {
         Some("instances are migrating already")
     } else {
         None

@@ -143,14 +143,17 @@ fn version(revision: &Revision<'_>, row: &ServiceRow) -> Version {
 fn rollout(view: &View, id: &ServiceId, row: &ServiceRow) -> Rollout {
     let services = &view.state.services;
     let (failures, uptime) = (row.goal.failures, services.uptime(row, view.time));
-    let last_failure = services.last_crash(id, row).filter(|_| failures > 0);
+    let last_failure = services
+        .definitions
+        .last_crash(id, row)
+        .filter(|_| failures > 0);
     Rollout {
         service: id.to_string(),
         failures,
         last_failure: last_failure.map(str::to_owned),
         backing_off: failures > 0 && view.time.since(row.delay.until) < STABLE_UPTIME,
         uptime_seconds: (uptime < Duration::MAX).then_some(uptime.as_secs_f64()),
-        rolled_back: services.is_rolled_back(id, row),
+        rolled_back: services.definitions.is_rolled_back(id, row),
         indexes: services
             .update_range(row.number)
             .map(|ranges| format_indexes(&ranges)),
@@ -175,7 +178,10 @@ fn of_deployment<'a>(
             let watch = watch(row, action.kind).as_secs_f64();
             found.watch_seconds = found.watch_seconds.max(watch);
             let (services, spec) = (&view.state.services, &row.goal.spec);
-            let exhaustion = services.exhaustion(row).map(|it| format!("{id}: {it}"));
+            let exhaustion = services
+                .indexes
+                .exhaustion(row)
+                .map(|it| format!("{id}: {it}"));
             found.unhealthy = exhaustion.or_else(|| unhealthy(services, id, row).map(|it| it.why));
             if action.kind == ActionKind::Restart && row.goal.configured == deployment.version {
                 found.max_error_percent = Decoded::of(spec).max_error_rate().map(|it| it.0);

@@ -16,7 +16,7 @@ impl Call<'_> {
         let (view, sight) = (self.view().await?, self.sight());
         self.written(view, move |view| {
             let seen = Seen::new(&view.state, &sight);
-            let all = view.state.services.scaled();
+            let all = view.state.services.definitions.autoscaled();
             let all = all.filter(|(id, _, _)| seen.service(id));
             let rows = all.filter_map(|(id, row, _)| describe(view, id, row));
             AutoscalingList {

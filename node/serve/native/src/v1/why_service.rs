@@ -28,14 +28,17 @@ pub(super) fn diagnose(
     let id = ServiceId::new(&format!("/{}", name.trim_matches('/'))).ok()?;
     let row = services.service(&id).filter(|_| seen.service(&id))?;
     let (left, gave_up) = (
-        services.backoff_end(row, view.time).since(view.time),
+        services
+            .indexes
+            .backoff_end(row, view.time)
+            .since(view.time),
         row.delay.is_for_ever(),
     );
     let counts = count_instances(services, row);
     Some(ServiceDiagnosis {
         service: id.to_string(),
-        instances: services.unfinished(row),
-        exhaustion: services.exhaustion(row),
+        instances: services.indexes.unfinished(row),
+        exhaustion: services.indexes.exhaustion(row),
         kept: target(services, row),
         deployment: deployment(services, seen, &id),
         delay_seconds: (!left.is_zero() && !gave_up).then_some(left.as_secs_f64()),

@@ -41,7 +41,7 @@ impl EdgeSupervisor {
         sites: &Sites<'_>,
         deadlines: &mut Deadlines,
     ) {
-        let paused: BTreeSet<u64> = replica.state.services.dark_services().collect();
+        let paused: BTreeSet<u64> = replica.state.services.sites.dark_services().collect();
         let earlier = std::mem::take(&mut self.recovering);
         let mut dark = BTreeSet::new();
         for (name, site) in sites {

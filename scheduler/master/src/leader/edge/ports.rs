@@ -106,7 +106,7 @@ fn release(state: &State, task: TaskRef<'_>, port: u16) -> Option<Release> {
     {
         return None;
     }
-    if services.is_migrating(instance) {
+    if services.instances.is_migrating(instance) {
         return Some(Release::InProgress);
     }
     if !placed.serves() || goal.former.is_some() || !can_overlap(spec) {

@@ -33,7 +33,7 @@ pub(super) fn compare(
     let unwanted = unwanted.filter(|task| task.row.kill.is_none() && !is_wanted(task));
     changes.kill.extend(unwanted.map(|task| task.key.clone()));
     for (id, row) in &site.services {
-        if row.goal.instances > 0 && !site.is_dark() && !state.services.is_dark(row.number) {
+        if row.goal.instances > 0 && !site.is_dark() && !state.services.sites.is_dark(row.number) {
             Service::new(state, site, id, row).compare(deadlines, changes);
         }
     }
@@ -152,7 +152,7 @@ impl<'a> Service<'a> {
             instances: placed.map(|one| one.agent).collect(),
             standbys: standbys.collect(),
             spec: &row.goal.spec,
-            failures: state.services.agent_failures(
+            failures: state.services.failures.by_agent(
                 row.number,
                 row.goal.configured,
                 state.charter.time(),

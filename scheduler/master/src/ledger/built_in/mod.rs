@@ -295,7 +295,7 @@ impl Applier<'_> {
                 return;
             };
             self.change_services(|services, now, out| {
-                services.settle_after(trigger, service, now, out)
+                services.reconcile_after(trigger, service, now, out)
             });
         }
     }
@@ -359,9 +359,9 @@ impl Applier<'_> {
         let services = &mut self.state.services;
         let trigger = services.trigger(instance, status.state);
         if status.reason == Some(Reason::HealthCheckStatusUpdated) {
-            services.examined(instance, &seen, now, &mut out);
+            services.record_health(instance, &seen, now, &mut out);
         }
-        let why = services.condemned(instance, &seen, &mut out);
+        let why = services.health_kill_reason(instance, &seen, &mut out);
         let seen = Seen {
             message: why.as_ref().unwrap_or(&status.message),
             ..seen
@@ -430,11 +430,12 @@ impl Applier<'_> {
     /// framework.
     pub(crate) fn sync_service_demand(&mut self, before: u64, ticks: bool) {
         let wants = self.state.services.wants_offers(self.header.time);
-        let has_new_work = wants && (ticks || self.state.services.newest() > before);
-        if wants == self.state.services.asks() && !has_new_work {
+        let has_new_work =
+            wants && (ticks || self.state.services.counters.last_instance() > before);
+        if wants == self.state.services.counters.requests_offers() && !has_new_work {
             return;
         }
-        self.state.services.set_asking(wants);
+        self.state.services.counters.set_requests_offers(wants);
         // Source: Marathon's framework name, by which other tools find its tasks.
         self.ensure_subscribed(services_framework(), "marathon", SERVICES_STREAM);
         match wants {

@@ -19,7 +19,7 @@ fn agent_of((_, row): (InstanceId, &InstanceRow)) -> Option<AgentId> {
 /// The system services whose instance count differs from their number of eligible agents, with that number.
 pub(crate) fn sizes(state: &State) -> Vec<(u64, u32)> {
     let (offers, services) = (&state.offers, &state.services);
-    let mut everywhere = services.everywhere().peekable();
+    let mut everywhere = services.definitions.system_services().peekable();
     if everywhere.peek().is_none() {
         return Vec::new();
     }

@@ -30,7 +30,13 @@ impl Applier<'_> {
             DrainCommand::Rebalance(moves) => self.start_moves(&moves),
             DrainCommand::Abandon(mut reasons) => {
                 // A drain may have taken the migration over.
-                reasons.retain(|(id, _)| self.state.services.migration_target(*id).is_some());
+                reasons.retain(|(id, _)| {
+                    self.state
+                        .services
+                        .instances
+                        .migration_target(*id)
+                        .is_some()
+                });
                 self.cancel_migrations(reasons);
             }
         }
@@ -95,7 +101,7 @@ impl Applier<'_> {
         let instances = instances_on(self.state, agent);
         if !instances
             .iter()
-            .any(|id| self.state.services.is_migrating(*id))
+            .any(|id| self.state.services.instances.is_migrating(*id))
         {
             self.finish_drain(agent, deadline, BTreeMap::new());
         }
@@ -109,7 +115,8 @@ impl Applier<'_> {
         let mut touched = BTreeSet::new();
         for id in instances_on(self.state, agent) {
             let services = &mut self.state.services;
-            let is_marked = services.is_migrating(id) && services.migration_target(id).is_none();
+            let is_marked = services.instances.is_migrating(id)
+                && services.instances.migration_target(id).is_none();
             if !is_marked && services.migrate(id, None) {
                 self.report_migration(id, MigrationEvent::Started, "its agent is draining");
                 touched.insert(id.service);
@@ -136,7 +143,7 @@ impl Applier<'_> {
         let services = &self.state.services;
         let replacements = instances_on(self.state, agent).into_iter();
         let mut replacements =
-            replacements.filter_map(|id| services.instance(services.replacement_of(id)?));
+            replacements.filter_map(|id| services.instance(services.instances.replacement_of(id)?));
         // A replacement was placed after the leader decided.
         if self.header.time < deadline && replacements.any(|one| one.placed().is_some()) {
             return;
@@ -183,7 +190,8 @@ impl Applier<'_> {
             };
             let message = format!("rebalancing to {}", target.info.name);
             let services = &mut self.state.services;
-            if !services.is_migrating(*instance) && services.migrate(*instance, Some(*to)) {
+            if !services.instances.is_migrating(*instance) && services.migrate(*instance, Some(*to))
+            {
                 self.report_migration(*instance, MigrationEvent::Started, &message);
                 touched.insert(instance.service);
             }
@@ -194,8 +202,8 @@ impl Applier<'_> {
     fn cancel_migrations(&mut self, reasons: Vec<(InstanceId, String)>) {
         let mut touched = BTreeSet::new();
         for (id, reason) in reasons {
-            if self.state.services.is_migrating(id) {
-                self.state.services.cancel_migration(id);
+            if self.state.services.instances.is_migrating(id) {
+                self.state.services.instances.cancel_migration(id);
                 self.report_migration(id, MigrationEvent::Cancelled, &reason);
                 touched.insert(id.service);
             }
@@ -209,7 +217,7 @@ impl Applier<'_> {
 
     fn settle_all(&mut self, touched: BTreeSet<u64>) {
         for service in touched {
-            self.change_services(|services, now, out| services.settle(service, now, out));
+            self.change_services(|services, now, out| services.reconcile(service, now, out));
         }
     }
 }

@@ -202,7 +202,7 @@ pub(crate) fn step_of(state: &State, instance: InstanceId, now: Instant) -> Step
     if let Some(step) = pinned(&service.goal.spec) {
         return step;
     }
-    let replacement = services.replacement_of(instance);
+    let replacement = services.instances.replacement_of(instance);
     let replacement = replacement.and_then(|id| services.instance(id));
     match replacement.map(InstanceRow::placed) {
         Some(Some(placed)) if placed.serves() => Step::Replaced(placed.agent),

@@ -30,7 +30,9 @@ pub fn volumes_on(state: &State, agent: AgentId) -> impl Iterator<Item = Subject
         .iter()
         .map(|(name, _)| Subject::Named(name.to_owned()));
     let all = homes.map(|(home, _)| Subject::Home(home)).chain(named);
-    all.filter(move |it| services.agent_of(it) == Some(agent) && !state.is_of_system_service(it))
+    all.filter(move |it| {
+        services.volumes.agent_of(it) == Some(agent) && !state.is_of_system_service(it)
+    })
 }
 
 /// The step of volumes on an agent that is draining, or is about to.

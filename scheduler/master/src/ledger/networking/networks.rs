@@ -98,6 +98,7 @@ impl State {
             .flat_map(|(id, row)| [&row.spec, &row.goal.spec].map(|it| (id.as_str(), it.site())));
         let lingering = self
             .services
+            .deployments
             .lingering()
             .filter(|(_, it)| it.private_networks().is_some());
         let services = services.chain(lingering.map(|(id, it)| (id.as_str(), it.site())));
@@ -133,7 +134,7 @@ impl State {
     ) -> Option<Table> {
         let pool: Pool = self.records.get(scope)?;
         let mut lingering = BTreeMap::<_, Vec<_>>::new();
-        for (id, spec) in self.services.lingering() {
+        for (id, spec) in self.services.deployments.lingering() {
             lingering
                 .entry(id.as_str())
                 .or_default()

@@ -153,9 +153,9 @@ fn service(
         configured: goal.configured.as_nanos(),
         release: match shoal_builtin::services::level2::lacks_overrides(state.level()) {
             true => 0,
-            false => state.services.release_of(id, goal.configured),
+            false => state.services.definitions.release_of(id, goal.configured),
         },
-        overridden: state.services.known_override(row.number).cloned(),
+        overridden: state.services.sites.known_override(row.number).cloned(),
         takeover_after_ms: policy.map_or(0, |policy| policy.takeover_after.as_millis() as u64),
         published: published.collect(),
         minority_may_start: site.is_dark() && definitions().all(|it| it.may_start_on_minority()),

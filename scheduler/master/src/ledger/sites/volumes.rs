@@ -37,13 +37,14 @@ fn reported_by(agent: &AgentRow) -> Option<Timestamp> {
 impl State {
     /// The current generation of a subject. Its rank rises with each move, restore and failover.
     pub fn volume_generation(&self, subject: &Subject) -> Option<VolumeGeneration> {
-        self.services.generation_of(subject, &self.fleet())
+        self.services.volumes.generation_of(subject, &self.fleet())
     }
 
     /// Whether the site of a subject, and not the leader, takes its scheduled snapshots.
     pub fn is_scheduled_by_site(&self, subject: &Subject) -> bool {
         let agent = self
             .services
+            .volumes
             .agent_of(subject)
             .and_then(|it| self.offers.agent(it));
         agent.and_then(|it| it.info.site()).is_some_and(|site| {
@@ -125,7 +126,7 @@ impl State {
                 && !placed.any(|it| it.agent == last.to() && it.state == TaskState::Running)
         };
         let is_current =
-            self.level() >= LEVEL && self.services.agent_of(subject) == Some(last.to());
+            self.level() >= LEVEL && self.services.volumes.agent_of(subject) == Some(last.to());
         (is_current
             && self
                 .users_of(&last.subjects().collect())
@@ -148,7 +149,7 @@ impl State {
                 .named_volumes()
                 .map(|it| Subject::Named(it.name.to_string()));
             for subject in homes.chain(named) {
-                if self.services.agent_of(&subject).is_some()
+                if self.services.volumes.agent_of(&subject).is_some()
                     && groups.iter().all(|it| !it.contains(&subject))
                 {
                     groups.insert(self.moves_with(&subject));
@@ -164,7 +165,7 @@ impl State {
     fn plan_group(&self, site: &Site<'_>, group: &BTreeSet<Subject>) -> Option<VolumeGroup> {
         let (services, first, users) = (&self.services, group.first()?, self.users_of(group));
         let (agent, running) = (
-            services.agent_of(first)?,
+            services.volumes.agent_of(first)?,
             services.volumes.transfers.running(first),
         );
         let moving = running
@@ -181,8 +182,9 @@ impl State {
                 .filter(|it| it.service == row.number);
             let is_active = |home| {
                 services
-                    .indexes_of(row.number)
-                    .any(|it| Some(it) == services.index_of_home(home))
+                    .indexes
+                    .active(row.number)
+                    .any(|it| Some(it) == services.volumes.index_of_home(home))
             };
             users.iter().any(|it| it.number == row.number)
                 && row.goal.instances > 0

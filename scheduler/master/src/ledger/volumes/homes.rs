@@ -11,8 +11,8 @@ impl Applier<'_> {
     /// Releases the homes that an accept created for instances that it did not launch.
     pub(crate) fn release_unused_homes(&mut self, claims: &[Claim], agent: AgentId) {
         for home in claims.iter().filter_map(|claim| claim.home) {
-            if self.state.services.home(home).is_none() {
-                self.state.services.abandoned(home, agent);
+            if self.state.services.volumes.home(home).is_none() {
+                self.state.services.volumes.abandon_home(home, agent);
                 self.wipe(home, agent);
             }
         }
@@ -22,7 +22,7 @@ impl Applier<'_> {
     pub(crate) fn forget_lost_homes(&mut self, agent: AgentId) {
         let offers = &self.state.offers;
         // This runs for every offer, so the cheap checks come first.
-        if (!self.state.services.has_homes() && self.state.services.volumes.trash.is_idle())
+        if (!self.state.services.volumes.has_homes() && self.state.services.volumes.trash.is_idle())
             || offers.agent(agent).is_some()
             || offers.is_down(agent)
         {
@@ -30,7 +30,7 @@ impl Applier<'_> {
         }
         self.state.services.volumes.trash.forget_agent(agent);
         let mut out = Vec::new();
-        self.state.services.lose_homes_on(agent, &mut out);
+        self.state.services.volumes.lose_homes_on(agent, &mut out);
         self.apply_consequences(out);
     }
 
@@ -77,7 +77,7 @@ impl Applier<'_> {
         });
         let now = self.moment();
         match is_done && !self.state.offers.is_down(agent) {
-            true => self.state.services.wiped(home),
+            true => self.state.services.volumes.remove_home(home),
             false => self.state.services.wipe_later(home, now),
         }
     }
@@ -163,7 +163,11 @@ mod tests {
                 principal: None,
             };
             ledger.done(reserve);
-            ledger.state.services.abandoned(HOME, ledger.agent);
+            ledger
+                .state
+                .services
+                .volumes
+                .abandon_home(HOME, ledger.agent);
             ledger.state.services.wipe_later(HOME, ledger.now);
             assert!(!kept_on(&ledger).is_empty());
             ledger
@@ -255,7 +259,7 @@ mod tests {
         ledger.take_down();
         ledger.pass(Duration::from_secs(60));
         assert!(
-            ledger.state.services.home(HOME).is_some(),
+            ledger.state.services.volumes.home(HOME).is_some(),
             "it is still there"
         );
         ledger.machine(MaintenanceOrder::Up);
@@ -263,7 +267,7 @@ mod tests {
         assert!(!kept_on(&ledger).is_empty());
         ledger.pass(Duration::from_secs(60));
         assert!(kept_on(&ledger).is_empty());
-        assert!(ledger.state.services.home(HOME).is_none());
+        assert!(ledger.state.services.volumes.home(HOME).is_none());
     }
 
     #[test]
@@ -275,7 +279,7 @@ mod tests {
             }
             let agent = ledger.agent;
             ledger.done(OffersCommand::AgentOrdered(AgentOrder::Gone { agent }));
-            assert!(ledger.state.services.home(HOME).is_none());
+            assert!(ledger.state.services.volumes.home(HOME).is_none());
         }
     }
 }

@@ -233,7 +233,9 @@ impl Applier<'_> {
                 if !services.volumes.named.bind(name, agent, *created, &[user]) && is_newer {
                     services.volumes.named.rebind(name, agent, *created);
                     let subject = Subject::Named(name.to_string());
-                    services.reinstate_copy(&subject, agent, &mount.terms());
+                    services
+                        .volumes
+                        .reinstate_copy(&subject, agent, &mount.terms());
                 }
             }
         }

@@ -65,7 +65,7 @@ impl State {
         for service in services.services_using(all.clone()) {
             all.extend(services.homes_of(service).map(|(it, _)| Subject::Home(it)));
         }
-        all.retain(|it| services.agent_of(it) == services.agent_of(subject));
+        all.retain(|it| services.volumes.agent_of(it) == services.volumes.agent_of(subject));
         all.insert(subject.clone());
         all
     }
@@ -79,9 +79,9 @@ impl State {
         let homes = subject
             .home()
             .into_iter()
-            .flat_map(|it| self.services.destinations(it.service));
+            .flat_map(|it| self.services.volumes.destinations(it.service));
         let taken: Vec<AgentId> = homes.map(|(_, agent)| agent).collect();
-        let (mut agents, source) = (fleet.agents(), self.services.agent_of(subject));
+        let (mut agents, source) = (fleet.agents(), self.services.volumes.agent_of(subject));
         agents.retain(|it| fleet.is_schedulable(*it) && Some(*it) != source);
         agents.sort_by_cached_key(|agent| {
             let load = taken.iter().filter(|it| *it == agent).count();
@@ -153,6 +153,7 @@ impl State {
         let (services, transfers) = (&self.services, &self.services.volumes.transfers);
         let (name, _) = services.name_of(&start.subject);
         let from = services
+            .volumes
             .agent_of(&start.subject)
             .ok_or_else(|| format!("{name} has no volumes"))?;
         let sender = start.restore.as_ref().map_or(from, |it| it.holder);
@@ -231,7 +232,9 @@ impl State {
     /// Why a transfer cannot succeed any more.
     fn transfer_obstacle(&self, transfer: &Transfer) -> Option<&'static str> {
         let (from, to) = (transfer.from(), transfer.to());
-        let mut agents = transfer.subjects().map(|it| self.services.agent_of(&it));
+        let mut agents = transfer
+            .subjects()
+            .map(|it| self.services.volumes.agent_of(&it));
         if self.is_removed(to) {
             Some("the target agent is gone")
         } else if self.is_removed(transfer.sender()) && !transfer.is_in_doubt {
@@ -368,7 +371,12 @@ impl Applier<'_> {
         let mut volumes = copy.volumes();
         let (services, home) = (&self.state.services, Subject::parse(key).home());
         // After a restore of the ledger, the agent can have a newer copy in the same reservation.
-        let departed = home.filter(|it| services.home(*it).is_none_or(|row| row.agent != agent));
+        let departed = home.filter(|it| {
+            services
+                .volumes
+                .home(*it)
+                .is_none_or(|row| row.agent != agent)
+        });
         if let Some(home) = departed {
             // The list is incomplete if it was made while the machine was down.
             let mut present = services.home_volumes(home, agent, &self.state.fleet());
@@ -406,7 +414,7 @@ impl Applier<'_> {
             None => sized.on_terms(bare).unwrap_or_default(),
         };
         self.change_agent(agent, freed, Change::Unreserve);
-        self.state.services.release_copy(agent, key);
+        self.state.services.volumes.release_copy(agent, key);
     }
 
     fn keep_if_diverged(&mut self, agent: AgentId, copy: &VolumeCopy, volume: &OwnedVolume) {
@@ -430,7 +438,7 @@ impl Applier<'_> {
     /// Marks the volumes of an agent as lost, if it has been removed.
     pub(crate) fn follow_lost_machine(&mut self, agent: AgentId) {
         if self.state.is_removed(agent) {
-            self.state.services.mark_lost(agent);
+            self.state.services.volumes.mark_lost(agent);
         }
     }
 
@@ -446,7 +454,7 @@ impl Applier<'_> {
                     self.keep_if_diverged(agent, copy, &volume);
                     self.send_to_trash(agent, volume);
                 }
-                self.state.services.release_copy(former, key);
+                self.state.services.volumes.release_copy(former, key);
             }
         }
     }

@@ -154,7 +154,13 @@ fn the_users_of_a_lost_volume_wait_until_it_is_removed() {
     });
     world.cluster.ask(world.cluster.leader(), gone);
     world.pass(10);
-    assert_eq!((world.tasks().len(), world.services().queued()), (0, 1));
+    assert_eq!(
+        (
+            world.tasks().len(),
+            world.services().instances.pending_count()
+        ),
+        (0, 1)
+    );
     world.command(remove());
     assert_eq!(world.serving().len(), 1);
     assert!(world.services().volumes.trash.is_idle());

@@ -104,9 +104,9 @@ impl Planner {
         let (services, jobs) = (&self.view.state.services, &self.view.state.jobs);
         // Naming a job needs the permission to run it.
         let known = old
-            .map(|old| services.job_dependencies(&old.spec))
+            .map(|old| services.definitions.job_dependencies(&old.spec))
             .unwrap_or_default();
-        for name in services.job_dependencies(&spec) {
+        for name in services.definitions.job_dependencies(&spec) {
             if let Some(row) = jobs.job(&name).filter(|_| !known.contains(&name)) {
                 authorization::job(
                     &self.api.policy,

@@ -210,7 +210,12 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
     let mut all = std::collections::BTreeMap::from_iter(state.records.list::<ItemRecord>());
     all.entry(LEDGER).or_default();
     all.retain(|key, _| {
-        [LEDGER, IMAGES].contains(key) || state.services.agent_of(&Subject::parse(key)).is_some()
+        [LEDGER, IMAGES].contains(key)
+            || state
+                .services
+                .volumes
+                .agent_of(&Subject::parse(key))
+                .is_some()
     });
     let items = Vec::from_iter(all.into_iter().map(|(key, it)| OffsiteItem {
         name: item_name(state, &Subject::parse(key)),

@@ -98,10 +98,8 @@ fn record(session: &Session, key: &str, stored: Stored) -> io::Result<bool> {
 /// Reads the volumes, or a snapshot that is newer than their `last` backup. Each is the other's fallback.
 fn volumes(session: &Session, job: Job, group: &[Subject], last: Option<u64>) -> Stored {
     let state = session.view()?.state;
-    let name = state
-        .services
-        .agent_of(&group[0])
-        .and_then(|it| repository_of(&state, it));
+    let agent = state.services.volumes.agent_of(&group[0]);
+    let name = agent.and_then(|it| repository_of(&state, it));
     let name = name.ok_or_else(|| failure("the volumes' agent is down or gone"))?;
     if state.services.hold().is_some() {
         return Err(failure(

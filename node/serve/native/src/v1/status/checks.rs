@@ -41,7 +41,12 @@ impl Inspector<'_> {
         if wait.is_some() {
             return wait;
         }
-        if let Some(health) = state.services.health(id).filter(|it| it.failures > 0) {
+        if let Some(health) = state
+            .services
+            .instances
+            .health(id)
+            .filter(|it| it.failures > 0)
+        {
             return Some(health.cause.to_string());
         }
         if placed.state != TaskState::Running || placed.fate == Fate::Ends {

@@ -71,11 +71,12 @@ impl<'a> Inspector<'a> {
             .view
             .state
             .services
+            .indexes
             .backoff_end(row, self.view.time)
             .since(self.view.time);
         let waits = summary.pending > 0
             || row.goal.spec.restarts_per_index()
-            || self.view.state.services.launches_early(row);
+            || self.view.state.services.sites.launches_early(row);
         let is_delayed = waits && !backoff.is_zero() && !row.delay.is_for_ever();
         Some(ServiceStatus {
             summary,
@@ -145,7 +146,7 @@ impl<'a> Inspector<'a> {
     fn restored_secrets(&self, id: &ServiceId, row: &ServiceRow) -> Vec<Problem> {
         let state = &self.view.state;
         let restored = secrets_of(&row.spec).into_iter().filter_map(|secret| {
-            let version = state.services.restored_secret(&state.records, id, secret)?;
+            let version = state.services.definitions.restored_secret(&state.records, id, secret)?;
             let message = format!("service {id} uses version {version} of secret /{secret}, because its rotation was rolled back");
             let fix = format!("shoal secret set /{secret}");
             Some(problem(Severity::Warning, conditions::ROLLOUT_FAILED, message, fix).about(id))
@@ -254,6 +255,7 @@ impl<'a> Inspector<'a> {
         };
         let services = &self.view.state.services;
         let crash = services
+            .definitions
             .last_crash(id, row)
             .filter(|_| row.goal.failures > 0);
         let is_lost = |(_, one): (_, &InstanceRow)| {
@@ -264,7 +266,7 @@ impl<'a> Inspector<'a> {
         let gate = services
             .gate(row.number)
             .filter(|_| row.goal.instances == 0);
-        let exhaustion = services.exhaustion(row);
+        let exhaustion = services.indexes.exhaustion(row);
         let (cause, verb) = match (blocked.or(gate.as_deref()), crash) {
             _ if exhaustion.is_some() => (exhaustion.as_deref().unwrap_or_default(), "logs"),
             _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
@@ -300,12 +302,14 @@ impl<'a> Inspector<'a> {
         let (undone, gate) = (deployment.undoes.as_deref(), services.gate(row.number));
         let (state, reason) = match &deployment.done {
             Done::Not if deployment.paused.is_some() => ("paused", deployment.paused.as_deref()),
-            Done::Not if services.waits_for_word(number) => ("canary", None),
+            Done::Not if services.awaits_promotion(number) => ("canary", None),
             Done::Not if undone.is_some() => ("rolling_back", undone),
             Done::Not => ("running", gate.as_deref()),
-            Done::Now | Done::All if services.is_rolled_back(id, row) => ("rolled_back", undone),
+            Done::Now | Done::All if services.definitions.is_rolled_back(id, row) => {
+                ("rolled_back", undone)
+            }
             Done::Now | Done::All if self.is_failing_release(id, row) => {
-                ("failing", services.last_crash(id, row))
+                ("failing", services.definitions.last_crash(id, row))
             }
             Done::Now | Done::All => ("succeeded", None),
             Done::Failed(why) => ("failed", Some(&**why)),
@@ -332,7 +336,7 @@ impl<'a> Inspector<'a> {
         let has_failed_early = row.goal.failures > 0
             && self.view.time.since(row.goal.since) < STABLE_UPTIME
             && services.uptime(row, self.view.time) < CREATION_WATCH;
-        services.last_crash(id, row).is_some()
+        services.definitions.last_crash(id, row).is_some()
             && (has_failed_early || self.assessor.is_crashing(row))
     }
 

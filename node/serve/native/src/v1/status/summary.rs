@@ -68,7 +68,7 @@ fn capacity(state: &State) -> Capacity {
 impl Inspector<'_> {
     fn recent_changes(&self) -> Vec<RecentChange> {
         let services = &self.view.state.services;
-        let all = services.all_deployments();
+        let all = services.deployments.all();
         let mut all: Vec<_> = all.filter(|(_, row)| is_seen(&self.seen, row)).collect();
         all.sort_by_key(|(id, _)| Reverse(*id));
         let changes = all.into_iter().filter_map(|(id, row)| {
@@ -79,7 +79,7 @@ impl Inspector<'_> {
             others.dedup();
             let state = match &row.done {
                 Done::Not if row.paused.is_some() => "paused",
-                Done::Not if services.waits_for_word(id) => "canary",
+                Done::Not if services.awaits_promotion(id) => "canary",
                 Done::Not if row.undoes.is_some() => "rolling_back",
                 Done::Not => "running",
                 Done::Now | Done::All if row.undoes.is_some() => "rolled_back",

@@ -78,7 +78,7 @@ impl Inspector<'_> {
             let last = all.iter().rfind(|it| {
                 it.is_of_present(state, subject)
                     && !it.is_lost(state)
-                    && state.services.agent_of(subject) != Some(it.agent())
+                    && state.services.volumes.agent_of(subject) != Some(it.agent())
                     && records::is_visible(it, self.sight)
             });
             let loss = state.volume_generation(subject).and_then(|it| it.loss);
@@ -98,7 +98,7 @@ impl Inspector<'_> {
 
     fn unavailable_snapshot(&self, subject: &Subject, held: &[&SnapshotRecord]) -> Option<Problem> {
         let state = &self.view.state;
-        let owner = state.services.agent_of(subject)?;
+        let owner = state.services.volumes.agent_of(subject)?;
         let mut elsewhere = held.iter().filter(|it| it.agent() != owner);
         // The members of a dark site can still reach each other's snapshots.
         if elsewhere.clone().any(|it| it.is_available(state))
@@ -225,6 +225,7 @@ impl Inspector<'_> {
             // A dark site continues its schedule, and reports the results later.
             let owner = state
                 .services
+                .volumes
                 .agent_of(subject)
                 .filter(|it| state.has_session(*it))?;
             InventoryRecord::of(state, owner)

@@ -45,7 +45,7 @@ pub(super) fn preview(view: &View, members: &[Member], service: &ServiceRow) -> 
                 .volumes
                 .iter()
                 .map(|volume| PreviewVolume {
-                    index: services.index_of_home(home),
+                    index: services.volumes.index_of_home(home),
                     path: volume.path.to_string(),
                     agent: agent_name(&view.state, row.agent),
                     fate,
@@ -105,13 +105,15 @@ fn home(
     let homes = services.homes_of(service.number);
     let homes: Vec<_> = homes.filter(|(_, row)| !row.doomed).collect();
     let is_wanted = |home: InstanceId| match index {
-        Some(_) => services.index_of_home(home) == index,
+        Some(_) => services.volumes.index_of_home(home) == index,
         None => homes.len() == 1,
     };
     if let Some((home, row)) = homes.iter().find(|(home, _)| is_wanted(*home)) {
         return Ok((*home, **row));
     }
-    let known = homes.iter().map(|(home, _)| services.index_of_home(*home));
+    let known = homes
+        .iter()
+        .map(|(home, _)| services.volumes.index_of_home(*home));
     let mut known: Vec<u32> = known.flatten().collect();
     known.sort_unstable();
     let known: Vec<String> = known.iter().map(u32::to_string).collect();

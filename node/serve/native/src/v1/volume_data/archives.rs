@@ -97,6 +97,7 @@ impl Call<'_> {
         let is_used = match &subject {
             Subject::Home(home) => state
                 .services
+                .volumes
                 .home(*home)
                 .is_some_and(|it| it.tenant.is_some()),
             Subject::Named(name) => !state.volume_tasks(name).is_empty(),

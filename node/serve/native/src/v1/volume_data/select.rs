@@ -26,7 +26,7 @@ pub(super) fn one_per_group(state: &State, mut subjects: Vec<Subject>) -> Vec<Su
 
 fn index_of(state: &State, subject: &Subject) -> Option<u32> {
     match subject {
-        Subject::Home(home) => state.services.index_of_home(*home),
+        Subject::Home(home) => state.services.volumes.index_of_home(*home),
         Subject::Named(_) => None,
     }
 }

@@ -122,7 +122,8 @@ fn is_only_copy(state: &State, record: &SnapshotRecord) -> bool {
             let others = all
                 .iter()
                 .filter(|it| it.id != record.id && !it.is_missing && it.has_copy_of(part));
-            let original = select::name_of(state, &subject).and(state.services.agent_of(&subject));
+            let original =
+                select::name_of(state, &subject).and(state.services.volumes.agent_of(&subject));
             !others
                 .map(SnapshotRecord::agent)
                 .chain(

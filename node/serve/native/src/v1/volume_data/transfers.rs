@@ -71,7 +71,7 @@ impl Call<'_> {
         let wanted: RestoreVolumes = self.json()?;
         let state = self.volume_view().await?.state;
         let subject = self.select_group(&state, &wanted.name, wanted.index)?;
-        let agent = state.services.agent_of(&subject);
+        let agent = state.services.volumes.agent_of(&subject);
         if let Some(agent) = agent.filter(|it| state.has_session(*it)) {
             let why = format!(
                 "the volumes are not lost: agent {} is connected",
@@ -192,7 +192,7 @@ fn choose_snapshot(
         format!("`shoal volumes snapshots {name}` lists the snapshots, and --snapshot selects one");
     let is_wanted = |it: &SnapshotRecord| match &wanted.snapshot {
         Some(id) => it.id == *id,
-        None => !it.is_lost(state) && state.services.agent_of(subject) != Some(it.agent()),
+        None => !it.is_lost(state) && state.services.volumes.agent_of(subject) != Some(it.agent()),
     };
     let mut all = SnapshotRecord::all(state);
     all.retain(|it| it.covers(subject) && is_wanted(it));
