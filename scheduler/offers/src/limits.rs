@@ -49,7 +49,7 @@ pub const HOLDER_DIED_GRACE: Duration = Duration::from_secs(75);
 /// The longest lease extension that an agent may request for a planned restart. Ours.
 pub const RESTART_GRACE: Duration = Duration::from_secs(60);
 /// The longest `refuse_seconds` of a declined offer; a longer one is reduced to this. Source: Mesos.
-pub const REFUSE_MOST: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+pub const REFUSE_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 
 const _: () = assert!(
     PENDING_PER_TASK >= 3,

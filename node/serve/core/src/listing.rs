@@ -199,6 +199,6 @@ pub fn answers<'a>(
     machine: &Machine,
 ) -> Vec<(&'a FrameworkId, InverseAnswer, Timestamp)> {
     let agents = state.offers.agents_at(machine);
-    let rows = agents.flat_map(|agent| state.offers.answers_on(agent));
+    let rows = agents.flat_map(|agent| state.offers.inverse_responses(agent));
     rows.collect()
 }

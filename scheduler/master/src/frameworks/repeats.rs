@@ -10,7 +10,7 @@ use shoal_api::call::Call;
 use shoal_api::notice::Notice;
 use shoal_api::offer::Offered;
 use shoal_api::{FormatLevel, FrameworkId, OfferId, StreamId};
-use shoal_offers::allocator::limits::OFFER_PATIENCE;
+use shoal_offers::allocator::limits::HOARDING_TIMEOUT;
 
 use super::Frameworks;
 use crate::replication::Replica;
@@ -23,7 +23,7 @@ const SPENT: u64 = 9_999;
 /// The age up to which an offer is repeated. An older one could be mistaken for a hoarded one.
 const OLDEST: Duration = Duration::from_secs(120);
 
-const _: () = assert!(OLDEST.as_secs() + 15 < OFFER_PATIENCE.as_secs());
+const _: () = assert!(OLDEST.as_secs() + 15 < HOARDING_TIMEOUT.as_secs());
 
 /// How often each offer of a stream was repeated.
 #[derive(Debug, Default)]

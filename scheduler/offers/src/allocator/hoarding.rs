@@ -11,7 +11,7 @@ use shoal_api::{AgentId, FrameworkId, Instant, OfferId, Resources};
 use super::agents::Agent;
 use super::bitset::Bitset;
 use super::eligibility::quotas;
-use super::limits::HOARDER_PAUSE;
+use super::limits::HOARDING_PENALTY;
 use super::{Allocator, Exclusion, View};
 
 /// When each hoarding framework's penalty expires.
@@ -101,10 +101,10 @@ impl Allocator {
         now: Instant,
     ) {
         for role in self.frameworks.get(framework).cloned().unwrap_or_default() {
-            self.declined(framework, &role, agent, resources, HOARDER_PAUSE, now);
+            self.declined(framework, &role, agent, resources, HOARDING_PENALTY, now);
         }
         self.hoarders.0.retain(|_, until| *until > now);
-        let until = now + HOARDER_PAUSE;
+        let until = now + HOARDING_PENALTY;
         self.hoarders.0.insert(framework.clone(), until);
     }
 }
@@ -196,7 +196,7 @@ mod tests {
         };
         assert_eq!(
             explained(&mut fixture, 210),
-            Some(HOARDER_PAUSE - Duration::from_secs(10))
+            Some(HOARDING_PENALTY - Duration::from_secs(10))
         );
         // REVIVE ends the penalty.
         fixture.fake.give_back(&plan.offers[0]);

@@ -23,10 +23,10 @@ pub const FILTER_TICK: Duration = Duration::from_secs(1);
 pub const HELD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an offer may stay unanswered before it can be rescinded for other waiting frameworks. Ours:
 /// longer than frameworks hold offers on purpose (two minutes in Fenzo).
-pub const OFFER_PATIENCE: Duration = Duration::from_secs(150);
+pub const HOARDING_TIMEOUT: Duration = Duration::from_secs(150);
 /// How long other frameworks take precedence over a framework whose unanswered offer was rescinded. Ours: as
 /// long as they waited.
-pub const HOARDER_PAUSE: Duration = OFFER_PATIENCE;
+pub const HOARDING_PENALTY: Duration = HOARDING_TIMEOUT;
 /// Candidates tried in fair-share order before the allocator scans the rest linearly. Ours.
 pub const ORDERED_ATTEMPTS: usize = 16;
 /// Minimum CPU in an offer, in thousandths of a CPU, unless the offer has [`MIN_MEM`]. Source: Mesos,

@@ -160,7 +160,7 @@ impl Offers {
                 role: role.clone(),
                 agent,
                 resources: resources.clone(),
-                refuse: filters.refuse.min(limits::REFUSE_MOST),
+                refuse: filters.refuse.min(limits::REFUSE_MAX),
             });
         }
         effects.push(Effect::AgentChanged { agent });

@@ -87,7 +87,7 @@ impl InverseOffers {
             self.rows.update(&key, |row| {
                 row.out = None;
                 row.answer = Some((answer, context.wall()));
-                row.until = context.now() + filters.refuse.min(limits::REFUSE_MOST);
+                row.until = context.now() + filters.refuse.min(limits::REFUSE_MAX);
             });
         }
     }

@@ -305,7 +305,7 @@ impl Offers {
     }
 
     /// An agent's oversubscribed resources. Its tasks may hold more.
-    pub fn lent_by(&self, agent: AgentId) -> Option<&Resources> {
+    pub fn oversubscribed(&self, agent: AgentId) -> Option<&Resources> {
         self.agents.lent().get(&agent).map(|row| &row.resources)
     }
 
@@ -427,7 +427,7 @@ impl Offers {
     }
 
     /// The frameworks' latest responses to inverse offers for an agent.
-    pub fn answers_on(
+    pub fn inverse_responses(
         &self,
         agent: AgentId,
     ) -> impl Iterator<Item = (&FrameworkId, InverseAnswer, Timestamp)> {

@@ -425,7 +425,7 @@ impl Fixture {
     /// Makes all due inverse offers.
     fn ask(&mut self) -> Vec<Effect> {
         let now = Instant::from_nanos(self.world.time);
-        let to = self.world.offers.unasked(now);
+        let to = self.world.offers.due_inverse_offers(now);
         let command = OffersCommand::Maintenance(MaintenanceCommand::Asked { to });
         self.apply(command).1
     }
@@ -466,7 +466,7 @@ impl Fixture {
     }
 
     fn answers(&self) -> Vec<InverseAnswer> {
-        let answers = self.world.offers.answers_on(self.agent("a"));
+        let answers = self.world.offers.inverse_responses(self.agent("a"));
         answers.map(|(_, answer, _)| answer).collect()
     }
 }

@@ -532,7 +532,7 @@ impl Run {
         let to = self
             .world
             .offers
-            .unasked(Instant::from_nanos(self.world.time));
+            .due_inverse_offers(Instant::from_nanos(self.world.time));
         let asked = OffersCommand::Maintenance(MaintenanceCommand::Asked { to });
         self.apply(asked).expect("a plan is never refused");
         let rows = self.world.offers.inverse_offers();

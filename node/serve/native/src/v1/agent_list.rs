@@ -157,7 +157,7 @@ impl<'a> Fleet<'a> {
             attributes: info.attributes.iter().filter_map(attribute).collect(),
             resources: self.sight.resources(&info.resources).to_string(),
             free: self.sight.resources(&row.free).to_string(),
-            lends: offers.lent_by(id).map(ToString::to_string),
+            lends: offers.oversubscribed(id).map(ToString::to_string),
             cpus,
             memory,
             disk,

@@ -145,7 +145,7 @@ impl Allocation {
             return;
         };
         let old = offers.offers().filter(|row| {
-            !is_built_in(&row.offer.framework) && time.since(row.made) >= limits::OFFER_PATIENCE
+            !is_built_in(&row.offer.framework) && time.since(row.made) >= limits::HOARDING_TIMEOUT
         });
         let hoarded = allocator.awaited(old.map(|row| &row.offer), &waiting, offers);
         rescind(replica, hoarded, RescindCause::Hoarded);
@@ -210,7 +210,7 @@ fn rescind(replica: &mut Replica, offers: Vec<OfferId>, cause: RescindCause) {
 
 /// Sends inverse offers to the frameworks that use machines with scheduled maintenance.
 pub(crate) fn send_inverse_offers(replica: &mut Replica, time: Instant) {
-    let mut to = replica.state.offers.unasked(time);
+    let mut to = replica.state.offers.due_inverse_offers(time);
     to.retain(|(_, framework)| !is_built_in(framework));
     if !to.is_empty() {
         let command = OffersCommand::Maintenance(MaintenanceCommand::Asked { to });

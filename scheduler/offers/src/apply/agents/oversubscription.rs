@@ -18,7 +18,7 @@ use crate::state::offers::offer_ids;
 impl Offers {
     /// Whether the ledger already has this estimate for the agent.
     pub fn lends(&self, agent: AgentId, estimate: &Resources) -> bool {
-        let known = self.lent_by(agent);
+        let known = self.oversubscribed(agent);
         self.agents.get(&agent).is_some_and(|row| {
             let lent = capped_estimate(estimate, row);
             known.map_or(lent.is_empty(), |known| *known == lent)
@@ -38,7 +38,7 @@ impl Offers {
         }
         let resources = capped_estimate(estimate, row);
         let is_less = |before: &Resources| !resources.contains(before);
-        let less = self.lent_by(agent).is_some_and(is_less);
+        let less = self.oversubscribed(agent).is_some_and(is_less);
         self.agents.set_estimate(agent, resources);
         if less {
             self.rescind_revocable(agent, effects);

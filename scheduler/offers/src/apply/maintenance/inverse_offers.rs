@@ -16,7 +16,7 @@ use crate::state::inverse_offers::InverseKey;
 impl Offers {
     /// The inverse offers that are due: one for each framework with tasks or offers on an agent of a draining machine,
     /// unless one is outstanding or filtered.
-    pub fn unasked(&self, now: Instant) -> Vec<(AgentId, FrameworkId)> {
+    pub fn due_inverse_offers(&self, now: Instant) -> Vec<(AgentId, FrameworkId)> {
         let mut all = Vec::new();
         let rows = self.machines.iter();
         for (machine, _) in rows.filter(|(_, row)| row.mode == MachineMode::Draining) {
