@@ -508,7 +508,7 @@ impl Cluster {
             // No data is simulated, and nothing takes long to prepare.
             Output::RemoveVolume { .. }
             | Output::Expect(_)
-            | Output::GiveUp { .. }
+            | Output::Cancel { .. }
             | Output::OpenTunnel(_) => {}
             Output::Lane(output) => self.worker_output(output),
             Output::Prepare(spawn) => self.finish_preparation(host, spawn.assignment.key.clone()),
@@ -519,8 +519,8 @@ impl Cluster {
             // Nobody brings a program for executors: agents stand for those of pods.
             Output::Answer { .. }
             | Output::ToExecutor { .. }
-            | Output::HangUp { .. }
-            | Output::Hold { .. } => {}
+            | Output::CloseStream { .. }
+            | Output::Resize { .. } => {}
             Output::Lease { task, kill_at } => self.renew_lease(host, task, kill_at),
             Output::Forget { task } => self.ask_keeper(host, Deed::Forget(task)),
             Output::ReadFile { .. } | Output::Session(_) | Output::Stopped => {}

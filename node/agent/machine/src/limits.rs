@@ -14,7 +14,7 @@ pub const TASKS: usize = 20_000;
 pub const UPDATES_PER_TASK: usize = 16;
 /// Reports per local job that the ledger has not recorded yet; at the limit, the oldest is dropped. Ours:
 /// more than two days at one run per minute.
-pub const TOLD_PER_JOB: usize = 4_096;
+pub const REPORTS_PER_JOB: usize = 4_096;
 /// Replies about unknown tasks that the ledger has not recorded yet; at the limit, the oldest is dropped, and
 /// the master repeats its command in the next session. Ours.
 pub const TOMBSTONES: usize = 1_024;
@@ -50,7 +50,7 @@ pub const CHECK_WAIT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Window over which a task's peak usage is measured for oversubscription. Its unused resources are offered
 /// only after one full window. Ours: with a shorter one, every brief idle period would cause an offer and
 /// then a preemption.
-pub const LEND_WINDOW: Duration = Duration::from_secs(30);
+pub const USAGE_WINDOW: Duration = Duration::from_secs(30);
 /// Minimum time before an agent raises its estimate of revocable resources. Source: Mesos,
 /// oversubscribed_resources_interval.
 pub const REVOCABLE_INTERVAL: Duration = Duration::from_secs(15);

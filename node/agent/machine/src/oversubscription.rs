@@ -76,7 +76,7 @@ impl Meter {
         let worked = used.cpu_time.saturating_sub(self.cpu_time).as_nanos();
         let cpus = i64::try_from((worked * 1_000).div_ceil(passed)).unwrap_or(i64::MAX);
         let load = Load([cpus, memory(used)]);
-        let closes = now.since(self.opened) >= limits::LEND_WINDOW;
+        let closes = now.since(self.opened) >= limits::USAGE_WINDOW;
         let peak = self.peak.with(load, i64::max);
         Meter {
             read: now,

@@ -110,7 +110,7 @@ impl Cluster {
         spec.config += 1;
         let update = change(id, Some(row), Wanted::Spec(Box::new(spec)));
         self.ask_leader(Request::ChangeServices(update));
-        self.run_until(self.queue.now() + 2 * shoal_agent::limits::LEND_WINDOW);
+        self.run_until(self.queue.now() + 2 * shoal_agent::limits::USAGE_WINDOW);
         self.check_snapshot();
     }
 

@@ -160,7 +160,7 @@ impl Agent {
         match call {
             ExecutorCall::Subscribe { .. } | ExecutorCall::Heartbeat => {}
             ExecutorCall::Update(update) => self.executor_update(&executor, update),
-            ExecutorCall::Say(data) => {
+            ExecutorCall::Message(data) => {
                 let words = Words {
                     framework,
                     executor: executor.task.executor(),

@@ -159,7 +159,7 @@ impl StoredTask {
             self.note_received(update.id);
         }
         let limit = match self.assignment.spec.local_job() {
-            Some(_) => limits::TOLD_PER_JOB,
+            Some(_) => limits::REPORTS_PER_JOB,
             None => limits::UPDATES_PER_TASK,
         };
         if self.pending.len() >= limit {

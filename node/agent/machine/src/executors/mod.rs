@@ -99,7 +99,7 @@ impl Executors {
         let own = self.all.remove(key)?;
         io.timers.stop(&Timer::Executor(key.clone()));
         if let Some(stream) = own.stream {
-            io.emit(Output::HangUp { stream });
+            io.emit(Output::CloseStream { stream });
         }
         Some((own.tasks.into_values().collect(), own.fault))
     }
@@ -116,13 +116,13 @@ impl Executors {
         let key = &executor.assignment.key;
         let Some(own) = self.all.get_mut(key).filter(|_| !executor.is_killed()) else {
             io.notify(stream, ExecutorEvent::Shutdown);
-            io.emit(Output::HangUp { stream });
+            io.emit(Output::CloseStream { stream });
             return false;
         };
         own.has_subscribed = true;
         io.timers.stop(&Timer::Executor(key.clone()));
         if let Some(stream) = own.stream.replace(stream) {
-            io.emit(Output::HangUp { stream });
+            io.emit(Output::CloseStream { stream });
         }
         let assignment = Arc::clone(&executor.assignment);
         io.notify(stream, ExecutorEvent::Subscribed(assignment));
@@ -197,7 +197,7 @@ impl Executors {
                 self.resources(store, &executor),
                 self.limits(store, &executor),
             );
-            io.emit(Output::Hold {
+            io.emit(Output::Resize {
                 executor,
                 resources,
                 limits,
@@ -297,7 +297,7 @@ impl Executors {
         match stream {
             Some(stream) => {
                 io.counters.words += 1;
-                io.notify(stream, ExecutorEvent::Words(words.data));
+                io.notify(stream, ExecutorEvent::Message(words.data));
             }
             None => io.counters.ignored += 1,
         }
@@ -328,7 +328,7 @@ impl Executors {
         {
             let own = self.all.get_mut(&executor);
             if let Some(stream) = own.and_then(|own| own.stream.take()) {
-                io.emit(Output::HangUp { stream });
+                io.emit(Output::CloseStream { stream });
             }
         }
     }

@@ -37,7 +37,7 @@ pub enum ExecutorCall {
     /// Reports a task's status.
     Update(ExecutorUpdate),
     /// A message for its framework.
-    Say(Bytes),
+    Message(Bytes),
     Heartbeat,
 }
 
@@ -80,7 +80,7 @@ pub enum ExecutorEvent {
         update: UpdateId,
     },
     /// A message from its framework.
-    Words(Bytes),
+    Message(Bytes),
     /// The executor must kill its tasks and exit.
     Shutdown,
 }

@@ -59,7 +59,7 @@ impl Io {
 
     /// Cancels a task's downloads, checks and hooks.
     pub fn cancel(&mut self, task: &TaskKey) {
-        self.emit(Output::GiveUp { task: task.clone() });
+        self.emit(Output::Cancel { task: task.clone() });
     }
 
     /// Sets a timer relative to the current step.

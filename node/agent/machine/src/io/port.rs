@@ -256,7 +256,7 @@ pub enum Output {
         record: Record,
     },
     /// A task with an image starts once its launch is written. The shell may prepare it meanwhile, but must start no
-    /// process. [`Output::Spawn`] or [`Output::GiveUp`] follows.
+    /// process. [`Output::Spawn`] or [`Output::Cancel`] follows.
     Expect(Spawn),
     /// Create the sandbox and have the keeper start the process; [`KeeperEvent::Task`] follows. It is idempotent,
     /// because the keeper does not start a key that it knows.
@@ -267,7 +267,7 @@ pub enum Output {
     /// Send a datagram of at most 1,100 bytes to another member of the site. It may be lost.
     Note { to: NodeId, bytes: Bytes },
     /// Update an executor's resource limits after a task has joined or left it.
-    Hold {
+    Resize {
         executor: TaskKey,
         /// The total of the executor and its tasks.
         resources: Resources,
@@ -275,7 +275,7 @@ pub enum Output {
         limits: ResourceLimits,
     },
     /// Cancel a task's downloads, checks and hooks in progress.
-    GiveUp { task: TaskKey },
+    Cancel { task: TaskKey },
     /// Have the keeper send a signal to all processes of the task.
     Signal { task: TaskKey, signal: Signal },
     /// Have the keeper stop the task unless a later `Lease` arrives in time. It precedes each [`Output::Spawn`] of an
@@ -297,9 +297,9 @@ pub enum Output {
         kind: CheckKind,
     },
     /// Run the post-start hooks in the process that started at this time; answer `PostStarted` with the same time.
-    /// [`Output::GiveUp`] kills them.
+    /// [`Output::Cancel`] kills them.
     PostStart(Arc<Assignment>, Timestamp),
-    /// Run the pre-stop hook of a running task; answer `PreStopped`. [`Output::GiveUp`] kills the hook.
+    /// Run the pre-stop hook of a running task; answer `PreStopped`. [`Output::Cancel`] kills the hook.
     PreStop {
         task: TaskKey,
         /// Its sandbox.
@@ -334,7 +334,7 @@ pub enum Output {
         event: ExecutorEvent,
     },
     /// Flush and close an executor's event stream.
-    HangUp {
+    CloseStream {
         /// The number of its SUBSCRIBE request.
         stream: RequestNumber,
     },

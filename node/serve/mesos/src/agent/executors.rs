@@ -53,7 +53,7 @@ pub async fn execute(window: &Window, asked: Asked, token: Option<Token>) -> Rep
             updates,
         } => (ExecutorCall::Subscribe { tasks, updates }, Some(codec)),
         Call::Update(update) => (ExecutorCall::Update(update), None),
-        Call::Message(data) => (ExecutorCall::Say(data), None),
+        Call::Message(data) => (ExecutorCall::Message(data), None),
         Call::Heartbeat => (ExecutorCall::Heartbeat, None),
     };
     let (reply, answered) = oneshot::channel();
@@ -150,7 +150,7 @@ fn message(event: &ExecutorEvent, agent: &AgentInfo) -> shoal_mesos::proto::v1::
         ExecutorEvent::LaunchGroup { own, tasks } => executor::launch_group(own, tasks),
         ExecutorEvent::Kill { task, grace } => executor::kill(task, *grace),
         ExecutorEvent::Acknowledged { task, update } => executor::acknowledged(task, *update),
-        ExecutorEvent::Words(data) => executor::message(data),
+        ExecutorEvent::Message(data) => executor::message(data),
         ExecutorEvent::Shutdown => executor::shutdown(),
     }
 }

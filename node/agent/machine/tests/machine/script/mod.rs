@@ -406,7 +406,7 @@ fn executor_call(command: &str, words: &Words<'_>) -> Input {
         },
         "update" => ExecutorCall::Update(updates.remove(0)),
         "beat" => ExecutorCall::Heartbeat,
-        _ => ExecutorCall::Say(Bytes::from_static(b"hello")),
+        _ => ExecutorCall::Message(Bytes::from_static(b"hello")),
     };
     Input::Executor(ExecutorRequest {
         number: RequestNumber(words.plain[0].parse().unwrap()),

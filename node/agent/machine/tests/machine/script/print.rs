@@ -29,8 +29,8 @@ pub fn output(output: &Output) -> String {
         Output::ToExecutor { stream, event } => {
             format!("tell {} {}", stream.0, executor_event(event))
         }
-        Output::HangUp { stream } => format!("hang up {}", stream.0),
-        Output::Hold {
+        Output::CloseStream { stream } => format!("hang up {}", stream.0),
+        Output::Resize {
             executor,
             resources,
             ..
@@ -39,7 +39,7 @@ pub fn output(output: &Output) -> String {
         Output::Prepare(spawn) => format!("prepare {}", key(&spawn.task)),
         Output::Lease { task, kill_at } => format!("lease {} until {kill_at}", key(task)),
         Output::Note { to, .. } => format!("note to {to}"),
-        Output::GiveUp { task } => format!("give up {}", key(task)),
+        Output::Cancel { task } => format!("give up {}", key(task)),
         Output::PostStart(task, _) => format!("run post-start of {}", key(&task.key)),
         Output::PreStop { task, .. } => format!("run pre-stop of {}", key(task)),
         Output::Probe { task, kind, .. } => {
@@ -93,7 +93,7 @@ fn executor_event(event: &ExecutorEvent) -> String {
         ExecutorEvent::Acknowledged { task, update } => {
             format!("ACKNOWLEDGED {task} {}", update.0)
         }
-        ExecutorEvent::Words(data) => format!("MESSAGE of {} bytes", data.len()),
+        ExecutorEvent::Message(data) => format!("MESSAGE of {} bytes", data.len()),
         ExecutorEvent::Shutdown => "SHUTDOWN".to_owned(),
     }
 }

@@ -347,13 +347,13 @@ impl Driver {
                 Output::Lane(output) => closed = self.lanes.perform(output),
                 Output::Answer { number, answer } => closed = self.callers.answer(number, answer),
                 Output::ToExecutor { stream, event } => closed = self.callers.send(stream, event),
-                Output::HangUp { stream } => self.callers.hang_up(stream),
-                Output::Hold {
+                Output::CloseStream { stream } => self.callers.hang_up(stream),
+                Output::Resize {
                     executor,
                     resources,
                     limits,
                 } => self.launcher.update_limits(&executor, &resources, limits),
-                Output::GiveUp { task } => self.cancel(&task),
+                Output::Cancel { task } => self.cancel(&task),
                 Output::Probe {
                     task,
                     container,

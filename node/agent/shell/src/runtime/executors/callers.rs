@@ -83,8 +83,8 @@ impl Stream {
     /// backlog is full.
     fn send(&self, event: ExecutorEvent) -> bool {
         let event = match event {
-            ExecutorEvent::Words(data) => match self.messages.hold(data) {
-                Some(data) => ExecutorEvent::Words(data),
+            ExecutorEvent::Message(data) => match self.messages.hold(data) {
+                Some(data) => ExecutorEvent::Message(data),
                 None => return true,
             },
             other => other,
