@@ -1,6 +1,6 @@
 //! How a node finds other members: seeds, a seed file and multicast DNS.
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::{Dice, HostPort};
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::gossip::memory::Memory;
@@ -41,7 +41,12 @@ pub fn discover(config: &NodeConfig, gossip: &Gossip, dice: &Dice) {
 }
 
 /// Searches the LAN for missing members of the agent's site. Agents that merely share a `site` attribute do not.
-pub fn discover_neighbours(config: &NodeConfig, window: &Window, gossip: &Gossip, dice: &Dice) {
+pub fn discover_neighbours(
+    config: &NodeConfig,
+    window: &AgentHandle,
+    gossip: &Gossip,
+    dice: &Dice,
+) {
     if !config.site_discovery || !config.mdns.is_empty() || window.info.site().is_none() {
         return;
     }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use shoal_agent_shell::runtime::{ExecutorConfig, OutputObserver};
+use shoal_agent_shell::runtime::{OutputObserver, RuntimeConfig};
 use shoal_api::task::Assignment;
 use shoal_auth::authorize::Sight;
 use shoal_config::node::NodeConfig;
@@ -26,7 +26,7 @@ use tokio::sync::watch;
 /// A certificate file cannot be used.
 pub fn start(
     config: &NodeConfig,
-    agent: &mut ExecutorConfig,
+    agent: &mut RuntimeConfig,
     api: &Arc<Api>,
     feed: &Feed,
     stop: &Stop,

@@ -17,16 +17,16 @@ pub(crate) fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> 
             true => isolation.ignoring_users(),
             false => isolation,
         };
-        let isolation = isolation.granting(given.capabilities);
+        let isolation = isolation.with_capabilities(given.capabilities);
         let isolation = isolation.with_sandbox_access(given.sandbox_access);
-        let isolation = isolation.dumping(given.core_bytes);
-        let isolation = isolation.allowing(given.host_paths.clone());
+        let isolation = isolation.with_core_limit(given.core_bytes);
+        let isolation = isolation.with_host_paths(given.host_paths.clone());
         let isolation = isolation.with_host_access(given.host_access.clone());
-        let isolation = isolation.knowing(given.secrets.clone());
+        let isolation = isolation.with_secrets_dir(given.secrets.clone());
         let isolation = isolation.with_seccomp_profiles(given.seccomp_profiles.clone());
-        let isolation = isolation.joining(given.networks.clone());
-        let isolation = isolation.delegating(given.daemon.clone());
-        isolation.providing(given.images.clone())
+        let isolation = isolation.with_networks(given.networks.clone());
+        let isolation = isolation.with_docker(given.daemon.clone());
+        isolation.with_images(given.images.clone())
     });
     let isolation = isolation.map_err(|why| {
         let hint =
@@ -36,7 +36,7 @@ pub(crate) fn isolation(config: &NodeConfig) -> Result<Arc<Isolation>, Failure> 
     let isolation = isolation.with_default_user(given.default_user.as_ref());
     let hint = "run the agent as root, or remove default_user";
     let isolation = isolation.map_err(|why| Failure::new(Exit::Failed, why, hint))?;
-    let equipped = isolation.equipping(&given.gpus).map(Arc::new);
+    let equipped = isolation.with_gpus(&given.gpus).map(Arc::new);
     equipped.map_err(|why| {
         let hint = "list only devices that this machine has; see docs/how-to/gpus.md";
         Failure::new(Exit::Failed, why, hint)

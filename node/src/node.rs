@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use shoal_agent_shell::metrics::agent::show_agent;
 use shoal_agent_shell::runtime::{
-    Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram,
+    AgentRuntime, Isolation, KeeperProgram, RuntimeConfig, RuntimeError,
 };
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
@@ -191,7 +191,7 @@ struct Node {
     /// Keeps what it knows of the gossip, once it is not refused.
     remembering: Option<(Stopper, JoinHandle<()>)>,
     /// Ends the agent.
-    agent: Option<(Executor, Stopper)>,
+    agent: Option<(AgentRuntime, Stopper)>,
 }
 
 impl Node {
@@ -506,7 +506,7 @@ impl Node {
             &self.floating,
             &stopped,
         );
-        let agent = Executor::start(config, self.masters.addresses.clone(), stopped.clone());
+        let agent = AgentRuntime::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
         shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
         shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
@@ -545,10 +545,10 @@ impl Node {
         Ok(())
     }
 
-    fn runtime_config(&self, lifeline: Option<OwnedFd>) -> ExecutorConfig {
+    fn runtime_config(&self, lifeline: Option<OwnedFd>) -> RuntimeConfig {
         let attributes = self.config.agent_attributes();
         let known = self.config.credentials.as_ref();
-        ExecutorConfig {
+        RuntimeConfig {
             data: self.data.agent(),
             info: AgentInfo {
                 node: self.me.node,
@@ -611,14 +611,14 @@ impl Node {
 /// Waits for the end of the agent; for ever without one. An agent that the cluster does not take leaves the
 /// master beside it alone: the cluster may need that one to take it again.
 async fn ended(
-    agent: &mut Option<(Executor, Stopper)>,
+    agent: &mut Option<(AgentRuntime, Stopper)>,
     is_master: bool,
-) -> Result<(), ExecutorError> {
+) -> Result<(), RuntimeError> {
     let Some((executor, _)) = agent else {
         return std::future::pending().await;
     };
     let result = executor.ended().await;
-    if is_master && let Err(error @ ExecutorError::Refused(_)) = &result {
+    if is_master && let Err(error @ RuntimeError::Refused(_)) = &result {
         *agent = None;
         let hint = agent_ended(error).hint;
         tracing::error!(%error, hint, "the agent has stopped; the master on this node keeps running");
@@ -747,24 +747,24 @@ async fn drain(mut changes: mpsc::Receiver<gossip::Change>) {
     while changes.recv().await.is_some() {}
 }
 
-fn agent_ended(error: &ExecutorError) -> Failure {
+fn agent_ended(error: &RuntimeError) -> Failure {
     let hint = match error {
-        ExecutorError::Refused(SessionRefusal::OtherCluster { .. }) => {
+        RuntimeError::Refused(SessionRefusal::OtherCluster { .. }) => {
             "choose another --data, or --join members of its own cluster"
         }
-        ExecutorError::Refused(SessionRefusal::ResourcesShrunk(_)) => {
+        RuntimeError::Refused(SessionRefusal::ResourcesShrunk(_)) => {
             "start it with its previous --resources, stop its tasks with `shoal drain` or `shoal kill`, \
              then restart it with less; before `shoal upgrade finalize`, also `shoal unreserve` what does not fit"
         }
-        ExecutorError::Refused(SessionRefusal::Gone(_)) => GONE,
-        ExecutorError::Refused(_)
-        | ExecutorError::Folder { .. }
-        | ExecutorError::Log(_)
-        | ExecutorError::Disk(_)
-        | ExecutorError::Broken => "",
+        RuntimeError::Refused(SessionRefusal::Gone(_)) => GONE,
+        RuntimeError::Refused(_)
+        | RuntimeError::Folder { .. }
+        | RuntimeError::Log(_)
+        | RuntimeError::Disk(_)
+        | RuntimeError::Broken => "",
     };
     let exit = match error {
-        ExecutorError::Refused(SessionRefusal::Gone(_)) => Exit::Gone,
+        RuntimeError::Refused(SessionRefusal::Gone(_)) => Exit::Gone,
         _ => Exit::Failed,
     };
     Failure::new(exit, error.to_string(), hint)

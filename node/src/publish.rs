@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 
 use shoal_agent_shell::runtime::network::private;
-use shoal_agent_shell::runtime::{Executor, ExecutorConfig, Window, scope};
+use shoal_agent_shell::runtime::{AgentHandle, AgentRuntime, RuntimeConfig, scope};
 use shoal_api::FormatLevel;
 use shoal_config::node::NodeConfig;
 use shoal_dataplane::Supervisor;
@@ -46,7 +46,7 @@ pub fn supervise(
 /// Starts the proxy, which stops with the agent. Returns its link to the site.
 pub fn start(
     config: &NodeConfig,
-    agent: &ExecutorConfig,
+    agent: &RuntimeConfig,
     gossip: &Gossip,
     feed: &Feed,
     dataplane: &Supervisor,
@@ -78,7 +78,7 @@ pub fn start(
 }
 
 /// Reports failing NFS servers to the masters.
-pub fn report_nfs(feed: Feed, agent: &Executor) {
+pub fn report_nfs(feed: Feed, agent: &AgentRuntime) {
     let mut problem = agent.window.nfs_problem();
     tokio::spawn(async move {
         while problem.changed().await.is_ok() {
@@ -89,7 +89,7 @@ pub fn report_nfs(feed: Feed, agent: &Executor) {
 }
 
 /// Reconnects the feed whenever the session returns, because TCP can take minutes to notice the outage.
-pub fn follow_session(feed: Feed, agent: &Executor) {
+pub fn follow_session(feed: Feed, agent: &AgentRuntime) {
     let mut status = agent.window.status.clone();
     tokio::spawn(async move {
         let _stopping = status.wait_for(|it| it.connected).await.is_err();
@@ -106,7 +106,7 @@ pub fn float(
     floating: &Floating,
     me: &shoal_peer::Identity,
     feed: &Feed,
-    agent: &Executor,
+    agent: &AgentRuntime,
     gossip: &Gossip,
     api: &shoal_serve_core::state::Api,
 ) {
@@ -121,7 +121,7 @@ pub fn float(
 }
 
 /// Starts the agent's router of private networks.
-pub fn route(agent: &Executor, masters: Channels, dataplane: &Supervisor, stop: &Stop) {
+pub fn route(agent: &AgentRuntime, masters: Channels, dataplane: &Supervisor, stop: &Stop) {
     let Channels { table, report } = masters;
     let (config, status) = dataplane.component::<shoal_dataplane::components::Networks>();
     let channels = private::Channels {
@@ -138,7 +138,7 @@ pub fn route(agent: &Executor, masters: Channels, dataplane: &Supervisor, stop: 
 }
 
 /// Where an agent learns the table of private networks.
-pub fn sources(me: &shoal_peer::Identity, window: &Window) -> Sources {
+pub fn sources(me: &shoal_peer::Identity, window: &AgentHandle) -> Sources {
     Sources {
         identity: me.clone(),
         boot: shoal_keeper::BootId::current().map_or(0, |it| it.0 as u64),

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use shoal_agent_shell::runtime::Executor;
+use shoal_agent_shell::runtime::AgentRuntime;
 use shoal_api::{Dice, HostPort};
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
@@ -147,7 +147,7 @@ pub async fn evicted(local: Option<&Local>) {
 pub async fn leave_if_evicted(
     local: Option<&Local>,
     data: &Path,
-    agent: &mut Option<(Executor, Stopper)>,
+    agent: &mut Option<(AgentRuntime, Stopper)>,
     stop: &mut Stop,
 ) -> Option<Failure> {
     if local?.standing() == Standing::Trusted || stop.is_wanted() {

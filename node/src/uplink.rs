@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::{HostPort, NodeId};
 use shoal_config::node::NodeConfig;
 use shoal_config::site_name::SiteName;
@@ -114,7 +114,7 @@ impl Masters {
     }
 
     /// Takes the masters and the neighbours from each site plan that the agent holds.
-    pub fn follow_plans(&self, window: &Window, gossip: &Gossip) {
+    pub fn follow_plans(&self, window: &AgentHandle, gossip: &Gossip) {
         let (mut views, gossip) = (window.site.clone(), gossip.clone());
         let (planned, is_remote) = (self.planned.clone(), window.info.is_confined());
         tokio::spawn(async move {

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_agent::Share;
-use shoal_agent_shell::runtime::{Ends, Storage};
+use shoal_agent_shell::runtime::{ExitReports, Storage};
 use shoal_agent_shell::settings::docker::Daemon;
-use shoal_agent_shell::settings::isolation::Holding;
+use shoal_agent_shell::settings::isolation::IsolationSettings;
 use shoal_agent_shell::settings::network::Networking;
 use shoal_api::agent::HostPort;
 use shoal_api::isolation::Capabilities;
@@ -145,13 +145,13 @@ pub struct NodeConfig {
     /// What the agent offers.
     pub resources: Resources,
     /// How the agent isolates its tasks.
-    pub isolation: Holding,
+    pub isolation: IsolationSettings,
     /// How the agent looks after its disk.
     pub storage: Storage,
     /// Where its agent forwards task logs and metrics to.
     pub forwarding: Option<shoal_telemetry::settings::Settings>,
     /// Whether the agent tells what tasks have used.
-    pub ends: Ends,
+    pub ends: ExitReports,
     /// How much the agent lends of what its tasks hold and do not use.
     pub oversubscribe: Option<Share>,
     /// What distinguishes the agent.
@@ -380,7 +380,11 @@ fn data_directory(settings: &Settings) -> Result<PathBuf, Failure> {
 }
 
 /// The configured resources, or else an agent's share of the machine.
-fn offered(settings: &Settings, data: &Path, isolation: &Holding) -> Result<Resources, Failure> {
+fn offered(
+    settings: &Settings,
+    data: &Path,
+    isolation: &IsolationSettings,
+) -> Result<Resources, Failure> {
     let configured = settings.resources.clone();
     if !NodeRoles::of(&settings.roles).agent {
         return Ok(configured.unwrap_or_default());
@@ -417,8 +421,8 @@ fn own_ports(settings: &Settings) -> Vec<u16> {
         .collect()
 }
 
-fn holding(settings: &Settings) -> Holding {
-    Holding {
+fn holding(settings: &Settings) -> IsolationSettings {
+    IsolationSettings {
         isolators: settings.isolation.clone(),
         capabilities: Capabilities {
             effective: settings.effective_capabilities,
@@ -464,10 +468,10 @@ fn holding(settings: &Settings) -> Holding {
     }
 }
 
-fn ends(settings: &Settings) -> Ends {
+fn ends(settings: &Settings) -> ExitReports {
     match settings.task_usage {
-        true => Ends::Measured,
-        false => Ends::Plain,
+        true => ExitReports::Measured,
+        false => ExitReports::Plain,
     }
 }
 

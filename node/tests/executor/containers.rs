@@ -15,7 +15,8 @@ fn check(access: HostAccess, cases: &[(Value, &str, &str)]) {
     };
     images::provide(&mut home);
     fs::write(home.dir.path().join("key"), "s3cret").unwrap();
-    let isolation = Isolation::clone(&home.isolation).knowing(Some(home.dir.path().to_owned()));
+    let isolation =
+        Isolation::clone(&home.isolation).with_secrets_dir(Some(home.dir.path().to_owned()));
     home.isolation = Arc::new(isolation.with_host_access(access));
     let mut life = Life::start(&home, 1);
     let mut session = life.session();

@@ -25,7 +25,7 @@ fn each_task_finds_its_own_gpus_only() {
     let gpus = ["/dev/zero", "/dev/full"].map(|device| Gpu {
         devices: vec![device.to_owned()],
     });
-    let isolation = Isolation::clone(&home.isolation).equipping(&gpus);
+    let isolation = Isolation::clone(&home.isolation).with_gpus(&gpus);
     home.isolation = Arc::new(isolation.unwrap());
     let resources = "cpus:4;mem:1024;gpus:2";
     let mut life = Life::with(&home, 1, resources).unwrap();

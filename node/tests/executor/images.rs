@@ -84,7 +84,7 @@ pub fn provide(home: &mut Home) {
         places: vec![Place::Folder(home.dir.path().to_owned())],
         ..Sources::default()
     };
-    let isolation = Isolation::clone(&home.isolation).providing(Some(sources));
+    let isolation = Isolation::clone(&home.isolation).with_images(Some(sources));
     home.isolation = Arc::new(isolation);
 }
 

@@ -5,7 +5,7 @@ use std::fs;
 use std::time::Instant;
 
 use rustix::event::{Timespec, poll};
-use shoal_agent_shell::exec::attend;
+use shoal_agent_shell::exec::session;
 use shoal_agent_shell::runtime;
 use shoal_agent_shell::settings::isolation::CGROUP_PARENT;
 use shoal_agent_shell::settings::isolation::Isolator;
@@ -424,8 +424,12 @@ fn what_looks_at_a_task_is_held_with_it() {
 }
 
 /// Runs a line in a task as `shoal exec` does; gives back what it wrote, and how it ended.
-pub async fn run_in(window: &runtime::Window, task: &TaskKey, line: &str) -> (String, Outcome) {
-    let seen = window.look().await.unwrap();
+pub async fn run_in(
+    window: &runtime::AgentHandle,
+    task: &TaskKey,
+    line: &str,
+) -> (String, Outcome) {
+    let seen = window.snapshot().await.unwrap();
     let mut tasks = seen.view.tasks.iter();
     let view = tasks.find(|view| view.assignment.key == *task).unwrap();
     let wanted = Wanted {
@@ -453,7 +457,7 @@ pub async fn run_in(window: &runtime::Window, task: &TaskKey, line: &str) -> (St
             }
         }
     };
-    tokio::join!(attend::attend(program, entry.unwrap(), None, far), heard).1
+    tokio::join!(session::serve(program, entry.unwrap(), None, far), heard).1
 }
 
 #[test]

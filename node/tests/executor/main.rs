@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_agent_shell::runtime::{
-    Ends, Executor, ExecutorConfig, ExecutorError, Isolation, KeeperProgram, Storage,
+    AgentRuntime, ExitReports, Isolation, KeeperProgram, RuntimeConfig, RuntimeError, Storage,
 };
 use shoal_api::session::{AgentMessage, FilePiece, FileRead, Hello, MasterMessage};
 use shoal_api::task::{Assignment, Command, Exit};
@@ -94,7 +94,7 @@ impl Home {
 /// One life of an agent, and the master that it talks to.
 struct Life {
     runtime: Runtime,
-    executor: Executor,
+    executor: AgentRuntime,
     _stop: Stopper,
     accepted: mpsc::Receiver<Connection>,
     _serving: Stopper,
@@ -134,7 +134,7 @@ impl Life {
         Life::with(home, number, "cpus:4;mem:1024").unwrap()
     }
 
-    fn with(home: &Home, number: u64, resources: &str) -> Result<Life, ExecutorError> {
+    fn with(home: &Home, number: u64, resources: &str) -> Result<Life, RuntimeError> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -161,8 +161,8 @@ impl Life {
             let masters = [dead, port].map(|port| HostPort::new("127.0.0.1", port));
             let (_, masters) = watch::channel(masters.to_vec());
             let (stop, stopped) = stop::pair();
-            let executor = Executor::start(config(home, number, resources), masters, stopped)?;
-            Ok::<_, ExecutorError>((executor, stop, accepted, serving))
+            let executor = AgentRuntime::start(config(home, number, resources), masters, stopped)?;
+            Ok::<_, RuntimeError>((executor, stop, accepted, serving))
         })?;
         Ok(Life {
             runtime,
@@ -311,8 +311,8 @@ async fn read(connection: &mut Connection) -> AgentMessage {
     postcard::from_bytes(&bytes.expect("the agent closed")).unwrap()
 }
 
-fn config(home: &Home, number: u64, resources: &str) -> ExecutorConfig {
-    ExecutorConfig {
+fn config(home: &Home, number: u64, resources: &str) -> RuntimeConfig {
+    RuntimeConfig {
         output_observer: None,
         data: home.data(),
         info: AgentInfo {
@@ -334,7 +334,7 @@ fn config(home: &Home, number: u64, resources: &str) -> ExecutorConfig {
         },
         isolation: Arc::clone(&home.isolation),
         asks_executors: false,
-        ends: Ends::Plain,
+        ends: ExitReports::Plain,
         storage: home.storage.clone(),
     }
 }

@@ -32,7 +32,7 @@ fn generous(isolators: &[Isolator]) -> Option<(Home, tempfile::TempDir)> {
         path: machine.path().join(name),
         read_only: *read_only,
     });
-    let isolation = Isolation::clone(&home.isolation).allowing(allowed.collect());
+    let isolation = Isolation::clone(&home.isolation).with_host_paths(allowed.collect());
     home.isolation = Arc::new(isolation);
     Some((home, machine))
 }

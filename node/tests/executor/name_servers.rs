@@ -124,7 +124,10 @@ fn start(prepare: &str) -> Option<(Home, Life, Vec<u32>)> {
         let last = life.updates(&mut session, 2).remove(1);
         assert_eq!(last.state, TaskState::Running, "{last:?}");
     }
-    let seen = life.runtime.block_on(life.executor.window.look()).unwrap();
+    let seen = life
+        .runtime
+        .block_on(life.executor.window.snapshot())
+        .unwrap();
     Some((home, life, seen.pids.into_values().collect()))
 }
 

@@ -28,7 +28,7 @@ fn connected(told: impl FnOnce(&Path) -> Networking) -> Option<Home> {
         return None;
     }
     let isolation = Isolation::of(Some(&[Isolator::Posix])).unwrap();
-    home.isolation = Arc::new(isolation.joining(told(home.dir.path())));
+    home.isolation = Arc::new(isolation.with_networks(told(home.dir.path())));
     Some(home)
 }
 
@@ -91,7 +91,10 @@ fn run(
     let [joined] = running.source.networks() else {
         panic!("it is in one network: {running:?}");
     };
-    let seen = life.runtime.block_on(life.executor.window.look()).unwrap();
+    let seen = life
+        .runtime
+        .block_on(life.executor.window.snapshot())
+        .unwrap();
     (seen.pids[task], joined.clone())
 }
 
@@ -206,7 +209,10 @@ fn tasks_of_a_group_find_each_other_on_their_own_machine() {
         networks.len() == 2 && networks[0] == networks[1],
         "{updates:?}"
     );
-    let seen = life.runtime.block_on(life.executor.window.look()).unwrap();
+    let seen = life
+        .runtime
+        .block_on(life.executor.window.snapshot())
+        .unwrap();
     let pid = |name, launch| seen.pids[&key(name, launch)];
     let _listener = within(pid("one", 22), || {
         TcpListener::bind("127.0.0.1:80").unwrap()

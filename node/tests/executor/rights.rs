@@ -90,7 +90,7 @@ fn succeeds(home: &Home, demands: &[Demand]) -> BTreeSet<String> {
 fn strict(isolators: &[Isolator]) -> Option<Home> {
     let mut home = isolated(isolators)?;
     let none = Some(CapabilitySet::default());
-    let isolation = Isolation::clone(&home.isolation).granting(Capabilities {
+    let isolation = Isolation::clone(&home.isolation).with_capabilities(Capabilities {
         effective: none,
         bounding: none,
     });
@@ -149,7 +149,7 @@ fn a_task_gets_the_rights_that_it_asks_for_and_may_have() {
         return;
     };
     let set = |name| Some(CapabilitySet::named(name).unwrap());
-    let isolation = Isolation::clone(&home.isolation).granting(Capabilities {
+    let isolation = Isolation::clone(&home.isolation).with_capabilities(Capabilities {
         effective: Some(CapabilitySet::default()),
         bounding: set("CHOWN"),
     });
@@ -263,7 +263,10 @@ fn a_task_without_a_network_is_checked_in_its_own() {
         &demands,
     );
     life.updates(&mut session, 2);
-    let seen = life.runtime.block_on(life.executor.window.look()).unwrap();
+    let seen = life
+        .runtime
+        .block_on(life.executor.window.snapshot())
+        .unwrap();
     let network = fs::File::open(format!("/proc/{}/ns/net", seen.pids[&task])).unwrap();
     // Nobody else's port: the task's network is its own.
     let listener = std::thread::spawn(move || {

@@ -11,7 +11,7 @@ fn a_task_has_the_secrets_of_its_agent_and_nothing_beside_them() {
     fs::write(folder.path().join("word"), "open sesame\n").unwrap();
     let mut home = Home::new();
     let isolation = Isolation::clone(&home.isolation);
-    home.isolation = Arc::new(isolation.knowing(Some(folder.path().to_owned())));
+    home.isolation = Arc::new(isolation.with_secrets_dir(Some(folder.path().to_owned())));
     let mut life = Life::start(&home, 1);
     let mut session = life.session();
     let mut run = |number: u64, name: &str| {

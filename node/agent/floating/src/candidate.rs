@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use prost::Message as _;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::member::MemberStatus;
 use shoal_api::{Instant, NodeId, Plants};
 use shoal_gossip_shell::tags;
@@ -251,8 +251,8 @@ impl<'a> Candidate<'a> {
 }
 
 /// Records each time that the agent's main loop answers.
-async fn ping(window: Window, answered: watch::Sender<Instant>) {
-    while window.look().await.is_some() {
+async fn ping(window: AgentHandle, answered: watch::Sender<Instant>) {
+    while window.snapshot().await.is_some() {
         answered.send_replace(clock::now());
         sleep(limits::FLOATING_STALL / 4).await;
     }

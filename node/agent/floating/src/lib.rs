@@ -12,7 +12,7 @@ pub mod limits;
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_gossip_shell::gossip::Gossip;
 use shoal_peer::Identity;
 use shoal_proxy::floating::{Channels, Report, Serving};
@@ -38,7 +38,7 @@ pub struct Parts {
     /// The node's identity.
     pub identity: Identity,
     /// The agent.
-    pub window: Window,
+    pub window: AgentHandle,
     /// Carries the messages.
     pub gossip: Gossip,
     /// Receives the holder and the agent's problem.

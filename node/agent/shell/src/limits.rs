@@ -28,7 +28,7 @@ pub const LOG_PADDING_BYTES: usize = 32 * 1024;
 /// Bytes in one chunk of a file. Source: Mesos, 16 pages.
 pub const PIECE_BYTES: usize = 64 * 1024;
 /// Entries in a directory listing. More: refused. Ours.
-pub const BROWSED: usize = 10_000;
+pub const LISTING_ENTRIES: usize = 10_000;
 /// Attempts to find a file that is being moved. Ours.
 pub const LOOKUP_ATTEMPTS: usize = 16;
 /// Tunnels that masters have requested and that wait for a handler. Full: the request is refused. Ours.
@@ -140,7 +140,7 @@ pub const SCAN_PAUSE_FACTOR: u32 = 50;
 pub const SCAN_PAUSE_MAX: Duration = Duration::from_secs(60);
 /// Levels of nested directories in a disk usage scan. More: the task counts as over its quota. Ours: each costs a
 /// descriptor.
-pub const WEIGH_DEPTH: usize = 128;
+pub const SCAN_DEPTH: usize = 128;
 /// The shortest time between two updates of the agent's metrics. Ours: otherwise every task change would wake their
 /// readers.
 pub const METRICS_PAUSE: Duration = Duration::from_millis(100);

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use shoal_agent_shell::runtime::{
-    Ends, Executor, ExecutorConfig, Isolation, KeeperProgram, Storage,
+    AgentRuntime, ExitReports, Isolation, KeeperProgram, RuntimeConfig, Storage,
 };
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::task::{Assignment, Command, Demand};
@@ -145,7 +145,7 @@ impl Home {
         tokio::spawn(shoal_peer::serve(listener, me, policy, accepted, served));
         let (_masters, masters) = watch::channel(vec![HostPort::new("127.0.0.1", port)]);
         let (stopper, stopped) = stop::pair();
-        let executor = Executor::start(self.config()?, masters, stopped).map_err(failed)?;
+        let executor = AgentRuntime::start(self.config()?, masters, stopped).map_err(failed)?;
         let connection = tokio::time::timeout(PATIENCE, connections.recv()).await;
         let connection = connection.ok().flatten();
         let mut life = Life {
@@ -174,10 +174,10 @@ impl Home {
         Ok(life)
     }
 
-    fn config(&self) -> Result<ExecutorConfig, Failure> {
+    fn config(&self) -> Result<RuntimeConfig, Failure> {
         let name = Name::new("bench").expect("the name is well formed");
         let resources = "cpus:1000;mem:1000000";
-        Ok(ExecutorConfig {
+        Ok(RuntimeConfig {
             data: self.data(),
             info: AgentInfo {
                 node: self.node,
@@ -198,7 +198,7 @@ impl Home {
             },
             isolation: Arc::clone(&self.isolation),
             asks_executors: false,
-            ends: Ends::Plain,
+            ends: ExitReports::Plain,
             output_observer: None,
             storage: Storage {
                 // What a task leaves on the disk goes at the next look.
@@ -245,7 +245,7 @@ fn identity(node: NodeId, master: bool) -> Identity {
 /// An agent that runs, as its master sees it.
 #[derive(Debug)]
 pub struct Life {
-    executor: Executor,
+    executor: AgentRuntime,
     stopper: Stopper,
     connection: Connection,
     fence: Fence,

@@ -52,7 +52,7 @@ pub(super) async fn run(flags: &StartsFlags) -> Result<Measured, Failure> {
         ..Sources::default()
     };
     let isolation = Isolation::of(Some(&HELD)).map_err(failed)?;
-    let mut home = Home::new(folder, isolation.providing(Some(sources)))?;
+    let mut home = Home::new(folder, isolation.with_images(Some(sources)))?;
     // Before there is an agent, which waits for no master that is busy.
     let mut peers = [runc(&files), docker(&files)];
     let mut life = home.live().await?;

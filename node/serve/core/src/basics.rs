@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderValue};
 use http::{HeaderMap, StatusCode};
 use shoal_agent_shell::metrics::tasks::of_tasks;
-use shoal_agent_shell::runtime::{self, Seen};
+use shoal_agent_shell::runtime::{self, AgentSnapshot};
 use shoal_host::telemetry::metrics::{Form, Samples, registry, render_with};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, View};
@@ -117,10 +117,10 @@ async fn ledger(api: &Api) -> Option<View> {
 
 /// The tasks of an agent, likewise. Before its keeper has said which run, what those have used in an earlier life of
 /// the agent would seem to be new at the next look.
-async fn tasks_seen(api: &Api) -> Option<Seen> {
+async fn tasks_seen(api: &Api) -> Option<AgentSnapshot> {
     let agent = api.agent.get();
     let agent = agent.filter(|agent| agent.status.borrow().keeper)?;
-    let seen = tokio::time::timeout(limits::SCRAPE, agent.look()).await;
+    let seen = tokio::time::timeout(limits::SCRAPE, agent.snapshot()).await;
     seen.ok().flatten()
 }
 

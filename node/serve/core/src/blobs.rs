@@ -13,7 +13,7 @@ use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use serde::{Deserialize, Serialize};
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::AgentId;
 use shoal_http::query::{encode, query};
 use shoal_http::reply::{self, Reply, ReplyBody};
@@ -140,7 +140,7 @@ pub async fn deliver<Piece: Future<Output = Result<Bytes, String>>>(
 }
 
 /// The agent's side of [`deliver`].
-pub fn receive(window: &Window, request: Request<Incoming>) -> Reply {
+pub fn receive(window: &AgentHandle, request: Request<Incoming>) -> Reply {
     let offer = query(request.uri().query(), "offer").unwrap_or_default();
     let Ok(offer) = serde_json::from_str::<Offer>(&offer) else {
         return reply::text(StatusCode::BAD_REQUEST, "an offer is required");

@@ -7,14 +7,14 @@ use bytes::{Buf as _, Bytes};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use shoal_agent::AgentView;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::limits;
 
 /// The agent's tasks. The caller holds a lock that can block the runtime, so the timeout must not need the runtime.
-pub fn view(runtime: &Handle, window: Window) -> Option<AgentView> {
+pub fn view(runtime: &Handle, window: AgentHandle) -> Option<AgentView> {
     let (send, seen) = std::sync::mpsc::sync_channel(1);
     runtime.spawn(async move { drop(send.send(window.view().await)) });
     seen.recv_timeout(limits::TRASH_VIEW).ok()?

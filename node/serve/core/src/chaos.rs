@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::{Deserialize, Serialize};
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_auth::audit::{Event, Outcome};
 use shoal_chaos::{Effect, Key, Order, Task, Trust};
 use shoal_host::cgroups;
@@ -98,10 +98,10 @@ async fn tasks(api: &Api, order: &Order) -> Result<Vec<Task>, String> {
 }
 
 async fn running(
-    window: &Window,
+    window: &AgentHandle,
     is_wanted: impl Fn(&shoal_chaos::TaskName) -> bool,
 ) -> Result<Vec<(shoal_chaos::TaskName, Task)>, String> {
-    let seen = window.look().await.ok_or("its agent is stopping")?;
+    let seen = window.snapshot().await.ok_or("its agent is stopping")?;
     let wanted = seen.view.tasks.iter().filter_map(|task| {
         let key = &task.assignment.key;
         let name = shoal_chaos::TaskName {

@@ -1,9 +1,9 @@
 //! Starts a command in a task of this node's agent, and authorizes its user. The caller authorizes access to the task.
 
 use http::StatusCode;
-use shoal_agent_shell::exec::attend;
 use shoal_agent_shell::exec::enter::Entry;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::exec::session;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::TaskKey;
 use shoal_api::task::Assignment;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy};
@@ -69,7 +69,7 @@ impl Session {
     /// The response: the body is invalid, the task is not running, or too many sessions are open.
     pub async fn prepare(
         api: &Api,
-        window: &Window,
+        window: &AgentHandle,
         key: &TaskKey,
         body: &[u8],
         authorized_user: Option<&str>,
@@ -85,7 +85,7 @@ impl Session {
             return Err(refused(StatusCode::CONFLICT, why));
         }
         let unavailable = |why| refused(StatusCode::SERVICE_UNAVAILABLE, why);
-        let seen = window.look().await;
+        let seen = window.snapshot().await;
         let seen = seen.ok_or_else(|| unavailable("the agent is stopping"))?;
         let mut tasks = seen.view.tasks.iter();
         let task = tasks.find(|task| task.assignment.key == *key);
@@ -113,6 +113,6 @@ impl Session {
     /// Runs the command until it ends or `stream` closes.
     pub async fn run(self, stream: impl AsyncRead + AsyncWrite + Unpin) {
         let program = shoal_program::path();
-        attend::attend(&program, self.entry, self.size, stream).await;
+        session::serve(&program, self.entry, self.size, stream).await;
     }
 }

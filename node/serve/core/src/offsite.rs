@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_client::copy::{Source, Upload};
 use shoal_images::Digest;
 use shoal_repository::wire::{Paced, Sender, escape};
@@ -19,7 +19,7 @@ pub fn archive_name(label: &str) -> String {
 /// # Errors
 /// The streams'. Other errors are sent to the master.
 pub fn upload<'a, Q: Quiesce>(
-    window: &Window,
+    window: &AgentHandle,
     (upload, bandwidth): (&'a Upload, u64),
     users: impl FnOnce(&'a Source) -> io::Result<Q>,
     body: &mut dyn Read,
@@ -43,7 +43,7 @@ pub fn upload<'a, Q: Quiesce>(
     sender.finish(result)
 }
 
-fn send_image(window: &Window, id: &str, sender: &mut Sender<impl Write>) -> io::Result<()> {
+fn send_image(window: &AgentHandle, id: &str, sender: &mut Sender<impl Write>) -> io::Result<()> {
     let digests = window
         .images()
         .digests_of(&Digest::parse(id).map_err(io::Error::other)?);

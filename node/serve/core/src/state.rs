@@ -3,7 +3,7 @@
 use std::any::Any;
 use std::sync::{Arc, OnceLock};
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_auth::authorize::Policy;
 use shoal_auth::credentials::Credentials;
 use shoal_auth::rate_limits::Limiter;
@@ -41,7 +41,7 @@ pub struct Api {
     /// Says that this node shall leave the cluster, and end.
     pub leave: OnceLock<Stopper>,
     /// The agent of this node, from its start on.
-    pub agent: OnceLock<Window>,
+    pub agent: OnceLock<AgentHandle>,
     copies: OnceLock<Arc<Worker>>,
     /// The gossip's keys, from the start on.
     pub keys: OnceLock<Arc<Keys>>,
@@ -102,7 +102,7 @@ pub struct Api {
 
 impl Api {
     /// The side of this node's agent in copies of volumes. The first call creates it.
-    pub fn copies(&self, window: &Window) -> &Arc<Worker> {
+    pub fn copies(&self, window: &AgentHandle) -> &Arc<Worker> {
         self.copies
             .get_or_init(|| Arc::new(Worker::new(window.clone(), self.trust.get().cloned())))
     }

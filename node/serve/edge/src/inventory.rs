@@ -5,7 +5,7 @@
 use std::error::Error;
 use std::io;
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::trash::{InventoryStamp, VolumeTrash};
 use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
@@ -23,7 +23,7 @@ use tokio::time::{sleep, sleep_until, timeout};
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// Runs until the agent stops.
-pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window: Window) {
+pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window: AgentHandle) {
     let mut status = window.status.clone();
     let mut reporter = Reporter {
         me,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::NodeId;
 use shoal_api::member::{Member, MemberStatus};
 use shoal_gossip_shell::gossip::Gossip;
@@ -16,7 +16,7 @@ use tokio::sync::{broadcast, watch};
 use crate::site::{metrics, routes};
 
 /// Connects an agent of a site until it stops.
-pub fn start(window: &Window, gossip: &Gossip, proxy: Link) {
+pub fn start(window: &AgentHandle, gossip: &Gossip, proxy: Link) {
     if window.info.site().is_none() {
         return;
     }
@@ -52,7 +52,7 @@ async fn forward<T: Clone>(mut from: broadcast::Receiver<T>, to: impl Fn(T)) {
 }
 
 /// Reports which members of the plan gossip calls alive or suspect.
-async fn report_alive(window: &Window, mut members: watch::Receiver<Arc<[Member]>>) {
+async fn report_alive(window: &AgentHandle, mut members: watch::Receiver<Arc<[Member]>>) {
     let (mut site, mut reported) = (window.site.clone(), Vec::new());
     loop {
         let view = site.borrow_and_update().clone();
@@ -77,7 +77,7 @@ async fn report_alive(window: &Window, mut members: watch::Receiver<Arc<[Member]
     }
 }
 
-async fn report_ports(window: &Window, mut found: watch::Receiver<Vec<Fault>>) {
+async fn report_ports(window: &AgentHandle, mut found: watch::Receiver<Vec<Fault>>) {
     while found.changed().await.is_ok() {
         let faults = found.borrow_and_update().clone();
         window.notes.set_port_faults(faults).await;

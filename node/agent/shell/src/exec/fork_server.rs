@@ -20,7 +20,7 @@ use tokio::net::UnixStream;
 use tokio::process::Child;
 use tokio::time::timeout;
 
-use super::{attend, enter};
+use super::{enter, session};
 use crate::limits;
 use crate::lock::lock;
 
@@ -70,7 +70,7 @@ impl ForkServer {
             }
         }
         // The runtime reaps the child.
-        attend::execute_supervisor(&self.program).map(|(_, control)| control)
+        session::execute_supervisor(&self.program).map(|(_, control)| control)
     }
 
     fn process(&self) -> io::Result<Arc<Process>> {
@@ -80,7 +80,7 @@ impl ForkServer {
         }
         let (requests, theirs) =
             socketpair(AddressFamily::UNIX, SOCKET, SocketFlags::CLOEXEC, None)?;
-        let mut command = attend::enter_command(&self.program, theirs);
+        let mut command = session::enter_command(&self.program, theirs);
         let process = Arc::new(Process {
             requests,
             _child: command.kill_on_drop(true).spawn()?,
@@ -92,8 +92,8 @@ impl ForkServer {
 
 impl Process {
     async fn fork(&self) -> io::Result<UnixStream> {
-        let (mut control, theirs) = attend::control_pair()?;
-        attend::send_head(self.requests.as_fd(), 0, &[theirs.as_fd()])?;
+        let (mut control, theirs) = session::control_pair()?;
+        session::send_head(self.requests.as_fd(), 0, &[theirs.as_fd()])?;
         drop(theirs);
         // A stall of the whole machine uses up only one of these waits.
         for _ in 0..limits::FORK_WAITS {

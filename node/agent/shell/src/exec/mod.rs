@@ -6,9 +6,9 @@
 //!
 //! The caller selects the task, authorizes the client and provides the stream.
 
-pub mod attend;
 pub mod enter;
 pub mod fork_server;
 mod orphans;
 mod quoting;
+pub mod session;
 mod terminal;

@@ -49,7 +49,7 @@ const NO_LEASES: &str = "this agent's keeper is an older version that cannot enf
 
 /// What the keeper reports when a task exits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ends {
+pub enum ExitReports {
     /// The exit status.
     Plain,
     /// The exit status and the resource usage.
@@ -102,7 +102,7 @@ fn key_of(text: &str) -> Option<TaskKey> {
 pub async fn run(
     dir: PathBuf,
     program: KeeperProgram,
-    ends: Ends,
+    ends: ExitReports,
     mut orders: mpsc::Receiver<Order>,
     update: mpsc::Sender<KeeperUpdate>,
 ) {
@@ -391,11 +391,11 @@ impl<'a> Link<'a> {
     /// Exchanges orders and answers until the connection breaks, `orders` closes or an outdated keeper is idle.
     async fn serve(
         &mut self,
-        ends: Ends,
+        ends: ExitReports,
         orders: &mut mpsc::Receiver<Order>,
     ) -> io::Result<Closed> {
         let mut out = Vec::new();
-        if ends == Ends::Measured && self.version >= ACCOUNTS {
+        if ends == ExitReports::Measured && self.version >= ACCOUNTS {
             let files = stats::ACCOUNTED.map(str::to_owned).into();
             out = encode(&Request::Account { files })?;
             self.waiting.push_back(None);
@@ -668,7 +668,7 @@ mod tests {
         tokio::spawn(run(
             dir.path().to_owned(),
             program,
-            Ends::Plain,
+            ExitReports::Plain,
             queue,
             update,
         ));

@@ -63,7 +63,7 @@ use drive::orders;
 use health::checks;
 use sandbox::durability;
 
-pub use api::handle::{Seen, Window};
+pub use api::handle::{AgentHandle, AgentSnapshot};
 pub use api::nested;
 pub use api::port_forward::TaskAddress;
 pub use cgroups::controllers::ENABLE_MEMORY_CGROUP;
@@ -74,7 +74,7 @@ pub use executors::{callers, tokens};
 pub use housekeeping::Storage;
 pub use isolators::isolation::Isolation;
 pub use isolators::user;
-pub use keeper::{Ends, KeeperProgram};
+pub use keeper::{ExitReports, KeeperProgram};
 pub use lanes::Lanes;
 pub use output::observer::OutputObserver;
 pub use sandbox::{access, files};
@@ -83,7 +83,7 @@ pub use site::Notes;
 
 /// The settings that are fixed when an agent starts.
 #[derive(Debug)]
-pub struct ExecutorConfig {
+pub struct RuntimeConfig {
     /// The absolute path of the directory for the checkpoint, the keeper and the sandboxes. It is created if
     /// missing.
     pub data: PathBuf,
@@ -104,14 +104,14 @@ pub struct ExecutorConfig {
     /// Whether custom executors must authenticate.
     pub asks_executors: bool,
     /// Whether the usage of exited tasks is reported.
-    pub ends: Ends,
+    pub ends: ExitReports,
     /// Log limits, disk quotas and garbage collection.
     pub storage: Storage,
     /// Forwards the logs of its tasks to other machines.
     pub output_observer: Option<Arc<dyn OutputObserver>>,
 }
 
-impl ExecutorConfig {
+impl RuntimeConfig {
     /// The configuration of the state machine.
     fn machine(&self, boot: BootId) -> Config {
         Config {
@@ -152,7 +152,7 @@ pub struct Status {
 
 /// Why an agent failed to start or has stopped. Its tasks keep running.
 #[derive(Debug, Error)]
-pub enum ExecutorError {
+pub enum RuntimeError {
     /// Its directory cannot be used.
     #[error("cannot use the agent's directory {path}: {error}")]
     Folder { path: PathBuf, error: io::Error },
@@ -172,30 +172,30 @@ pub enum ExecutorError {
 
 /// A running agent.
 #[derive(Debug)]
-pub struct Executor {
+pub struct AgentRuntime {
     /// Updated after each round of the event loop.
     pub status: watch::Receiver<Status>,
     /// The handle for the agent's API.
-    pub window: Window,
+    pub window: AgentHandle,
     /// Connections on which masters send requests. If the receiver is dropped, they are closed.
     pub tunnels: Option<mpsc::Receiver<Stream>>,
     /// The networks of its tasks.
     pub networks: Arc<network::Networks>,
     events: mpsc::Sender<Input>,
-    drive: JoinHandle<Result<(), ExecutorError>>,
+    drive: JoinHandle<Result<(), RuntimeError>>,
 }
 
-impl Executor {
+impl AgentRuntime {
     /// Recovers the checkpoint, connects to the keeper, and dials one of `masters`, preferring the first. The agent
     /// stops when `stop` is set, and its tasks keep running.
     ///
     /// # Errors
     /// Its directory or its checkpoint log is unusable.
     pub fn start(
-        config: ExecutorConfig,
+        config: RuntimeConfig,
         masters: watch::Receiver<Vec<HostPort>>,
         stop: Stop,
-    ) -> Result<Executor, ExecutorError> {
+    ) -> Result<AgentRuntime, RuntimeError> {
         let data = create_data_directory(&config.data)
             .map_err(|error| directory_error(&config.data, error))?;
         let keeper_dir = make_keeper_directory(&data)?;
@@ -219,7 +219,7 @@ impl Executor {
         let housekeeper = housekeeping::Housekeeper::new(config.storage, &config.info, &launcher);
         let site = site::SiteChannels::new();
         let (window, snapshots, executors, lanes) =
-            Window::new(config.info, &launcher, status.clone(), &housekeeper, &site);
+            AgentHandle::new(config.info, &launcher, status.clone(), &housekeeper, &site);
         let (tunnels, opened) = mpsc::channel(limits::TUNNELS);
         let driver = drive::Driver {
             agent,
@@ -247,7 +247,7 @@ impl Executor {
             executors,
             stop,
         };
-        Ok(Executor {
+        Ok(AgentRuntime {
             status,
             window,
             tunnels: Some(opened),
@@ -293,15 +293,13 @@ impl Executor {
     ///
     /// # Errors
     /// It stopped without a request.
-    pub async fn ended(&mut self) -> Result<(), ExecutorError> {
-        (&mut self.drive)
-            .await
-            .unwrap_or(Err(ExecutorError::Broken))
+    pub async fn ended(&mut self) -> Result<(), RuntimeError> {
+        (&mut self.drive).await.unwrap_or(Err(RuntimeError::Broken))
     }
 }
 
-fn directory_error(path: &Path, error: io::Error) -> ExecutorError {
-    ExecutorError::Folder {
+fn directory_error(path: &Path, error: io::Error) -> RuntimeError {
+    RuntimeError::Folder {
         path: path.to_owned(),
         error,
     }
@@ -319,7 +317,7 @@ fn create_data_directory(path: &PathBuf) -> io::Result<PathBuf> {
     }
 }
 
-fn make_keeper_directory(data: &Path) -> Result<PathBuf, ExecutorError> {
+fn make_keeper_directory(data: &Path) -> Result<PathBuf, RuntimeError> {
     let path = data.join("keeper");
     create_directory(&path, 0o700).map_err(|error| directory_error(&path, error))
 }

@@ -17,7 +17,7 @@ pub const CGROUP_PARENT: &str = "shoal";
 
 /// The isolation settings of an agent.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Holding {
+pub struct IsolationSettings {
     /// `None` selects the defaults that the host supports.
     pub isolators: Option<Vec<Isolator>>,
     /// The default and the maximum capabilities of tasks.

@@ -21,7 +21,7 @@ use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
 use shoal_agent::image::Digest;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::trash::Source;
 use shoal_chaos::freeze::Freezer;
 use shoal_client::copy::{CopyError, FREEZE, Order, Pass, Report, Upload};
@@ -58,7 +58,7 @@ enum Format {
 /// One agent's side of all copies.
 #[derive(Debug)]
 pub struct Worker {
-    window: Window,
+    window: AgentHandle,
     trust: Option<TrustStore>,
     freezer: Freezer,
     series: direct::SeriesLocks,
@@ -70,7 +70,7 @@ pub struct Worker {
 
 impl Worker {
     /// Also thaws the tasks that an earlier agent process has left frozen.
-    pub fn new(window: Window, trust: Option<TrustStore>) -> Worker {
+    pub fn new(window: AgentHandle, trust: Option<TrustStore>) -> Worker {
         let record = window.trash.freeze_record();
         Worker {
             serials: Serials::new(record.with_file_name("serial")),
@@ -227,7 +227,7 @@ fn execute(
 }
 
 fn upload(
-    window: &Window,
+    window: &AgentHandle,
     freezer: &Freezer,
     order: (&Upload, u64),
     body: &mut dyn Read,
@@ -247,7 +247,7 @@ fn send_range(
     io::copy(&mut file.take(range.end.saturating_sub(range.start)), out).map(drop)
 }
 
-fn inspect_image(window: &Window, body: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
+fn inspect_image(window: &AgentHandle, body: &mut dyn Read, out: &mut dyn Write) -> io::Result<()> {
     let found = window.inspect_image(&serde_json::from_reader(body)?);
     // A missing image is an answer, and no fault of this agent.
     report(

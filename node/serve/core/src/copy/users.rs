@@ -5,7 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::trash::users;
 use shoal_agent_shell::settings::isolation::CGROUP_PARENT;
 use shoal_api::TaskKey;
@@ -21,7 +21,7 @@ use crate::limits;
 
 /// The tasks that use the source of a copy. Its methods block.
 pub(super) struct Users<'a> {
-    window: &'a Window,
+    window: &'a AgentHandle,
     freezer: &'a Freezer,
     volumes: &'a [OwnedVolume],
     /// Without it, there must be no such task.
@@ -30,7 +30,7 @@ pub(super) struct Users<'a> {
 
 impl<'a> Users<'a> {
     pub fn of(
-        window: &'a Window,
+        window: &'a AgentHandle,
         freezer: &'a Freezer,
         source: &'a Source,
         freeze: Option<Duration>,
@@ -53,7 +53,7 @@ impl<'a> Users<'a> {
 
     /// The tasks, with their first processes if they have started.
     fn find(&self) -> io::Result<BTreeMap<TaskKey, Option<u32>>> {
-        let seen = Handle::current().block_on(self.window.look());
+        let seen = Handle::current().block_on(self.window.snapshot());
         let seen = seen.ok_or_else(|| Failure::Unavailable.error("the agent is stopping"))?;
         let tasks = self
             .volumes

@@ -10,7 +10,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use hyper::body::Incoming;
 use ring::digest::SHA256_OUTPUT_LEN;
 use ring::hmac;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::NodeId;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -26,7 +26,7 @@ use crate::limits;
 const _: () = assert!(shoal_images::limits::SHARED_PIECE_BYTES < limits::NEIGHBOUR_BYTES as u64);
 
 /// Connects the downloads of an agent to its site, if it has one.
-pub fn start(api: &Arc<Api>, window: &Window) {
+pub fn start(api: &Arc<Api>, window: &AgentHandle) {
     if window.info.site().is_some() {
         let lan = Lan {
             api: Arc::clone(api),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_auth::authorize::{Caller, Sight};
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
@@ -117,7 +117,7 @@ async fn one(api: &Api, sight: &Sight, name: &str, is_stale: bool) -> Result<Rep
 }
 
 /// This node's agent and its site.
-pub(super) fn own_site(api: &Api) -> Result<(&Window, Arc<shoal_site::View>), Box<Reply>> {
+pub(super) fn own_site(api: &Api) -> Result<(&AgentHandle, Arc<shoal_site::View>), Box<Reply>> {
     let window = api.agent.get();
     let Some((window, name)) = window.and_then(|window| Some((window, window.info.site()?))) else {
         let hint = "send the request to an agent of the site, or ask a master for /shoal/v1/sites";

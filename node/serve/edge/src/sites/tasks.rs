@@ -12,7 +12,7 @@ use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use shoal_agent::TaskView;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::Timestamp;
 use shoal_api::session::{FileError, FileRead};
 use shoal_auth::authorize::{Action, Caller, List, Object, user_of};
@@ -78,7 +78,7 @@ pub async fn tasks(
 struct Call<'a> {
     api: &'a Arc<Api>,
     caller: &'a Caller,
-    window: &'a Window,
+    window: &'a AgentHandle,
     site: Arc<View>,
     parts: Parts,
 }
@@ -316,7 +316,7 @@ pub(super) fn relay(response: Response<Bytes>) -> Reply {
 }
 
 /// Reads a piece of a log. It blocks.
-fn read_log(window: &Window, task: &TaskView, wanted: &logs::Query) -> Outcome {
+fn read_log(window: &AgentHandle, task: &TaskView, wanted: &logs::Query) -> Outcome {
     if wanted.times {
         let sizes = window.log_times(task.assignment.agent, &task.assignment.key, &wanted.file);
         let times = shoal_v1::tasks::LogTimes::after(wanted.offset, &sizes);

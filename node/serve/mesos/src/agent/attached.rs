@@ -8,7 +8,7 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use shoal_agent_shell::runtime::nested::{Container, Speaker};
+use shoal_agent_shell::runtime::nested::{Container, InputWriter};
 use shoal_auth::authorize::List;
 use shoal_client::exec::Size;
 use shoal_http::body::BodyError;
@@ -72,7 +72,7 @@ fn text(status: StatusCode, why: impl Into<String>) -> Box<Reply> {
 }
 
 /// Answers a stream of input once it ends, or its container does.
-pub async fn speak(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Reply {
+pub async fn attach_input(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Reply {
     match listen(by, parts, incoming).await {
         Ok(()) => reply::empty(StatusCode::OK),
         Err(refusal) => *refusal,
@@ -105,17 +105,17 @@ async fn listen(by: &By<'_>, parts: &Parts, incoming: Incoming) -> Outcomes<()> 
     shoal_auth::audit::request::name_call("agent", "ATTACH_CONTAINER_INPUT");
     shoal_auth::audit::request::name_object(&path.to_string());
     let container = by.heard(&path, List::SpeakToContainers).await?;
-    let speaker = containers::talk(&container)?.speak();
+    let input_writer = containers::attachable(&container)?.attach_input();
     let why = "Multiple input connections are not allowed";
-    let speaker = speaker.ok_or_else(|| text(StatusCode::CONFLICT, why))?;
-    hand_on(records, codec, speaker, container).await
+    let input_writer = input_writer.ok_or_else(|| text(StatusCode::CONFLICT, why))?;
+    hand_on(records, codec, input_writer, container).await
 }
 
 /// Gives a container what comes, until nothing comes any more, or it has ended.
 async fn hand_on(
     mut records: Records,
     codec: Codec,
-    mut speaker: Speaker,
+    mut input_writer: InputWriter,
     container: Arc<Container>,
 ) -> Outcomes<()> {
     loop {
@@ -127,14 +127,14 @@ async fn hand_on(
             return Ok(());
         };
         match talk::input(&record, codec).map_err(refused)? {
-            Input::Data(bytes) => speaker.say(bytes).await,
+            Input::Data(bytes) => input_writer.write(bytes).await,
             Input::Heartbeat => {}
             Input::Resized(window) => {
                 let size = Size {
                     columns: window.columns,
                     rows: window.rows,
                 };
-                if !speaker.resize(size) {
+                if !input_writer.resize(size) {
                     let why = "Unable to set the window size: the container has no terminal";
                     return Err(text(StatusCode::BAD_REQUEST, why));
                 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_agent::AgentView;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_auth::authorize::{Action, Caller, List, Object, Sight};
 use shoal_http::reply::{self, Reply};
 use shoal_mesos::agent::{Part, answers, containers, part};
@@ -38,7 +38,7 @@ use crate::v1::{Heading, message, read_call, refused, text};
 pub async fn answer(
     api: &Arc<Api>,
     caller: &Caller,
-    window: &Window,
+    window: &AgentHandle,
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
@@ -51,7 +51,7 @@ pub async fn answer(
         token: identity::token(&parts.headers),
     };
     if talk::is_stream(head.content_type) {
-        return attached::speak(&by, &parts, incoming).await;
+        return attached::attach_input(&by, &parts, incoming).await;
     }
     let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
@@ -138,7 +138,7 @@ fn wanted(kind: Type) -> Wanted {
 }
 
 /// Removes images that no task uses, apart from those that the call names.
-async fn prune_images(window: &Window, call: Call) -> Reply {
+async fn prune_images(window: &AgentHandle, call: Call) -> Reply {
     let kept = call.prune_images.unwrap_or_default().excluded_images;
     let names = kept.into_iter().filter_map(|image| image.docker?.name);
     match window.prune_images(names.collect()).await {
@@ -150,7 +150,7 @@ async fn prune_images(window: &Window, call: Call) -> Reply {
 async fn served(
     api: &Arc<Api>,
     caller: &Caller,
-    window: &Window,
+    window: &AgentHandle,
     codec: Codec,
     call: Call,
 ) -> Reply {
@@ -217,7 +217,13 @@ async fn served(
 }
 
 /// Answers a call about files of tasks.
-async fn of_files(api: &Api, caller: &Caller, window: &Window, codec: Codec, call: Call) -> Reply {
+async fn of_files(
+    api: &Api,
+    caller: &Caller,
+    window: &AgentHandle,
+    codec: Codec,
+    call: Call,
+) -> Reply {
     let (to_list, to_read) = (call.list_files, call.read_file.unwrap_or_default());
     let path = to_list
         .as_ref()
@@ -245,7 +251,7 @@ async fn of_files(api: &Api, caller: &Caller, window: &Window, codec: Codec, cal
 /// Answers a call for a part of what the agent shows, as far as the caller sees it.
 async fn of_part(
     api: &Arc<Api>,
-    window: &Window,
+    window: &AgentHandle,
     codec: Codec,
     of_state: Part,
     view: AgentView,
@@ -281,15 +287,15 @@ async fn of_part(
 async fn in_containers(
     api: &Arc<Api>,
     caller: &Caller,
-    window: &Window,
+    window: &AgentHandle,
     codec: Codec,
     inner: bool,
 ) -> Reply {
     let sight = api.policy.sight(caller);
-    let Some(seen) = window.look().await else {
+    let Some(seen) = window.snapshot().await else {
         return stopping();
     };
-    window.containers.settle(&seen);
+    window.containers.prune(&seen);
     let inner = match inner {
         true => window.containers.running(),
         false => Vec::new(),
@@ -310,7 +316,7 @@ async fn in_containers(
     }
 }
 
-async fn list(window: &Window, codec: Codec, asked: v1::agent::call::ListFiles) -> Reply {
+async fn list(window: &AgentHandle, codec: Codec, asked: v1::agent::call::ListFiles) -> Reply {
     match files::listed(window, asked.path().to_owned()).await {
         Ok(found) => {
             let files = found.into_iter().map(|file| file.message()).collect();
@@ -320,7 +326,7 @@ async fn list(window: &Window, codec: Codec, asked: v1::agent::call::ListFiles) 
     }
 }
 
-async fn read(window: &Window, codec: Codec, asked: v1::agent::call::ReadFile) -> Reply {
+async fn read(window: &AgentHandle, codec: Codec, asked: v1::agent::call::ReadFile) -> Reply {
     let path = asked.path().to_owned();
     match files::piece(window, path, asked.offset, asked.length).await {
         Ok(piece) => message(codec, &answers::read(piece.size, piece.bytes)),

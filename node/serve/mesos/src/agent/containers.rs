@@ -8,8 +8,8 @@ use std::sync::Arc;
 use http::StatusCode;
 use rustix::process::Signal;
 use shoal_agent::TaskView;
-use shoal_agent_shell::runtime::Window;
-use shoal_agent_shell::runtime::nested::{Container, LaunchFault, Meant, Talk};
+use shoal_agent_shell::runtime::AgentHandle;
+use shoal_agent_shell::runtime::nested::{Container, ContainerIo, LaunchFault, ResolvedPath};
 use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::Exit;
 use shoal_api::task::{Assignment, Demand};
@@ -40,7 +40,7 @@ const KILLED: u8 = 9;
 pub struct By<'a> {
     pub api: &'a Arc<Api>,
     pub caller: &'a Caller,
-    pub window: &'a Window,
+    pub window: &'a AgentHandle,
     /// What it shows if it is an executor.
     pub token: Option<Token>,
 }
@@ -149,18 +149,18 @@ impl By<'_> {
     }
 
     /// What it means by a path, if that is there and it may do that to it.
-    async fn find(&self, path: &ContainerPath, list: List) -> Outcomes<Option<Meant>> {
+    async fn find(&self, path: &ContainerPath, list: List) -> Outcomes<Option<ResolvedPath>> {
         if self.token.is_none() {
             self.ask(list, Object::Something)?;
         }
         // Before it is looked: whoever is known to have processes has them then.
         let knows_processes = self.window.status.borrow().keeper;
-        let seen = self.window.look().await;
+        let seen = self.window.snapshot().await;
         let seen = seen.ok_or_else(|| Box::new(stopping()))?;
-        self.window.containers.settle(&seen);
-        let meant = Meant::of(&seen, path);
-        match &meant {
-            Some(Meant { task, .. }) => self.may(task, list)?,
+        self.window.containers.prune(&seen);
+        let resolved = ResolvedPath::of(&seen, path);
+        match &resolved {
+            Some(ResolvedPath { task, .. }) => self.may(task, list)?,
             None if self.is_stranger() => return Err(Box::new(identity::stranger())),
             None if !knows_processes => {
                 let why = "Agent has not finished recovery";
@@ -168,7 +168,7 @@ impl By<'_> {
             }
             None => {}
         }
-        Ok(meant)
+        Ok(resolved)
     }
 
     async fn answer(&self, form: Form, path: &ContainerPath, call: Call) -> Outcomes<Reply> {
@@ -189,9 +189,12 @@ impl By<'_> {
         }
         if kind == Type::AttachContainerOutput {
             let container = self.heard(path, list(kind)).await?;
-            return Ok(attached::streamed(form, talk(&container)?.listen()));
+            return Ok(attached::streamed(
+                form,
+                attachable(&container)?.attach_output(),
+            ));
         }
-        let Some(meant) = self.find(path, list(kind)).await? else {
+        let Some(resolved) = self.find(path, list(kind)).await? else {
             return unknown(kind, path);
         };
         let launches = [
@@ -200,15 +203,15 @@ impl By<'_> {
             Type::LaunchContainer,
         ];
         if launches.contains(&kind) {
-            return self.launch(form, meant, call).await;
+            return self.launch(form, resolved, call).await;
         }
-        if meant.is_task() {
+        if resolved.is_task() {
             let why = format!("Call '{name}' is not supported for the container of a task");
             return Err(Box::new(refused(&Refusal::NotImplemented(why))));
         }
-        let known = self.window.containers.get(&meant.path);
+        let known = self.window.containers.get(&resolved.path);
         if let Type::RemoveNestedContainer | Type::RemoveContainer = kind {
-            return self.remove(&meant, known.as_deref()).await;
+            return self.remove(&resolved, known.as_deref()).await;
         }
         let Some(container) = known else {
             return unknown(kind, path);
@@ -234,20 +237,26 @@ impl By<'_> {
         }
     }
 
-    async fn launch(&self, form: Form, meant: Meant, call: Call) -> Outcomes<Reply> {
+    async fn launch(&self, form: Form, resolved: ResolvedPath, call: Call) -> Outcomes<Reply> {
         let wanted = nested::launch(call).map_err(|refusal| Box::new(refused(&refusal)))?;
         let containers = &self.window.containers;
-        let around = meant.path.around().and_then(|path| containers.get(&path));
+        let around = resolved
+            .path
+            .around()
+            .and_then(|path| containers.get(&path));
         let around = around.and_then(|container| container.user.clone());
         let user = wanted.user.clone().or(around);
         let list = match wanted.session {
             true => List::EnterTasksAs,
             false => List::ContainersAs,
         };
-        self.may_as(&meant.task, list, user.as_deref(), &wanted.demands)?;
-        let (task, path) = (meant.task.assignment.key.clone(), wanted.path.to_string());
+        self.may_as(&resolved.task, list, user.as_deref(), &wanted.demands)?;
+        let (task, path) = (
+            resolved.task.assignment.key.clone(),
+            wanted.path.to_string(),
+        );
         let who = self.caller.principal.as_ref().map(ToString::to_string);
-        match containers.launch(self.window, meant, wanted).await {
+        match containers.launch(self.window, resolved, wanted).await {
             Ok(started) => {
                 tracing::info!(task = %task.task, framework = %task.framework, path, who, "launched a nested container");
                 Ok(match started.output {
@@ -265,13 +274,13 @@ impl By<'_> {
         }
     }
 
-    async fn remove(&self, meant: &Meant, known: Option<&Container>) -> Outcomes<Reply> {
+    async fn remove(&self, resolved: &ResolvedPath, known: Option<&Container>) -> Outcomes<Reply> {
         if known.is_some_and(|container| !container.has_ended()) {
             let why = "Nested container has not terminated yet";
             return text(StatusCode::INTERNAL_SERVER_ERROR, why);
         }
-        let sandbox = self.window.directory(&meant.task).into();
-        let removed = self.window.containers.remove(sandbox, &meant.path).await;
+        let sandbox = self.window.directory(&resolved.task).into();
+        let removed = self.window.containers.remove(sandbox, &resolved.path).await;
         match removed {
             Ok(()) => Ok(reply::empty(StatusCode::OK)),
             Err(error) => {
@@ -283,31 +292,31 @@ impl By<'_> {
 
     /// A container that runs and can be heard.
     pub async fn heard(&self, path: &ContainerPath, list: List) -> Outcomes<Arc<Container>> {
-        let Some(meant) = self.find(path, list).await? else {
+        let Some(resolved) = self.find(path, list).await? else {
             let why = format!("Container {path} cannot be found");
             return text(StatusCode::NOT_FOUND, why);
         };
-        if meant.is_task() {
+        if resolved.is_task() {
             return text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD);
         }
-        let known = self.window.containers.get(&meant.path);
+        let known = self.window.containers.get(&resolved.path);
         let Some(container) = known.filter(|container| !container.has_ended()) else {
             // Clients take this status for one that has ended.
             let why = format!("Unknown container {path}");
             return text(StatusCode::INTERNAL_SERVER_ERROR, why);
         };
-        if self.is_executor(&meant.task) || self.caller.is_confined() {
+        if self.is_executor(&resolved.task) || self.caller.is_confined() {
             // An operator may have begun it under another user.
-            self.may_as(&meant.task, list, container.user.as_deref(), &[])?;
+            self.may_as(&resolved.task, list, container.user.as_deref(), &[])?;
         }
         Ok(container)
     }
 }
 
 /// How a container is heard, if it can be.
-pub fn talk(container: &Container) -> Outcomes<&Talk> {
-    let talk = container.talk.as_ref();
-    talk.map_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD), Ok)
+pub fn attachable(container: &Container) -> Outcomes<&ContainerIo> {
+    let attachable = container.attachable.as_ref();
+    attachable.map_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, NOT_HEARD), Ok)
 }
 
 /// The answer to a call about a container that is not there.

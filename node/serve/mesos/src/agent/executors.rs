@@ -9,8 +9,8 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_agent::{ExecutorAnswer, ExecutorCall, ExecutorEvent, RequestNumber};
-use shoal_agent_shell::runtime::Window;
-use shoal_agent_shell::runtime::callers::{Answered, Caller, Stranger, Visit};
+use shoal_agent_shell::runtime::AgentHandle;
+use shoal_agent_shell::runtime::callers::{Answered, Caller, ExecutorInput, Unauthenticated};
 use shoal_agent_shell::runtime::tokens::Token;
 use shoal_api::AgentInfo;
 use shoal_http::reply::{self, Reply, ReplyBody};
@@ -26,7 +26,7 @@ use crate::limits;
 use crate::v1::{Heading, read_call, refused};
 
 /// Answers one call.
-pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
+pub async fn answer(window: &AgentHandle, request: Request<Incoming>) -> Reply {
     let (parts, incoming) = request.into_parts();
     let bytes = match read_call(&parts.headers, incoming).await {
         Ok(bytes) => bytes,
@@ -39,7 +39,7 @@ pub async fn answer(window: &Window, request: Request<Incoming>) -> Reply {
 }
 
 /// Answers an executor's call that has been parsed, or translated from another protocol.
-pub async fn execute(window: &Window, asked: Asked, token: Option<Token>) -> Reply {
+pub async fn execute(window: &AgentHandle, asked: Asked, token: Option<Token>) -> Reply {
     let Asked {
         framework,
         executor,
@@ -64,7 +64,7 @@ pub async fn execute(window: &Window, asked: Asked, token: Option<Token>) -> Rep
         call,
         reply,
     };
-    let visit = Visit::Call(Box::new(caller));
+    let visit = ExecutorInput::Call(Box::new(caller));
     if window.executors.send(visit).await.is_err() {
         return stopping();
     }
@@ -72,12 +72,12 @@ pub async fn execute(window: &Window, asked: Asked, token: Option<Token>) -> Rep
         // Mesos' own library names nobody in it, and takes any other answer for an error.
         Ok(Ok(_)) if beats => reply::empty(StatusCode::ACCEPTED),
         Ok(Ok(answered)) => replied(window, answered, codec.unwrap_or(Codec::Json)),
-        Ok(Err(Stranger)) => identity::stranger(),
+        Ok(Err(Unauthenticated)) => identity::stranger(),
         Err(_) => stopping(),
     }
 }
 
-fn replied(window: &Window, answered: Answered, codec: Codec) -> Reply {
+fn replied(window: &AgentHandle, answered: Answered, codec: Codec) -> Reply {
     let Answered {
         number,
         answer,
@@ -101,7 +101,7 @@ fn replied(window: &Window, answered: Answered, codec: Codec) -> Reply {
 }
 
 fn streamed(
-    window: &Window,
+    window: &AgentHandle,
     number: RequestNumber,
     events: mpsc::Receiver<ExecutorEvent>,
     codec: Codec,
@@ -111,7 +111,7 @@ fn streamed(
     tokio::spawn(async move {
         pump(&window.info, events, codec, pieces).await;
         // An error means that the agent has stopped.
-        let _stopped = window.executors.send(Visit::Gone(number)).await;
+        let _stopped = window.executors.send(ExecutorInput::Gone(number)).await;
     });
     let mut reply = Reply::new(ReplyBody::Stream(body));
     let media_type = HeaderValue::from_static(codec.media_type());

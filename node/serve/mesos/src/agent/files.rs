@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use rustix::fs::{FileType, Stat};
 use serde_json::{Value, json};
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::files::{FileFault, Piece};
 use shoal_agent_shell::runtime::user::Names;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, user_of};
@@ -26,7 +26,7 @@ use crate::node_log::{self, NodeLog, OF_AGENT};
 pub async fn answer(
     api: &Arc<Api>,
     caller: &Caller,
-    window: &Window,
+    window: &AgentHandle,
     which: Files,
     asked: Option<&str>,
 ) -> Reply {
@@ -61,7 +61,7 @@ pub async fn answer(
 pub async fn may_read(
     api: &Api,
     caller: &Caller,
-    window: &Window,
+    window: &AgentHandle,
     path: &str,
 ) -> Result<(), Denied> {
     if api.policy.acls.is_none() {
@@ -160,7 +160,7 @@ pub(super) fn mode(bits: u32) -> String {
 ///
 /// # Errors
 /// [`FileFault`].
-pub async fn listed(window: &Window, path: String) -> Result<Vec<Listed>, FileFault> {
+pub async fn listed(window: &AgentHandle, path: String) -> Result<Vec<Listed>, FileFault> {
     let files = window.files.clone();
     on_disk(move || {
         let names = Names::read();
@@ -180,7 +180,7 @@ pub async fn listed(window: &Window, path: String) -> Result<Vec<Listed>, FileFa
 /// # Errors
 /// [`FileFault`].
 pub async fn piece(
-    window: &Window,
+    window: &AgentHandle,
     path: String,
     offset: Option<u64>,
     length: Option<u64>,
@@ -189,7 +189,7 @@ pub async fn piece(
     on_disk(move || files.read(&path, offset, length)).await
 }
 
-async fn browse(window: &Window, path: String, asked: Option<&str>) -> Reply {
+async fn browse(window: &AgentHandle, path: String, asked: Option<&str>) -> Reply {
     match listed(window, path).await {
         Ok(found) => {
             let rows: Vec<Value> = found.iter().map(Listed::json).collect();
@@ -200,7 +200,7 @@ async fn browse(window: &Window, path: String, asked: Option<&str>) -> Reply {
 }
 
 /// Virtual paths and the real ones they stand for.
-async fn debug(window: &Window, asked: Option<&str>) -> Reply {
+async fn debug(window: &AgentHandle, asked: Option<&str>) -> Reply {
     let Some(view) = window.view().await else {
         return stopping();
     };
@@ -239,7 +239,7 @@ async fn debug(window: &Window, asked: Option<&str>) -> Reply {
 }
 
 /// A whole file, as long as it is now.
-pub(super) async fn download(api: &Api, window: &Window, path: String) -> Reply {
+pub(super) async fn download(api: &Api, window: &AgentHandle, path: String) -> Reply {
     let files = window.files.clone();
     let name = path.rsplit('/').next().unwrap_or_default().to_owned();
     send_file(api, &name, move || files.open(&path)).await

@@ -21,7 +21,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_agent::{AgentView, TaskView};
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::member::MemberStatus;
 use shoal_api::{StatusUpdate, TaskKey, TaskState};
 use shoal_auth::authorize::{Caller, List, Sight, user_of};
@@ -89,7 +89,7 @@ fn stopping() -> Reply {
 }
 
 /// `/state`.
-async fn state(api: &Arc<Api>, window: &Window, sight: Sight, asked: Option<&str>) -> Reply {
+async fn state(api: &Arc<Api>, window: &AgentHandle, sight: Sight, asked: Option<&str>) -> Reply {
     let callback = match listing::callback(asked) {
         Ok(callback) => callback,
         Err(refusal) => return *refusal,
@@ -122,7 +122,7 @@ async fn state(api: &Arc<Api>, window: &Window, sight: Sight, asked: Option<&str
 /// `/containers` and `/monitor/statistics`.
 async fn in_containers(
     api: &Arc<Api>,
-    window: &Window,
+    window: &AgentHandle,
     sight: Sight,
     asked: Option<&str>,
     write: fn(&AgentState<'_>, &mut dyn FnMut(Bytes)),
@@ -131,7 +131,7 @@ async fn in_containers(
         Ok(callback) => callback,
         Err(refusal) => return *refusal,
     };
-    let Some(seen) = window.look().await else {
+    let Some(seen) = window.snapshot().await else {
         return stopping();
     };
     let (for_writer, window) = (Arc::clone(api), window.clone());
@@ -181,7 +181,7 @@ impl Shown<'_> {
 /// Calls with the agent as its listings show it.
 fn with_state<T>(
     api: &Api,
-    window: &Window,
+    window: &AgentHandle,
     view: &AgentView,
     usage: &BTreeMap<TaskKey, Usage>,
     shown: Shown<'_>,
@@ -221,7 +221,7 @@ fn master_host(api: &Api) -> Option<String> {
         .map(|http| http.host.to_string())
 }
 
-fn run<'a>(window: &Window, task: &'a TaskView) -> Run<'a> {
+fn run<'a>(window: &AgentHandle, task: &'a TaskView) -> Run<'a> {
     let assignment = &task.assignment;
     Run {
         task: TaskEntry {
@@ -265,7 +265,7 @@ fn status(update: &StatusUpdate) -> StatusEntry<'_> {
 }
 
 /// An agent's metrics by Mesos' names.
-fn metrics(api: &Api, window: &Window, view: &AgentView) -> Snapshot {
+fn metrics(api: &Api, window: &AgentHandle, view: &AgentView) -> Snapshot {
     let mut found = BTreeMap::new();
     let (info, status) = (&window.info, *window.status.borrow());
     let live = || view.tasks.iter().filter(|task| !task.state.is_terminal());

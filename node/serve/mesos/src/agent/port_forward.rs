@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
-use shoal_agent_shell::runtime::{TaskAddress, Window};
+use shoal_agent_shell::runtime::{AgentHandle, TaskAddress};
 use shoal_api::TaskKey;
 use shoal_client::port_forward::PROTOCOL;
 use shoal_http::query::query;
@@ -17,7 +17,7 @@ use tokio::sync::Semaphore;
 
 /// Connects to the task, and upgrades the request's connection if that succeeds.
 pub(super) async fn forward(
-    window: &Window,
+    window: &AgentHandle,
     slots: &Arc<Semaphore>,
     task: Option<TaskKey>,
     mut request: Request<Incoming>,

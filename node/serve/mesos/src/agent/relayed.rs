@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use rustix::fs::{FileType, Stat};
 use shoal_agent_shell::runtime::files::{Entry, FileFault};
 use shoal_agent_shell::runtime::user::Names;
-use shoal_agent_shell::runtime::{self, Window};
+use shoal_agent_shell::runtime::{self, AgentHandle};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
 use shoal_client::exec::PROTOCOL;
 use shoal_http::body;
@@ -35,7 +35,7 @@ use crate::file_replies::on_disk;
 use crate::limits;
 
 /// Answers on all tunnels that come, until there is no agent any more.
-pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<Stream>) {
+pub async fn serve(api: Arc<Api>, window: AgentHandle, mut tunnels: mpsc::Receiver<Stream>) {
     let agent = Arc::new(Relayed {
         copies: Arc::clone(api.copies(&window)),
         api,
@@ -59,7 +59,7 @@ pub async fn serve(api: Arc<Api>, window: Window, mut tunnels: mpsc::Receiver<St
 
 struct Relayed {
     api: Arc<Api>,
-    window: Window,
+    window: AgentHandle,
     copies: Arc<copy::Worker>,
     /// Slots for forwarded connections.
     forwards: Arc<Semaphore>,
@@ -214,7 +214,7 @@ impl Relayed {
 
     /// What all tasks that run use, and how much of a processor just now.
     async fn usage(&self) -> Reply {
-        let Some(seen) = self.window.look().await else {
+        let Some(seen) = self.window.snapshot().await else {
             return refused(StatusCode::SERVICE_UNAVAILABLE, "the agent is stopping");
         };
         let pids = Arc::new(seen.pids);

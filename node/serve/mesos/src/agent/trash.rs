@@ -6,7 +6,7 @@ use http::header::{CONTENT_TYPE, HeaderValue};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::Serialize;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_agent_shell::runtime::trash::Source;
 use shoal_api::trash::OwnedVolume;
 use shoal_client::trash::Installed;
@@ -22,19 +22,19 @@ use tokio::task::spawn_blocking;
 use crate::limits;
 
 /// Lists the entries.
-pub(super) async fn list(window: &Window) -> Reply {
+pub(super) async fn list(window: &AgentHandle) -> Reply {
     let store = window.trash.store.clone();
     respond(move || Ok(store.list()?)).await
 }
 
 /// Deletes the entry in the parameter `entry`.
-pub(super) async fn purge(window: &Window, asked: Option<&str>) -> Reply {
+pub(super) async fn purge(window: &AgentHandle, asked: Option<&str>) -> Reply {
     let (trash, id) = (window.trash.clone(), query(asked, "entry"));
     respond(move || trash.purge(&id.unwrap_or_default())).await
 }
 
 /// Streams the archive of the entry in the parameter `entry`.
-pub(super) async fn export(window: &Window, asked: Option<&str>) -> Reply {
+pub(super) async fn export(window: &AgentHandle, asked: Option<&str>) -> Reply {
     let (store, id) = (window.trash.store.clone(), query(asked, "entry"));
     let claim = match blocking(move || store.claim(&id.unwrap_or_default())).await {
         Ok(claim) => claim,
@@ -58,7 +58,7 @@ pub(super) async fn export(window: &Window, asked: Option<&str>) -> Reply {
 }
 
 /// Restores into the volume in the parameter `target`: the entry in `entry`, or else the archive in the body.
-pub(super) async fn restore(window: &Window, request: Request<Incoming>) -> Reply {
+pub(super) async fn restore(window: &AgentHandle, request: Request<Incoming>) -> Reply {
     let asked = request.uri().query();
     let target = query(asked, "target").unwrap_or_default();
     let target: OwnedVolume = match serde_json::from_str(&target) {

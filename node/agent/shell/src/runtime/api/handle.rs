@@ -30,7 +30,7 @@ use crate::runtime::containerizer::context::AgentContext;
 use crate::runtime::containerizer::launcher::Launcher;
 use crate::runtime::containerizer::oci::pull;
 use crate::runtime::containerizer::{exec, trial_task};
-use crate::runtime::executors::callers::Visit;
+use crate::runtime::executors::callers::ExecutorInput;
 use crate::runtime::executors::tokens::Token;
 use crate::runtime::housekeeping::Housekeeper;
 use crate::runtime::lanes::{LaneStreams, Lanes};
@@ -42,7 +42,7 @@ use crate::runtime::trash::VolumeTrash;
 
 /// Queries and controls a running agent. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Window {
+pub struct AgentHandle {
     /// The addresses, resources and attributes with which the agent registers.
     pub info: AgentInfo,
     pub files: Files,
@@ -59,25 +59,25 @@ pub struct Window {
     pressures: Arc<Mutex<Pressures>>,
     sandboxes: Sandboxes,
     context: AgentContext,
-    snapshots: mpsc::Sender<oneshot::Sender<Seen>>,
+    snapshots: mpsc::Sender<oneshot::Sender<AgentSnapshot>>,
     /// Passes the calls of custom executors to the event loop.
-    pub executors: mpsc::Sender<Visit>,
+    pub executors: mpsc::Sender<ExecutorInput>,
     /// The nested containers.
     pub containers: Containers,
 }
 
 /// Requests to the event loop for a snapshot.
-pub type SnapshotRequests = mpsc::Receiver<oneshot::Sender<Seen>>;
+pub type SnapshotRequests = mpsc::Receiver<oneshot::Sender<AgentSnapshot>>;
 
 /// The agent's tasks at one moment.
 #[derive(Debug)]
-pub struct Seen {
+pub struct AgentSnapshot {
     pub view: AgentView,
     /// The first process of each running task, as the keeper last reported it.
     pub pids: BTreeMap<TaskKey, u32>,
 }
 
-impl Window {
+impl AgentHandle {
     /// Returns the handle, and the event loop's ends of its channels.
     pub fn new(
         info: AgentInfo,
@@ -85,12 +85,17 @@ impl Window {
         status: watch::Receiver<Status>,
         housekeeper: &Housekeeper,
         site: &SiteChannels,
-    ) -> (Window, SnapshotRequests, mpsc::Receiver<Visit>, LaneStreams) {
+    ) -> (
+        AgentHandle,
+        SnapshotRequests,
+        mpsc::Receiver<ExecutorInput>,
+        LaneStreams,
+    ) {
         let (snapshots, requests) = mpsc::channel(limits::VIEWS);
         let (executors, calls) = mpsc::channel(limits::EXECUTOR_CALLS);
         let (streams, lanes) = LaneStreams::new(&launcher.sandboxes);
         let (site, notes) = site.ends(launcher.events.clone());
-        let window = Window {
+        let window = AgentHandle {
             lanes,
             info,
             files: Files::new(&launcher.sandboxes.root),
@@ -114,11 +119,11 @@ impl Window {
 
     /// The agent's tasks. `None` if the agent has stopped.
     pub async fn view(&self) -> Option<AgentView> {
-        self.look().await.map(|seen| seen.view)
+        self.snapshot().await.map(|seen| seen.view)
     }
 
     /// Like [`Self::view`], with the pids.
-    pub async fn look(&self) -> Option<Seen> {
+    pub async fn snapshot(&self) -> Option<AgentSnapshot> {
         let (reply, seen) = oneshot::channel();
         self.snapshots.send(reply).await.ok()?;
         seen.await.ok()
@@ -138,7 +143,7 @@ impl Window {
     /// # Errors
     /// The task is not running, or does not accept the connection.
     pub async fn connect(&self, task: &TaskKey, to: TaskAddress) -> Result<TcpStream, String> {
-        let seen = self.look().await.ok_or("the agent is stopping")?;
+        let seen = self.snapshot().await.ok_or("the agent is stopping")?;
         port_forward::connect(&self.context, &seen, task, to).await
     }
 

@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use shoal_api::TaskKey;
 use tokio::net::TcpStream;
 
-use super::handle::Seen;
+use super::handle::AgentSnapshot;
 use crate::limits;
 use crate::runtime::containerizer::context::AgentContext;
 use crate::runtime::health::connect::Host;
@@ -23,7 +23,7 @@ pub enum TaskAddress {
 
 pub(crate) async fn connect(
     context: &AgentContext,
-    seen: &Seen,
+    seen: &AgentSnapshot,
     key: &TaskKey,
     address: TaskAddress,
 ) -> Result<TcpStream, String> {

@@ -18,7 +18,7 @@ use crate::runtime::isolators::isolation::Isolation;
 use crate::runtime::isolators::nfs;
 use crate::runtime::network::Networks;
 use crate::runtime::output::log_handles::LogHandles;
-use crate::runtime::{ExecutorConfig, ExecutorError, OutputObserver, directory_error};
+use crate::runtime::{OutputObserver, RuntimeConfig, RuntimeError, directory_error};
 
 /// The configuration and the host resources that all tasks of an agent share. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ impl AgentContext {
     ///
     /// # Errors
     /// The directory cannot be used.
-    pub fn of(config: &ExecutorConfig, data: &Path) -> Result<AgentContext, ExecutorError> {
+    pub fn of(config: &RuntimeConfig, data: &Path) -> Result<AgentContext, RuntimeError> {
         let kept = Cache::new(data.join("fetched"), config.storage.fetched_bytes);
         let tokens = Tokens::of(data, config.asks_executors);
         let images = Images::new(data, config.isolation.images.clone().unwrap_or_default());

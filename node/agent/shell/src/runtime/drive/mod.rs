@@ -19,14 +19,14 @@ use shoal_host::stop::Stop;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use super::api::handle::{Seen, SnapshotRequests};
+use super::api::handle::{AgentSnapshot, SnapshotRequests};
 use super::cgroups::oversubscription;
 use super::checkpoint::batch::Checkpointer;
 use super::checkpoint::store::StoreEvent;
 use super::containerizer::docker::DockerEvents;
 use super::containerizer::launcher::Launcher;
 use super::containerizer::queue::LaunchQueue;
-use super::executors::callers::{Callers, Visit};
+use super::executors::callers::{Callers, ExecutorInput};
 use super::health::checks::Checks;
 use super::housekeeping::Housekeeper;
 use super::keeper::KeeperUpdate;
@@ -35,7 +35,7 @@ use super::masters::Connections;
 use super::pids::Pids;
 use super::running::Running;
 use super::site::{self, SiteChannels};
-use super::{ExecutorError, Status};
+use super::{RuntimeError, Status};
 use crate::limits;
 use orders::KeeperOrders;
 
@@ -66,7 +66,7 @@ pub struct Receivers {
     pub store: mpsc::Receiver<StoreEvent>,
     pub masters: watch::Receiver<Vec<HostPort>>,
     pub snapshots: SnapshotRequests,
-    pub executors: mpsc::Receiver<Visit>,
+    pub executors: mpsc::Receiver<ExecutorInput>,
     pub stop: Stop,
 }
 
@@ -86,7 +86,7 @@ fn aligned(period: std::time::Duration) -> tokio::time::Interval {
 
 impl Driver {
     /// Runs until the state machine has stopped.
-    pub async fn run(mut self, mut inbox: Receivers) -> Result<(), ExecutorError> {
+    pub async fn run(mut self, mut inbox: Receivers) -> Result<(), RuntimeError> {
         let mut stopping = false;
         let mut sweep = tokio::time::interval(self.housekeeper.sweep_interval());
         let (mut logs, mut measure) = (aligned(limits::LOG_POLL), delaying(limits::MEASURE));
@@ -197,10 +197,10 @@ impl Driver {
     }
 
     /// Authenticates the call of an executor, and passes it or a disconnection to the state machine.
-    fn executor_input(&mut self, input: Visit) {
+    fn executor_input(&mut self, input: ExecutorInput) {
         let tokens = &self.launcher.context.tokens;
         match input {
-            Visit::Call(caller) if !caller.is_authentic(&self.agent, tokens) => {
+            ExecutorInput::Call(caller) if !caller.is_authentic(&self.agent, tokens) => {
                 let (framework, executor) = (&caller.framework, &caller.executor);
                 tracing::warn!(%framework, %executor, "a caller failed to authenticate as this executor");
                 caller.refuse();
@@ -308,7 +308,7 @@ impl Driver {
         tokio::task::spawn_blocking(move || networks.sweep(&over));
     }
 
-    fn stored(&mut self, event: StoreEvent) -> Result<(), ExecutorError> {
+    fn stored(&mut self, event: StoreEvent) -> Result<(), RuntimeError> {
         match event {
             StoreEvent::Written(ticket) => {
                 self.checkpoints.written();
@@ -319,12 +319,12 @@ impl Driver {
                 self.step(Input::Room(room));
                 Ok(())
             }
-            StoreEvent::Failed(error) => Err(ExecutorError::Disk(error)),
+            StoreEvent::Failed(error) => Err(RuntimeError::Disk(error)),
         }
     }
 
     /// Executes all pending outputs of the state machine. Breaks once that has stopped.
-    fn perform(&mut self) -> Result<ControlFlow<()>, ExecutorError> {
+    fn perform(&mut self) -> Result<ControlFlow<()>, RuntimeError> {
         let (mut round, mut spawns) = (ControlFlow::Continue(()), Vec::new());
         while let Some(output) = self.agent.poll_output() {
             let mut closed = None;
@@ -382,7 +382,7 @@ impl Driver {
                 } => disk::read_file(&self.launcher, self.agent.id(), connection, read, complete),
                 Output::OpenTunnel(tunnel) => self.masters.open_tunnel(tunnel),
                 Output::Session(change) => self.session(&change),
-                Output::Fatal(refusal) => return Err(ExecutorError::Refused(refusal)),
+                Output::Fatal(refusal) => return Err(RuntimeError::Refused(refusal)),
                 Output::Stopped => round = ControlFlow::Break(()),
             }
             closed.into_iter().for_each(|input| self.step(input));
@@ -416,12 +416,12 @@ impl Driver {
         }
     }
 
-    fn snapshot(&self) -> Seen {
+    fn snapshot(&self) -> AgentSnapshot {
         let (mut view, pids) = (self.agent.view(), self.pids.running().clone());
         for update in view.tasks.iter_mut().flat_map(|task| &mut task.updates) {
             self.pids.add_to(&self.agent, update);
         }
-        Seen { view, pids }
+        AgentSnapshot { view, pids }
     }
 
     fn signal(&self, task: TaskKey, signal: Signal) {

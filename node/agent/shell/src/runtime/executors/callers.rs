@@ -14,7 +14,7 @@ use crate::limits;
 
 /// An event on an executor's connection.
 #[derive(Debug)]
-pub enum Visit {
+pub enum ExecutorInput {
     Call(Box<Caller>),
     /// The connection of a subscription has closed.
     Gone(RequestNumber),
@@ -44,16 +44,16 @@ impl Caller {
     /// Rejects the call as unauthenticated.
     pub fn refuse(self) {
         // The caller may have disconnected.
-        drop(self.reply.send(Err(Stranger)));
+        drop(self.reply.send(Err(Unauthenticated)));
     }
 }
 
 /// The response channel of one call.
-pub type Reply = oneshot::Sender<Result<Answered, Stranger>>;
+pub type Reply = oneshot::Sender<Result<Answered, Unauthenticated>>;
 
 /// The caller failed to authenticate as the executor that it names. The call had no effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stranger;
+pub struct Unauthenticated;
 
 /// The response to an executor's call.
 #[derive(Debug)]
@@ -95,13 +95,13 @@ impl Stream {
 
 impl Callers {
     /// Registers a call or a disconnection, and returns the input for the state machine.
-    pub fn admit(&mut self, visit: Visit) -> Input {
+    pub fn admit(&mut self, visit: ExecutorInput) -> Input {
         match visit {
-            Visit::Gone(number) => {
+            ExecutorInput::Gone(number) => {
                 self.streams.remove(&number);
                 Input::ExecutorGone(number)
             }
-            Visit::Call(caller) => {
+            ExecutorInput::Call(caller) => {
                 self.last += 1;
                 let number = RequestNumber(self.last);
                 self.waiting.insert(number, caller.reply);

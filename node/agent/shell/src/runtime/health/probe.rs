@@ -34,9 +34,9 @@ use tokio_rustls::TlsConnector;
 
 use super::capture::CheckOutput;
 use super::connect::{self, Connection, Host};
-use crate::exec::attend;
 use crate::exec::enter::Entry;
 use crate::exec::fork_server::ForkServer;
+use crate::exec::session;
 use crate::limits;
 use crate::runtime::capabilities;
 use crate::runtime::containerizer::command;
@@ -366,7 +366,7 @@ async fn run_inside(
     entry.command = command::command_line(what);
     let more = more.iter();
     (entry.environment).extend(more.map(|(name, value)| (name.to_string(), value.to_string())));
-    match attend::run(control, entry, streams)
+    match session::run(control, entry, streams)
         .await
         .map_err(not_run)?
     {
@@ -626,7 +626,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn answers_count_by_their_status_and_point_on_within_the_listener() {
+    async fn redirects_are_followed_only_to_the_same_listener() {
         for (heads, status) in [
             (vec!["/a 200 OK"], 200),
             (vec!["/a 503 No"], 503),

@@ -36,7 +36,7 @@ impl Isolation {
     ///
     /// # Errors
     /// A device is missing, or the agent cannot mask devices.
-    pub fn equipping(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
+    pub fn with_gpus(mut self, gpus: &[Gpu]) -> Result<Isolation, String> {
         if !gpus.is_empty() && !has_capability("SYS_ADMIN") {
             return Err(
                 "gpu_devices: the agent must run as root to assign GPUs to tasks".to_owned(),

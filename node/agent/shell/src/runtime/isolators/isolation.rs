@@ -75,7 +75,7 @@ impl Isolation {
 
     /// Sets the default and the maximum capabilities of tasks.
     #[must_use]
-    pub fn granting(mut self, grants: Capabilities) -> Isolation {
+    pub fn with_capabilities(mut self, grants: Capabilities) -> Isolation {
         self.grants = grants;
         self
     }
@@ -118,7 +118,7 @@ impl Isolation {
 
     /// Limits the size of core dumps.
     #[must_use]
-    pub fn dumping(mut self, core_bytes: Option<u64>) -> Isolation {
+    pub fn with_core_limit(mut self, core_bytes: Option<u64>) -> Isolation {
         // Without SYS_RESOURCE, the agent cannot exceed its own hard limit.
         let own = getrlimit(Resource::Core).maximum;
         let own = own.filter(|_| !has_capability("SYS_RESOURCE"));
@@ -128,14 +128,14 @@ impl Isolation {
 
     /// Sets the host paths that tasks may mount.
     #[must_use]
-    pub fn allowing(mut self, host_paths: Vec<HostPath>) -> Isolation {
+    pub fn with_host_paths(mut self, host_paths: Vec<HostPath>) -> Isolation {
         self.host_paths = host_paths;
         self
     }
 
     /// Provides the files in this directory as secrets.
     #[must_use]
-    pub fn knowing(mut self, secrets: Option<PathBuf>) -> Isolation {
+    pub fn with_secrets_dir(mut self, secrets: Option<PathBuf>) -> Isolation {
         self.secrets = secrets;
         self
     }
@@ -149,21 +149,21 @@ impl Isolation {
 
     /// Sets the container networks that tasks may join.
     #[must_use]
-    pub fn joining(mut self, networks: Networking) -> Isolation {
+    pub fn with_networks(mut self, networks: Networking) -> Isolation {
         self.networks = networks;
         self
     }
 
     /// Sets the sources of images. `None` disables images.
     #[must_use]
-    pub fn providing(mut self, images: Option<Sources>) -> Isolation {
+    pub fn with_images(mut self, images: Option<Sources>) -> Isolation {
         self.images = images;
         self
     }
 
     /// Delegates containers of type DOCKER to this daemon.
     #[must_use]
-    pub fn delegating(mut self, daemon: Option<Daemon>) -> Isolation {
+    pub fn with_docker(mut self, daemon: Option<Daemon>) -> Isolation {
         self.daemon = daemon;
         self
     }
@@ -418,7 +418,7 @@ mod tests {
         let mut spec = (*sample::assignment(None, &[]).spec).clone();
         let agent = Isolation::default();
         assert_eq!(agent.process_limits(&spec), Ok(Vec::new()));
-        let agent = agent.dumping(Some(1024));
+        let agent = agent.with_core_limit(Some(1024));
         let [limit] = agent.process_limits(&spec).unwrap()[..] else {
             panic!("there is one limit");
         };

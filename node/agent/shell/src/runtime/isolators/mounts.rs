@@ -359,7 +359,7 @@ mod tests {
             read_only,
         };
         let isolation =
-            Isolation::default().allowing(vec![allow("some", false), allow("read", true)]);
+            Isolation::default().with_host_paths(vec![allow("some", false), allow("read", true)]);
         let may = |name: &str, read_only| isolation.allowed(&path(name), read_only).is_ok();
         assert!(may("some", false) && may("some/deep", false) && may("read", true));
         for (name, read_only) in [

@@ -31,8 +31,8 @@ pub enum FileFault {
     /// A directory, a socket or another special file.
     #[error("not a regular file")]
     NotAFile,
-    /// The directory has more than [`limits::BROWSED`] entries.
-    #[error("the directory has more than {} entries", limits::BROWSED)]
+    /// The directory has more than [`limits::LISTING_ENTRIES`] entries.
+    #[error("the directory has more than {} entries", limits::LISTING_ENTRIES)]
     TooMany,
     #[error("cannot read the file: {0}")]
     Unreadable(#[from] io::Error),
@@ -113,7 +113,7 @@ impl Files {
             if matches!(name.to_bytes(), b"." | b"..") {
                 continue;
             }
-            if entries.len() == limits::BROWSED {
+            if entries.len() == limits::LISTING_ENTRIES {
                 return Err(FileFault::TooMany);
             }
             // The entry may have been deleted meanwhile.

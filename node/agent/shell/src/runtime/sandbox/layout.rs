@@ -595,7 +595,7 @@ mod tests {
     }
 
     #[test]
-    fn sweeping_leaves_what_is_known_or_young() {
+    fn a_sweep_keeps_known_and_recent_sandboxes() {
         let dir = tempfile::tempdir().unwrap();
         let sandboxes = Sandboxes::new(dir.path());
         let known = sandboxes.make(AGENT, &key("a", 1), ContainerId(1)).unwrap();

@@ -151,7 +151,7 @@ impl Walker {
                 below.push(name.to_owned());
             }
         }
-        if depth == limits::WEIGH_DEPTH && !below.is_empty() {
+        if depth == limits::SCAN_DEPTH && !below.is_empty() {
             // Deeper nesting could hide data, so it counts as exceeding the quota.
             self.sum = self.sum.max(self.most.saturating_add(1));
             return;
@@ -187,7 +187,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY;
         let mut at = rustix::fs::open(directory.path(), flags, Mode::empty()).unwrap();
-        for _ in 0..limits::WEIGH_DEPTH + 2 {
+        for _ in 0..limits::SCAN_DEPTH + 2 {
             rustix::fs::mkdirat(&at, "x", Mode::RWXU).unwrap();
             at = rustix::fs::openat(&at, "x", flags, Mode::empty()).unwrap();
         }

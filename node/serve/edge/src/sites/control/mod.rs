@@ -18,7 +18,7 @@ use http::{Method, Request, StatusCode};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use shoal_agent::AgentView;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::NodeId;
 use shoal_api::task::Assignment;
 use shoal_auth::audit::{self, Event, LOCAL_ACTION};
@@ -47,7 +47,7 @@ struct Unaudited;
 struct Control {
     api: Arc<Api>,
     caller: Caller,
-    window: Window,
+    window: AgentHandle,
     site: Arc<View>,
     parts: Parts,
     body: Bytes,

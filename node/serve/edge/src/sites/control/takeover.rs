@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Request, StatusCode};
 use http_body_util::BodyExt as _;
 use shoal_agent::Manual;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::site_volumes::VolumeGroup;
 use shoal_auth::audit;
 use shoal_http::reply;
@@ -27,13 +27,13 @@ use super::{Control, Outcome, conflict, unaudited};
 use crate::limits;
 
 /// Copies snapshots for the site machine until the agent stops, if it has a site.
-pub fn start(api: &Arc<Api>, window: &Window) {
+pub fn start(api: &Arc<Api>, window: &AgentHandle) {
     if window.info.site().is_some() {
         tokio::spawn(run(Arc::clone(api), window.clone()));
     }
 }
 
-async fn run(api: Arc<Api>, window: Window) -> Option<()> {
+async fn run(api: Arc<Api>, window: AgentHandle) -> Option<()> {
     let mut done = None;
     loop {
         let site = view_when(&window, |it| it.restore.is_some() && it.restore != done).await?;
@@ -86,7 +86,7 @@ async fn run(api: Arc<Api>, window: Window) -> Option<()> {
 }
 
 /// The first view of the site that satisfies a condition. `None` once the agent stops.
-async fn view_when(window: &Window, is_wanted: impl Fn(&View) -> bool) -> Option<Arc<View>> {
+async fn view_when(window: &AgentHandle, is_wanted: impl Fn(&View) -> bool) -> Option<Arc<View>> {
     let mut site = window.site.clone();
     site.wait_for(|it| it.as_deref().is_some_and(&is_wanted))
         .await

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::site_volumes::VolumeGroup;
 use shoal_api::{HostPort, NodeId, Room};
 use shoal_client::copy::{Failure, Pull, Snapshot, Target};
@@ -68,7 +68,7 @@ pub async fn answer(api: &Api, request: Request<Incoming>) -> Reply {
 }
 
 /// This agent's snapshots of a series. It blocks.
-pub(super) fn list(window: &Window, claim: &Claim) -> io::Result<Vec<Snapshot>> {
+pub(super) fn list(window: &AgentHandle, claim: &Claim) -> io::Result<Vec<Snapshot>> {
     admit(window, claim)?;
     let mut all = window.trash.copies.snapshots.list()?;
     all.retain(|it| it.series == claim.series);
@@ -76,7 +76,7 @@ pub(super) fn list(window: &Window, claim: &Claim) -> io::Result<Vec<Snapshot>> 
 }
 
 /// Deletes one of them, unless it is of a later generation than the claim. It blocks.
-pub(super) fn delete(window: &Window, claim: &Claim, id: &str) -> io::Result<()> {
+pub(super) fn delete(window: &AgentHandle, claim: &Claim, id: &str) -> io::Result<()> {
     let held = list(window, claim)?;
     if held
         .iter()
@@ -88,7 +88,7 @@ pub(super) fn delete(window: &Window, claim: &Claim, id: &str) -> io::Result<()>
 }
 
 /// The owner's address, if this agent's current view confirms the claim.
-fn admit(window: &Window, claim: &Claim) -> io::Result<HostPort> {
+fn admit(window: &AgentHandle, claim: &Claim) -> io::Result<HostPort> {
     let view = window.site.borrow().clone();
     let confirmed = view.filter(|it| it.volumes.iter().any(|group| confirms(group, claim)));
     let address = confirmed.and_then(|view| {

@@ -8,7 +8,7 @@ mod timing;
 
 use std::sync::Arc;
 
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::site_volumes::VolumeGroup;
 use shoal_serve_core::state::Api;
 use tokio::task::JoinHandle;
@@ -17,14 +17,14 @@ pub use self::holder::answer;
 use self::owner::Owner;
 
 /// Keeps the schedules of an agent's volumes until the agent stops, if it has a site.
-pub fn start(api: &Arc<Api>, window: &Window) {
+pub fn start(api: &Arc<Api>, window: &AgentHandle) {
     if window.info.site().is_some() {
         tokio::spawn(supervise(Arc::clone(api), window.clone()));
     }
 }
 
 /// Runs one task for each scheduled group, and replaces it when the group changes.
-async fn supervise(api: Arc<Api>, window: Window) {
+async fn supervise(api: Arc<Api>, window: AgentHandle) {
     let (mut site, mut status) = (window.site.clone(), window.status.clone());
     let mut running: Vec<(VolumeGroup, JoinHandle<()>)> = Vec::new();
     loop {
@@ -42,7 +42,11 @@ async fn supervise(api: Arc<Api>, window: Window) {
     }
 }
 
-fn reconcile(api: &Arc<Api>, window: &Window, running: &mut Vec<(VolumeGroup, JoinHandle<()>)>) {
+fn reconcile(
+    api: &Arc<Api>,
+    window: &AgentHandle,
+    running: &mut Vec<(VolumeGroup, JoinHandle<()>)>,
+) {
     let view = window.site.borrow().clone();
     let is_connected = window.status.borrow().connected;
     let wanted = Vec::from_iter(view.iter().flat_map(|it| &it.volumes).filter(|it| {

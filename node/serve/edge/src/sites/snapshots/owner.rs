@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::de::DeserializeOwned;
-use shoal_agent_shell::runtime::Window;
+use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::NodeId;
 use shoal_api::site_volumes::VolumeGroup;
 use shoal_client::copy::{CopyError, FREEZE, Failure, Offer, Pass, Progress, Snapshot, Source};
@@ -26,7 +26,7 @@ use crate::limits;
 
 pub(super) struct Owner {
     api: Arc<Api>,
-    window: Window,
+    window: AgentHandle,
     source: Source,
     /// What all its snapshots have in common.
     template: Snapshot,
@@ -50,7 +50,7 @@ struct Survey {
 
 impl Owner {
     /// `None` if the group has no volume.
-    pub fn new(api: &Arc<Api>, window: &Window, group: &VolumeGroup) -> Option<Owner> {
+    pub fn new(api: &Arc<Api>, window: &AgentHandle, group: &VolumeGroup) -> Option<Owner> {
         let (paths, volumes): (Vec<_>, Vec<_>) = group.contents().into_iter().unzip();
         let origin = |label: &str| Some(group.generation(label.split_once(':')?.0)?.origin);
         let template = Snapshot {

@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, watch};
 
 use super::state::{self, Kept};
 use super::switchboard::Switchboard;
-use super::{Container, Containers, LaunchFault, Meant, Slot, directory};
-use crate::exec::attend;
+use super::{Container, Containers, LaunchFault, ResolvedPath, Slot, directory};
 use crate::exec::enter::{DETACH, Entry};
+use crate::exec::session;
 use crate::limits;
-use crate::runtime::Window;
+use crate::runtime::AgentHandle;
 use crate::runtime::containerizer::command::{self, set_variable};
 use crate::runtime::containerizer::exec::variables;
 use crate::runtime::containerizer::oci::image;
@@ -53,8 +53,8 @@ impl Containers {
     /// [`LaunchFault`]. No container was created.
     pub async fn launch(
         &self,
-        window: &Window,
-        within: Meant,
+        window: &AgentHandle,
+        within: ResolvedPath,
         wanted: Launch,
     ) -> Result<Started, LaunchFault> {
         let around = within.path.around().ok_or(LaunchFault::Runs)?;
@@ -65,9 +65,9 @@ impl Containers {
                 Some(parent.ok_or(LaunchFault::NoParent(around))?)
             }
         };
-        let (window, meant) = (window.clone(), within.clone());
+        let (window, resolved) = (window.clone(), within.clone());
         let ready = tokio::task::spawn_blocking(move || {
-            prepare(&window, &meant, parent.as_deref(), wanted)
+            prepare(&window, &resolved, parent.as_deref(), wanted)
         });
         let ready = ready.await.unwrap_or_else(|error| Err(error.to_string()));
         let ready = ready.map_err(LaunchFault::Failed)?;
@@ -92,7 +92,7 @@ impl Containers {
         launched.await.map_err(broken)?
     }
 
-    async fn start(&self, within: &Meant, ready: Prepared) -> Result<Started, LaunchFault> {
+    async fn start(&self, within: &ResolvedPath, ready: Prepared) -> Result<Started, LaunchFault> {
         let (sandbox, names) = (ready.sandbox.clone(), within.path.names()[1..].to_vec());
         // A session uses its parent's sandbox.
         let has_sandbox = !ready.wanted.session;
@@ -126,7 +126,7 @@ impl Containers {
     /// Launches a detached container, whose output goes to files.
     async fn start_detached(
         &self,
-        within: &Meant,
+        within: &ResolvedPath,
         ready: Prepared,
         files: [File; 2],
     ) -> Result<Started, LaunchFault> {
@@ -141,7 +141,7 @@ impl Containers {
     /// Starts the command, saves its record, and then detaches its supervisor from the agent.
     async fn detach(
         &self,
-        within: &Meant,
+        within: &ResolvedPath,
         ready: Prepared,
         [stdout, stderr]: [File; 2],
         state: PathBuf,
@@ -153,7 +153,7 @@ impl Containers {
         };
         let workdir = entry.folder.clone();
         let given = [File::open("/dev/null")?, stdout, stderr].map(Into::into);
-        let (mut child, mut control) = attend::send(&self.0.program, entry, given).await?;
+        let (mut child, mut control) = session::send(&self.0.program, entry, given).await?;
         let process = read_pid(&mut control).await?;
         let parent = child.id().unwrap_or_default();
         let names = within.path.names().iter();
@@ -195,7 +195,7 @@ impl Containers {
         let permit = permit.map_err(|_| LaunchFault::Full)?;
         let size = terminal_size(&wanted);
         let (enclosing, folder) = (entry.ends_with.unwrap_or(entry.task), entry.folder.clone());
-        let mut launched = attend::spawn(&self.0.program, entry, size).await?;
+        let mut launched = session::spawn(&self.0.program, entry, size).await?;
         let process = read_pid(&mut launched.control).await?;
         let parent = launched.child.id().unwrap_or_default();
         let (owner, output) = match wanted.session {
@@ -205,9 +205,9 @@ impl Containers {
             }
             false => (None, None),
         };
-        let (switchboard, talk) = Switchboard::new(launched, enclosing, owner, log, permit);
+        let (switchboard, attachable) = Switchboard::new(launched, enclosing, owner, log, permit);
         let (sender, end) = watch::channel(None);
-        let input = talk.input();
+        let input = attachable.input();
         tokio::spawn(async move {
             sender.send_replace(Some(switchboard.run().await));
             // A client that is attached to the input sees the outcome, and releases the lock.
@@ -215,7 +215,7 @@ impl Containers {
         });
         let container = Container {
             user: wanted.user,
-            talk: Some(talk),
+            attachable: Some(attachable),
             folder,
             process,
             parent,
@@ -250,8 +250,8 @@ async fn read_pid(control: &mut UnixStream) -> Result<u32, LaunchFault> {
 
 /// Builds the exec request for a container, within its task or its parent container.
 fn prepare(
-    window: &Window,
-    within: &Meant,
+    window: &AgentHandle,
+    within: &ResolvedPath,
     parent: Option<&Container>,
     mut wanted: Launch,
 ) -> Result<Prepared, String> {

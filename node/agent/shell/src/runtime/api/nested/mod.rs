@@ -24,14 +24,14 @@ use shoal_mesos::agent::Inner;
 use shoal_mesos::nested::ContainerPath;
 use tokio::sync::{Semaphore, watch};
 
-use super::handle::Seen;
-use crate::exec::attend;
+use super::handle::AgentSnapshot;
+use crate::exec::session;
 use crate::limits;
 use crate::lock::lock;
 use state::{KILLED, Kept};
 
 pub use launch::Started;
-pub use switchboard::{Speaker, Talk};
+pub use switchboard::{ContainerIo, InputWriter};
 
 /// The nested containers of one agent. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub struct Container {
     /// The user, if the launch named one.
     pub user: Option<Arc<str>>,
     /// `None` for a detached container, whose output goes only to files.
-    pub talk: Option<Talk>,
+    pub attachable: Option<ContainerIo>,
     /// The working directory, in its mount namespace.
     folder: String,
     /// Its first process.
@@ -101,7 +101,7 @@ impl From<io::Error> for LaunchFault {
 
 /// A container path, resolved to a running task.
 #[derive(Clone, Debug)]
-pub struct Meant {
+pub struct ResolvedPath {
     /// The enclosing task, or its executor if only that has processes.
     pub task: TaskView,
     /// The first process of `task`.
@@ -110,9 +110,9 @@ pub struct Meant {
     pub path: ContainerPath,
 }
 
-impl Meant {
+impl ResolvedPath {
     /// `None` if the path leads to no running task.
-    pub fn of(seen: &Seen, path: &ContainerPath) -> Option<Meant> {
+    pub fn of(seen: &AgentSnapshot, path: &ContainerPath) -> Option<ResolvedPath> {
         let find = |name: &str| {
             let tasks = seen.view.tasks.iter();
             let mut named = tasks.filter(|task| task.container.to_string() == name);
@@ -136,7 +136,7 @@ impl Meant {
             Some(found) => (1, found),
             None => (0, find(&names[0])?),
         };
-        Some(Meant {
+        Some(ResolvedPath {
             task: task.clone(),
             process,
             path: ContainerPath::new(names[from..].to_vec())?,
@@ -182,7 +182,7 @@ impl Container {
         let at = state.clone();
         if is_supervised {
             tokio::spawn(async move {
-                attend::exit_of(parent).await;
+                session::exit_of(parent).await;
                 sender.send_replace(Some(state::end(&at)));
             });
         } else {
@@ -194,7 +194,7 @@ impl Container {
     fn detached(state: PathBuf, kept: Kept, end: watch::Receiver<Option<Outcome>>) -> Container {
         Container {
             user: kept.user.map(Arc::from),
-            talk: None,
+            attachable: None,
             folder: kept.folder,
             process: kept.process,
             parent: kept.parent,
@@ -249,7 +249,7 @@ impl Containers {
     }
 
     /// Forgets the containers of tasks that have ended.
-    pub fn settle(&self, seen: &Seen) {
+    pub fn prune(&self, seen: &AgentSnapshot) {
         let tasks = seen.view.tasks.iter();
         let live = tasks.filter(|task| !task.state.is_terminal());
         let live: BTreeSet<String> = live.map(|task| task.container.to_string()).collect();
@@ -346,23 +346,23 @@ mod tests {
             tasks: vec![task],
             lent: Resources::new(),
         };
-        let seen = Seen { view, pids };
-        let meant = |names: &[&str]| {
+        let seen = AgentSnapshot { view, pids };
+        let resolved = |names: &[&str]| {
             let names = names.iter().map(|name| Arc::from(*name)).collect();
-            let meant = Meant::of(&seen, &ContainerPath::new(names)?)?;
-            assert_eq!(meant.process, 7);
-            Some(meant.path.to_string())
+            let resolved = ResolvedPath::of(&seen, &ContainerPath::new(names)?)?;
+            assert_eq!(resolved.process, 7);
+            Some(resolved.path.to_string())
         };
         let own = container.to_string();
         let (own, executor) = (own.as_str(), executor.as_str());
         let inner = Some(format!("{own}.inner"));
-        assert_eq!(meant(&[own]), Some(own.to_owned()));
-        assert_eq!(meant(&[own, "inner"]), inner);
+        assert_eq!(resolved(&[own]), Some(own.to_owned()));
+        assert_eq!(resolved(&[own, "inner"]), inner);
         // Status updates name a task of a group in this form.
-        assert_eq!(meant(&[executor, own]), Some(own.to_owned()));
-        assert_eq!(meant(&[executor, own, "inner"]), inner);
+        assert_eq!(resolved(&[executor, own]), Some(own.to_owned()));
+        assert_eq!(resolved(&[executor, own, "inner"]), inner);
         for nowhere in [&["other", own][..], &[executor], &[executor, "inner"]] {
-            assert_eq!(meant(nowhere), None, "{nowhere:?}");
+            assert_eq!(resolved(nowhere), None, "{nowhere:?}");
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::state::KILLED;
-use crate::exec::attend::{self, Input, Spawned};
+use crate::exec::session::{self, Input, Spawned};
 use crate::limits;
 use crate::lock::lock;
 
@@ -24,18 +24,18 @@ type Listeners = Arc<Mutex<Option<Vec<mpsc::Sender<Piece>>>>>;
 
 /// Attaches clients to a container's input and output.
 #[derive(Debug)]
-pub struct Talk {
+pub struct ContainerIo {
     input: Arc<tokio::sync::Mutex<Input>>,
     listeners: Listeners,
 }
 
 /// Exclusive access to a container's input.
 #[derive(Debug)]
-pub struct Speaker(OwnedMutexGuard<Input>);
+pub struct InputWriter(OwnedMutexGuard<Input>);
 
-impl Talk {
+impl ContainerIo {
     /// Subscribes to future output. The stream closes when the container exits or the reader stalls.
-    pub fn listen(&self) -> mpsc::Receiver<Piece> {
+    pub fn attach_output(&self) -> mpsc::Receiver<Piece> {
         let (listener, pieces) = mpsc::channel(limits::EXEC_PIECES);
         if let Some(all) = lock(&self.listeners).as_mut() {
             // Closed subscriptions would accumulate while the container is silent.
@@ -50,15 +50,15 @@ impl Talk {
     }
 
     /// `None` while another client is attached to the input.
-    pub fn speak(&self) -> Option<Speaker> {
+    pub fn attach_input(&self) -> Option<InputWriter> {
         let input = self.input().try_lock_owned();
-        input.ok().map(Speaker)
+        input.ok().map(InputWriter)
     }
 }
 
-impl Speaker {
+impl InputWriter {
     /// Writes input, with backpressure. Empty input means EOF, except on a terminal.
-    pub async fn say(&mut self, bytes: Bytes) {
+    pub async fn write(&mut self, bytes: Bytes) {
         let input: &mut Input = &mut self.0;
         if !bytes.is_empty() || !input.has_terminal() {
             input.take(bytes).await;
@@ -96,9 +96,9 @@ impl Switchboard {
         owner: Option<mpsc::Sender<Piece>>,
         log: Option<File>,
         permit: OwnedSemaphorePermit,
-    ) -> (Switchboard, Talk) {
+    ) -> (Switchboard, ContainerIo) {
         let listeners: Listeners = Arc::new(Mutex::new(Some(Vec::new())));
-        let talk = Talk {
+        let attachable = ContainerIo {
             input: Arc::new(tokio::sync::Mutex::new(spawned.input)),
             listeners: Arc::clone(&listeners),
         };
@@ -113,12 +113,12 @@ impl Switchboard {
             parent,
             _permit: permit,
         };
-        (switchboard, talk)
+        (switchboard, attachable)
     }
 
     /// Forwards output until the container exits. Stops the container if its session or its parent ends.
     pub async fn run(mut self) -> Outcome {
-        let over = attend::exit_of(self.parent);
+        let over = session::exit_of(self.parent);
         tokio::pin!(over);
         let mut result: Vec<u8> = Vec::new();
         loop {

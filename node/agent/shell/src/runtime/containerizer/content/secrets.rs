@@ -306,7 +306,7 @@ mod tests {
         std::os::unix::fs::symlink("/etc/passwd", path("link")).unwrap();
         let mode = Mode::from_raw_mode(0o600);
         rustix::fs::mknodat(CWD, path("pipe"), FileType::Fifo, mode, 0).unwrap();
-        let isolation = Isolation::default().knowing(Some(directory.path().to_owned()));
+        let isolation = Isolation::default().with_secrets_dir(Some(directory.path().to_owned()));
         let secret = |name: &str, user: Option<&Identity>| isolation.secret(name, user, BYTES);
         let known = fs::metadata(path("in/word")).unwrap();
         let user = |uid, gid| Identity {

@@ -31,7 +31,7 @@ const TASK_ENDED: &str = "the command ended because its task ended";
 
 /// Runs a command for the client on `stream`, until the command exits or the client disconnects. `program` is the
 /// `shoal` binary. With a `size`, the command gets a terminal.
-pub async fn attend<S>(program: &Path, entry: Entry, size: Option<Size>, stream: S)
+pub async fn serve<S>(program: &Path, entry: Entry, size: Option<Size>, stream: S)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
