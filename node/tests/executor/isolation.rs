@@ -23,7 +23,7 @@ pub fn isolated(isolators: &[Isolator]) -> Option<Home> {
         shoal_testkit::skip("needs root to create cgroups");
         return None;
     }
-    if isolators.contains(&Isolator::Landlock) && shoal_keeper::landlock() < Some(3) {
+    if isolators.contains(&Isolator::Landlock) && shoal_keeper::landlock_abi() < Some(3) {
         shoal_testkit::skip("needs Landlock ABI 3 (Linux 6.2)");
         return None;
     }

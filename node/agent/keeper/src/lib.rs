@@ -41,10 +41,10 @@ use server::handover::Startup;
 
 pub use cgroups::memory::record_reservation;
 pub use cgroups::oom::{OomShield, prefer_as_oom_victim};
+pub use cgroups::probe_cgroup;
 pub use cgroups::protection::protect_children;
-pub use cgroups::try_out;
 pub use protocol::blocking::Blocking;
-pub use runtime::privileges::{give_up, landlock};
+pub use runtime::privileges::{drop_privileges, landlock_abi};
 pub use sys::descriptors::reopen_null;
 pub use sys::fork::fork;
 pub use sys::heap::trim_heap;

@@ -413,7 +413,7 @@ pub(crate) fn write_deferred(groups: &[Group]) -> Result<(), String> {
 ///
 /// # Errors
 /// A message for the user.
-pub fn try_out(group: &Group) -> Result<(), String> {
+pub fn probe_cgroup(group: &Group) -> Result<(), String> {
     let groups = std::slice::from_ref(group);
     let created = Cgroups::default().create("", groups).map(drop);
     let created = created.and_then(|()| write_deferred(groups));

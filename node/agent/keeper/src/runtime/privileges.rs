@@ -228,7 +228,7 @@ impl Privileges {
 ///
 /// # Errors
 /// A message for the failed step, and the kernel's error. Earlier steps stay in effect.
-pub fn give_up(
+pub fn drop_privileges(
     identity: Option<&Identity>,
     no_new_privileges: bool,
     seclusion: &Seclusion,
@@ -247,7 +247,7 @@ pub fn give_up(
 }
 
 /// The kernel's Landlock ABI version, or `None` if Landlock is disabled.
-pub fn landlock() -> Option<u32> {
+pub fn landlock_abi() -> Option<u32> {
     const VERSION: c_long = 1;
     let version = call(libc::SYS_landlock_create_ruleset, [0, 0, VERSION, 0]);
     version.ok().and_then(|version| version.try_into().ok())

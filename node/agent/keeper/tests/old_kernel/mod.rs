@@ -27,7 +27,7 @@ fn imitate_linux_5_4() {
         filter,
         ..Seclusion::default()
     };
-    shoal_keeper::give_up(None, true, &seclusion, None).unwrap();
+    shoal_keeper::drop_privileges(None, true, &seclusion, None).unwrap();
 }
 
 #[test]

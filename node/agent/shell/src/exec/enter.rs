@@ -499,7 +499,7 @@ fn prepare(entry: &Entry) -> Result<(), (&'static str, io::Error)> {
     let seclusion = &entry.seclusion;
     let no_new_privileges =
         entry.no_new_privileges || (!entry.is_confined && !seclusion.filter.is_empty());
-    shoal_keeper::give_up(entry.identity.as_ref(), no_new_privileges, seclusion, users)?;
+    shoal_keeper::drop_privileges(entry.identity.as_ref(), no_new_privileges, seclusion, users)?;
     // The supervisor may be killed. This must follow the change of user, which clears the setting.
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))
         .map_err(failed("cannot set the parent-death signal"))

@@ -180,7 +180,8 @@ impl Controller {
         let some = Resources::parse("cpus:1;mem:64").expect("they are well-formed");
         let folder = self.parent.join(format!("trial.{}", std::process::id()));
         let none = ResourceLimits::default();
-        shoal_keeper::try_out(&self.group(folder.display().to_string(), &some, none)).map(|()| self)
+        shoal_keeper::probe_cgroup(&self.group(folder.display().to_string(), &some, none))
+            .map(|()| self)
     }
 
     pub fn group(&self, folder: String, resources: &Resources, limits: ResourceLimits) -> Group {

@@ -60,7 +60,7 @@ impl Cpusets {
         };
         let folder = pins.parent.join(format!("trial.{}", std::process::id()));
         let trial = pins.group_at(folder.display().to_string(), &pins.all());
-        shoal_keeper::try_out(&trial).map(|()| pins)
+        shoal_keeper::probe_cgroup(&trial).map(|()| pins)
     }
 
     fn all(&self) -> Vec<u32> {

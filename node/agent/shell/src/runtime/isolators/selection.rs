@@ -195,7 +195,7 @@ fn has_filters() -> Result<(), String> {
 }
 
 fn has_landlock() -> Result<(), String> {
-    match shoal_keeper::landlock() {
+    match shoal_keeper::landlock_abi() {
         Some(version) if version >= LANDLOCK => Ok(()),
         Some(version) => Err(format!(
             "the kernel has version {version} of Landlock, and {LANDLOCK} is needed (Linux 6.2)"
