@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::{Buf, BufMut};
-use shoal_api::{Dice, NodeId};
+use shoal_api::{NodeId, Prng};
 
 use crate::limits;
 
@@ -111,7 +111,7 @@ impl Coordinate {
     }
 
     /// Moves `force` seconds away from `from`, or towards it if `force` is negative.
-    fn apply_force(&mut self, force: f64, from: &Coordinate, dice: &mut Dice) {
+    fn apply_force(&mut self, force: f64, from: &Coordinate, rng: &mut Prng) {
         let mut direction = [0.0; DIMENSIONS];
         for (component, (here, there)) in
             direction.iter_mut().zip(self.place.iter().zip(&from.place))
@@ -123,7 +123,7 @@ impl Coordinate {
         if !apart {
             // Coincident nodes separate in a random direction.
             for component in &mut direction {
-                *component = dice.below(2_001) as f64 / 1_000.0 - 1.0;
+                *component = rng.below(2_001) as f64 / 1_000.0 - 1.0;
             }
             length = norm(&direction).max(NEARLY_ZERO);
         }
@@ -182,7 +182,7 @@ impl Vivaldi {
     }
 
     /// Applies one round-trip sample.
-    pub fn update(&mut self, node: NodeId, other: &Coordinate, rtt: Duration, dice: &mut Dice) {
+    pub fn update(&mut self, node: NodeId, other: &Coordinate, rtt: Duration, rng: &mut Prng) {
         let rtt = self.median(node, rtt.as_secs_f64()).max(NEARLY_ZERO);
         let mut own = self.own.clone();
         let distance = own.seconds(other);
@@ -190,7 +190,7 @@ impl Vivaldi {
         let weight = own.error / (own.error + other.error).max(NEARLY_ZERO);
         let share = ERROR_GAIN * weight;
         own.error = (share * sample_error + own.error * (1.0 - share)).min(MAX_ERROR);
-        own.apply_force(POSITION_GAIN * weight * (rtt - distance), other, dice);
+        own.apply_force(POSITION_GAIN * weight * (rtt - distance), other, rng);
 
         let residual = rtt - own.raw_distance(other);
         if self.adjustments.len() < ADJUSTMENT_WINDOW {
@@ -203,7 +203,7 @@ impl Vivaldi {
 
         let origin = Coordinate::default();
         let pull = (origin.seconds(&own) / GRAVITY).powi(2);
-        own.apply_force(-pull, &origin, dice);
+        own.apply_force(-pull, &origin, rng);
         // A malicious coordinate must not corrupt the local one.
         self.own = if own.is_finite() {
             own
@@ -238,13 +238,13 @@ mod tests {
             true => Duration::from_millis(1),
             false => Duration::from_millis(40),
         };
-        let mut dice = Dice::new(7);
+        let mut rng = Prng::new(7);
         let mut nodes: Vec<Vivaldi> = (0..10).map(|_| Vivaldi::default()).collect();
         for _ in 0..4_000 {
-            let a = dice.below(10) as usize;
-            let b = (a + 1 + dice.below(9) as usize) % 10;
+            let a = rng.below(10) as usize;
+            let b = (a + 1 + rng.below(9) as usize) % 10;
             let other = nodes[b].coordinate().clone();
-            nodes[a].update(NodeId(b as u128), &other, rtt(a, b), &mut dice);
+            nodes[a].update(NodeId(b as u128), &other, rtt(a, b), &mut rng);
         }
         for a in 0..10 {
             for b in 0..a {

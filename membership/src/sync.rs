@@ -30,7 +30,7 @@ pub(crate) struct PushPull {
 impl PushPull {
     /// Starts a sync with a random member, and schedules the next.
     pub fn on_timer(&mut self, rt: &mut Runtime, table: &Table, broadcaster: &Broadcaster) {
-        if let Some(other) = table.choose_up(1, &mut rt.dice).first() {
+        if let Some(other) = table.choose_up(1, &mut rt.rng).first() {
             open(rt, table, broadcaster, other.address());
         }
         let time = if self.quick_syncs > 0 {
@@ -91,7 +91,7 @@ pub(crate) fn answer_want(rt: &mut Runtime, table: &Table, to: Via, buckets: u64
 /// Sends the entries of the buckets in a bitmap. It starts at a random bucket, so that the size limit
 /// does not always cut off the same entries.
 fn send_entries(rt: &mut Runtime, table: &Table, to: Via, buckets: u64) {
-    let first = rt.dice.below(limits::SYNC_BUCKETS as u64) as usize;
+    let first = rt.rng.below(limits::SYNC_BUCKETS as u64) as usize;
     let turn = |row: &Row| {
         let bucket = Table::bucket(row.member().id);
         (bucket + limits::SYNC_BUCKETS - first) % limits::SYNC_BUCKETS

@@ -1,7 +1,7 @@
 //! How a node finds other members: seeds, a seed file and multicast DNS.
 
 use shoal_agent_shell::runtime::AgentHandle;
-use shoal_api::{Dice, HostPort};
+use shoal_api::{HostPort, Prng};
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::gossip::memory::Memory;
 use shoal_gossip_shell::gossip::{self, Gossip, mdns};
@@ -22,37 +22,32 @@ pub fn whom_to_join(config: &NodeConfig, memory: &Memory) -> Vec<HostPort> {
 }
 
 /// Looks for members where they may turn up later.
-pub fn discover(config: &NodeConfig, gossip: &Gossip, dice: &Dice) {
+pub fn discover(config: &NodeConfig, gossip: &Gossip, rng: &Prng) {
     if let Some(file) = &config.join_file {
         tokio::spawn(gossip::join_file::watch(gossip.clone(), file.clone()));
     }
     for interface in &config.mdns {
-        let (scope, dice) = (
+        let (scope, rng) = (
             mdns::Scope::Cluster(interface.clone()),
-            dice.child(interface),
+            rng.child(interface),
         );
         tokio::spawn(mdns::serve(
             gossip.clone(),
             scope,
             config.gossip_label(),
-            dice,
+            rng,
         ));
     }
 }
 
 /// Searches the LAN for missing members of the agent's site. Agents that merely share a `site` attribute do not.
-pub fn discover_neighbours(
-    config: &NodeConfig,
-    window: &AgentHandle,
-    gossip: &Gossip,
-    dice: &Dice,
-) {
+pub fn discover_neighbours(config: &NodeConfig, window: &AgentHandle, gossip: &Gossip, rng: &Prng) {
     if !config.site_discovery || !config.mdns.is_empty() || window.info.site().is_none() {
         return;
     }
     let (sender, neighbours) = watch::channel(Vec::new());
-    let (label, dice) = (config.gossip_label(), dice.child("mdns"));
-    tokio::spawn(mdns::serve_site(gossip.clone(), neighbours, label, dice));
+    let (label, rng) = (config.gossip_label(), rng.child("mdns"));
+    tokio::spawn(mdns::serve_site(gossip.clone(), neighbours, label, rng));
     let (mut views, is_remote) = (window.site.clone(), window.info.is_confined());
     views.mark_changed();
     tokio::spawn(async move {

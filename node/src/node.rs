@@ -9,7 +9,7 @@ use shoal_agent_shell::runtime::{
 };
 use shoal_api::member::Member;
 use shoal_api::session::SessionRefusal;
-use shoal_api::{AgentInfo, ClusterId, Dice, Timestamp};
+use shoal_api::{AgentInfo, ClusterId, Prng, Timestamp};
 use shoal_auth::authorize::{Policy, Reach};
 use shoal_auth::credentials::Realm;
 use shoal_auth::rate_limits::Limiter;
@@ -170,7 +170,7 @@ struct Node {
     isolation: Arc<Isolation>,
     data: DataDirectory,
     me: Identity,
-    dice: Dice,
+    rng: Prng,
     api: Arc<Api>,
     gossip: Gossip,
     keys: Arc<Keys>,
@@ -212,7 +212,7 @@ impl Node {
         shoal_auth::audit::start(&audit, config.name.as_str(), config.audit_log_bytes);
         let found = found.keep(&config.data)?;
         introduce_metrics(&config);
-        let dice = seeded_rng()?;
+        let rng = seeded_rng()?;
         let me = introduce(&config, &data, trust)?;
         let socket = gossip::bind(config.gossip);
         let socket = socket.map_err(|error| cannot_listen("--gossip", config.gossip, &error))?;
@@ -221,7 +221,7 @@ impl Node {
         let mut listeners = Listeners::bind(&config, me.trust.as_ref()).await?;
         let zookeeper = listeners.zookeeper.take();
         let memory = Memory::load(&config.data);
-        let mut told = gossip_config(&config, &data, &me, started, &dice)?;
+        let mut told = gossip_config(&config, &data, &me, started, &rng)?;
         told.clocks = memory.clocks();
         let mut given = memory.tags.clone();
         given.configure(config.tags.clone());
@@ -238,19 +238,19 @@ impl Node {
         let handlers = start_handlers(&config, &gossip);
         let joined = gossip.join(whom_to_join(&config, &memory)).await;
         joined.map_err(|error| refused(&error))?;
-        discover(&config, &gossip, &dice);
+        discover(&config, &gossip, &rng);
         tracing::info!(name = %config.name, id = %me.node, generation = me.generation.0,
             roles = %config.roles, "node started");
         let masters = uplink::Masters::watch(&config, &me, &gossip);
         let node = Node {
-            local: security::start_sync(&config, &me, &masters.addresses, &keys, &dice),
+            local: security::start_sync(&config, &me, &masters.addresses, &keys, &rng),
             masters,
             floating: Floating::new(config.floating_address, config.agent_http.bind.ip()),
             config,
             isolation,
             data,
             me,
-            dice,
+            rng,
             api,
             gossip,
             keys,
@@ -377,7 +377,7 @@ impl Node {
         let parts = MasterParts {
             settings: self.config.master_settings(),
             me: &self.me,
-            seed: self.dice.child("master").next_u64(),
+            seed: self.rng.child("master").next_u64(),
             found,
             data: &mut self.data,
             board: Arc::clone(&self.api.board),
@@ -512,7 +512,7 @@ impl Node {
         shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
         shoal_serve_edge::sites::control::takeover::start(&self.api, &agent.window);
         agent.compare_clocks(self.gossip.times());
-        discover_neighbours(&self.config, &agent.window, &self.gossip, &self.dice);
+        discover_neighbours(&self.config, &agent.window, &self.gossip, &self.rng);
         self.masters.follow_plans(&agent.window, &self.gossip);
         let sources = publish::sources(&self.me, &agent.window);
         publish::route(&agent, channels, &dataplane, &stopped);
@@ -560,7 +560,7 @@ impl Node {
             },
             lends: self.config.oversubscribe,
             generation: self.me.generation,
-            seed: self.dice.child("agent").next_u64(),
+            seed: self.rng.child("agent").next_u64(),
             identity: self.me.clone(),
             keeper: KeeperProgram {
                 program: shoal_program::path(),
@@ -630,9 +630,9 @@ async fn ended(
 /// What to do with an agent that is gone.
 pub const GONE: &str = "to reuse the machine as a new agent, move the directory `agent` out of its data directory and restart the node";
 
-fn seeded_rng() -> Result<Dice, Failure> {
+fn seeded_rng() -> Result<Prng, Failure> {
     let seed = entropy::draw().map_err(|error| refused(&error))?;
-    Ok(Dice::new((seed >> 64) as u64 ^ seed as u64))
+    Ok(Prng::new((seed >> 64) as u64 ^ seed as u64))
 }
 
 fn introduce_metrics(config: &NodeConfig) {
@@ -677,9 +677,9 @@ fn gossip_config(
     data: &DataDirectory,
     me: &Identity,
     started: Timestamp,
-    dice: &Dice,
+    rng: &Prng,
 ) -> Result<GossipConfig, Failure> {
-    let seed = dice.child("gossip").next_u64();
+    let seed = rng.child("gossip").next_u64();
     let mut gossip = GossipConfig::new(
         me.node,
         me.generation,
@@ -694,7 +694,7 @@ fn gossip_config(
         data.identity().cluster,
         started,
     );
-    // Not of the dice: nonces must differ even where seeds would not.
+    // Not from the seeded RNG: nonces must differ even where seeds would not.
     gossip.entropy = entropy::draw().map_err(|error| refused(&error))? as u64;
     let usual = match config.gossip.ip().is_loopback() {
         true => Profile::Local,

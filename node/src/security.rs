@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use shoal_agent_shell::runtime::AgentRuntime;
-use shoal_api::{Dice, HostPort};
+use shoal_api::{HostPort, Prng};
 use shoal_config::node::NodeConfig;
 use shoal_gossip_shell::keyring::{Found, Keys, find_managed};
 use shoal_host::failure::{Exit, Failure};
@@ -116,7 +116,7 @@ pub fn start_sync(
     me: &Identity,
     masters: &watch::Receiver<Vec<HostPort>>,
     keys: &Arc<Keys>,
-    dice: &Dice,
+    rng: &Prng,
 ) -> Option<Local> {
     let trust = me.trust.clone()?;
     let local = Local::new(trust.clone(), config.certificate_hosts());
@@ -127,7 +127,7 @@ pub fn start_sync(
         // In a remote site these are neighbours.
         join: (config.site.as_ref()).map_or_else(|| config.join.clone(), |_| Vec::new()),
         gossiped: masters.clone(),
-        dice: dice.child("trust"),
+        rng: rng.child("trust"),
     };
     tokio::spawn(syncer.run());
     tokio::spawn(keyring::follow(trust, Arc::clone(keys)));

@@ -3,7 +3,7 @@
 //! It knows nothing of formats but what all have: bytes, numbers in several forms, words, repetition.
 //! Guidance is what was accepted: such an input is changed further.
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 use crate::limits;
 
@@ -40,7 +40,7 @@ const TEXTS: [&str; 24] = [
 /// Draws inputs.
 #[derive(Debug)]
 pub struct Mutator {
-    dice: Dice,
+    rng: Prng,
     /// What was there at the start, never empty.
     roots: Vec<Vec<u8>>,
     offspring: Vec<Vec<u8>>,
@@ -53,7 +53,7 @@ impl Mutator {
     pub fn new(seed: u64, roots: Vec<Vec<u8>>) -> Mutator {
         assert!(!roots.is_empty(), "there is nothing to mutate");
         Mutator {
-            dice: Dice::new(seed).child("mutations"),
+            rng: Prng::new(seed).child("mutations"),
             words: words(&roots),
             roots,
             offspring: Vec::new(),
@@ -64,7 +64,7 @@ impl Mutator {
     /// The next input.
     pub fn draw(&mut self) -> Vec<u8> {
         let mut input = self.pick().clone();
-        for _ in 0..=self.dice.below(limits::CHANGES) {
+        for _ in 0..=self.rng.below(limits::CHANGES) {
             self.change(&mut input);
         }
         input.truncate(limits::INPUT_BYTES);
@@ -82,19 +82,19 @@ impl Mutator {
     }
 
     fn pick(&mut self) -> &Vec<u8> {
-        let young = !self.offspring.is_empty() && self.dice.chance(400);
+        let young = !self.offspring.is_empty() && self.rng.chance(400);
         let from = if young { &self.offspring } else { &self.roots };
-        &from[self.dice.below(from.len() as u64) as usize]
+        &from[self.rng.below(from.len() as u64) as usize]
     }
 
     fn up_to(&mut self, most: usize) -> usize {
-        self.dice.below(most as u64 + 1) as usize
+        self.rng.below(most as u64 + 1) as usize
     }
 
     /// A range within so many bytes, more often a short one.
     fn range(&mut self, length: usize) -> std::ops::Range<usize> {
         let begin = self.up_to(length);
-        let most = match self.dice.below(4) {
+        let most = match self.rng.below(4) {
             0 => length - begin,
             _ => (length - begin).min(16),
         };
@@ -102,7 +102,7 @@ impl Mutator {
     }
 
     fn change(&mut self, input: &mut Vec<u8>) {
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0 => self.flip(input),
             1 => self.overwrite(input),
             2 => {
@@ -117,7 +117,7 @@ impl Mutator {
                 let other = self.pick().clone();
                 let range = self.range(other.len());
                 let piece = other[range].to_vec();
-                match self.dice.chance(500) {
+                match self.rng.chance(500) {
                     true => self.insert(input, &piece),
                     false => self.replace(input, &piece),
                 }
@@ -140,17 +140,17 @@ impl Mutator {
         if input.is_empty() {
             return;
         }
-        let at = self.dice.below(input.len() as u64) as usize;
-        input[at] ^= 1 << self.dice.below(8);
+        let at = self.rng.below(input.len() as u64) as usize;
+        input[at] ^= 1 << self.rng.below(8);
     }
 
     fn overwrite(&mut self, input: &mut Vec<u8>) {
-        let byte = self.dice.next_u64() as u8;
+        let byte = self.rng.next_u64() as u8;
         if input.is_empty() {
             input.push(byte);
             return;
         }
-        let at = self.dice.below(input.len() as u64) as usize;
+        let at = self.rng.below(input.len() as u64) as usize;
         input[at] = byte;
     }
 
@@ -167,9 +167,9 @@ impl Mutator {
 
     /// A number at an edge, in one of the forms that formats have.
     fn number(&mut self, input: &mut Vec<u8>) {
-        let number = EDGES[self.dice.below(EDGES.len() as u64) as usize];
+        let number = EDGES[self.rng.below(EDGES.len() as u64) as usize];
         let (big, little) = (number.to_be_bytes(), number.to_le_bytes());
-        let piece = match self.dice.below(6) {
+        let piece = match self.rng.below(6) {
             0 => little[..2].to_vec(),
             1 => little[..4].to_vec(),
             2 => big[4..].to_vec(),
@@ -177,7 +177,7 @@ impl Mutator {
             4 => big[6..].to_vec(),
             _ => varint(number),
         };
-        match self.dice.chance(300) {
+        match self.rng.chance(300) {
             true => self.insert(input, &piece),
             false => self.replace(input, &piece),
         }
@@ -194,7 +194,7 @@ impl Mutator {
             .iter()
             .position(|byte| !byte.is_ascii_digit());
         let end = rest.map_or(input.len(), |rest| begin + rest);
-        let number = EDGES[self.dice.below(EDGES.len() as u64) as usize];
+        let number = EDGES[self.rng.below(EDGES.len() as u64) as usize];
         input.splice(begin..end, number.to_string().into_bytes());
     }
 
@@ -204,8 +204,8 @@ impl Mutator {
         if range.is_empty() {
             return;
         }
-        let most = 1 << self.dice.below(8);
-        let times = 1 + self.dice.below(most) as usize;
+        let most = 1 << self.rng.below(8);
+        let times = 1 + self.rng.below(most) as usize;
         let fits = limits::INPUT_BYTES / range.len();
         let piece = input[range.clone()].repeat(times.min(fits));
         input.splice(range.end..range.end, piece);
@@ -213,7 +213,7 @@ impl Mutator {
 
     fn word(&mut self) -> Vec<u8> {
         let known = self.words.len() as u64;
-        let at = self.dice.below(known + TEXTS.len() as u64);
+        let at = self.rng.below(known + TEXTS.len() as u64);
         match self.words.get(at as usize) {
             Some(word) => word.clone(),
             None => TEXTS[(at - known) as usize].as_bytes().to_vec(),

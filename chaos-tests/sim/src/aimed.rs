@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant, RaftId, Term};
+use shoal_api::{Instant, Prng, RaftId, Term};
 use shoal_quorum::Batch;
 
 use crate::faults::{Fault, Planned};
@@ -21,18 +21,18 @@ pub struct Aimed {
     agents: u32,
     /// What each host wrote last.
     votes: BTreeMap<Host, (Term, Option<RaftId>)>,
-    dice: Dice,
+    rng: Prng,
 }
 
 impl Aimed {
     /// Nothing yet.
-    pub fn new(dice: Dice) -> Aimed {
+    pub fn new(rng: Prng) -> Aimed {
         Aimed {
             deposed: BTreeMap::new(),
             ambushes: 0,
             agents: 0,
             votes: BTreeMap::new(),
-            dice,
+            rng,
         }
     }
 
@@ -85,26 +85,26 @@ impl Aimed {
         let state = batch.hard_state?;
         let vote = (state.term, state.vote);
         let before = self.votes.insert(host, vote);
-        if self.ambushes == 0 || before == Some(vote) || !self.dice.chance(500) {
+        if self.ambushes == 0 || before == Some(vote) || !self.rng.chance(500) {
             return None;
         }
-        Some(now + Duration::from_micros(self.dice.below(8_000)))
+        Some(now + Duration::from_micros(self.rng.below(8_000)))
     }
 
     /// An agent has something started; returns when it dies of it, if it does.
     pub fn started(&mut self, now: Instant) -> Option<Instant> {
-        if self.agents == 0 || !self.dice.chance(300) {
+        if self.agents == 0 || !self.rng.chance(300) {
             return None;
         }
-        Some(now + Duration::from_micros(self.dice.below(2_000)))
+        Some(now + Duration::from_micros(self.rng.below(2_000)))
     }
 
     /// After which who died in an ambush is back.
     pub fn back(&mut self, is_agent: bool) -> Duration {
-        let most = match (is_agent, self.dice.chance(500)) {
+        let most = match (is_agent, self.rng.chance(500)) {
             (false, _) | (true, true) => 100,
             (true, false) => 25_000,
         };
-        Duration::from_millis(5 + self.dice.below(most))
+        Duration::from_millis(5 + self.rng.below(most))
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 /// What a disk makes of its writes.
 pub trait Image {
@@ -72,22 +72,22 @@ pub trait Layout: Image {
         synced: &[Written<Self::Write>],
         under_way: &[Written<Self::Write>],
         damage: Damage,
-        dice: &mut Dice,
+        rng: &mut Prng,
     ) -> Result<usize, Refused>;
 }
 
 /// Damages what lies on a disk: the synced bytes, then the pieces that were not synced.
-pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, dice: &mut Dice) -> Vec<u8> {
+pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, rng: &mut Prng) -> Vec<u8> {
     let mut bytes = synced.to_vec();
     match damage {
         Damage::Torn => {
             for piece in pieces {
                 let length = piece.len() as u64;
-                let (from, to) = match dice.below(4) {
+                let (from, to) = match rng.below(4) {
                     0 => (0, 0),
                     1 => (0, length),
-                    2 => (0, dice.below(length + 1)),
-                    3.. => (dice.below(length + 1), length),
+                    2 => (0, rng.below(length + 1)),
+                    3.. => (rng.below(length + 1), length),
                 };
                 let kept = from as usize..to as usize;
                 let mut there = vec![0; piece.len()];
@@ -97,14 +97,14 @@ pub fn ruin(synced: &[u8], pieces: &[Vec<u8>], damage: Damage, dice: &mut Dice) 
         }
         Damage::Rot => {
             // The process died in the middle of a write, if one was under way.
-            let whole = dice.below(pieces.len() as u64 + 1) as usize;
+            let whole = rng.below(pieces.len() as u64 + 1) as usize;
             bytes.extend(pieces[..whole].concat());
             if let Some(next) = pieces.get(whole) {
-                bytes.extend(&next[..dice.below(next.len() as u64 + 1) as usize]);
+                bytes.extend(&next[..rng.below(next.len() as u64 + 1) as usize]);
             }
-            let at = dice.below(bytes.len() as u64) as usize;
-            for byte in bytes.iter_mut().skip(at).take(1 + dice.below(8) as usize) {
-                *byte ^= 1 + dice.below(255) as u8;
+            let at = rng.below(bytes.len() as u64) as usize;
+            for byte in bytes.iter_mut().skip(at).take(1 + rng.below(8) as usize) {
+                *byte ^= 1 + rng.below(255) as u8;
             }
         }
     }
@@ -120,7 +120,7 @@ pub enum Honesty {
     /// What it says is durable is durable.
     #[default]
     Honest,
-    /// A planted bug: a crash loses the last writes, so many at most, although it called them durable.
+    /// An injected bug: a crash loses the last writes, so many at most, although it called them durable.
     Lies {
         /// What it keeps in its cache; older writes have trickled out by themselves.
         unsynced: usize,
@@ -219,8 +219,8 @@ impl<I: Image> Disk<I> {
     }
 
     /// The node dies: any number of the writes under way may have reached the disk, in order.
-    pub fn crash(&mut self, dice: &mut Dice) {
-        let kept = dice.below(self.pending.len() as u64 + 1) as usize;
+    pub fn crash(&mut self, rng: &mut Prng) {
+        let kept = rng.below(self.pending.len() as u64 + 1) as usize;
         if self.unsynced.is_empty() {
             self.keep(kept);
         }
@@ -255,15 +255,15 @@ impl<I: Layout> Disk<I> {
     ///
     /// # Errors
     /// [`Refused`] if the node must not start from what is left.
-    pub fn lose(&mut self, loss: Loss, dice: &mut Dice) -> Result<(), Refused> {
+    pub fn lose(&mut self, loss: Loss, rng: &mut Prng) -> Result<(), Refused> {
         let damage = match loss {
             Loss::Damage(damage) if self.honesty == Honesty::Honest => damage,
             Loss::Damage(_) | Loss::UnderWay => {
-                self.crash(dice);
+                self.crash(rng);
                 return Ok(());
             }
             Loss::All => {
-                self.crash(dice);
+                self.crash(rng);
                 return Err(Refused);
             }
         };
@@ -271,7 +271,7 @@ impl<I: Layout> Disk<I> {
             self.recent.make_contiguous(),
             self.pending.make_contiguous(),
         );
-        let kept = I::survivors(recent, pending, damage, dice)?;
+        let kept = I::survivors(recent, pending, damage, rng)?;
         self.keep(kept);
         self.begin_again();
         Ok(())
@@ -299,7 +299,7 @@ mod tests {
             let mut disk = Disk::new(Lines::default(), Honesty::Honest);
             let numbers: Vec<u64> = (0..10).map(|line| disk.write(line)).collect();
             assert_eq!(disk.complete(numbers[3]).len(), 4);
-            disk.crash(&mut Dice::new(seed));
+            disk.crash(&mut Prng::new(seed));
             let kept = disk.image().0.len();
             assert!((4..=10).contains(&kept));
             assert!(disk.image().0.iter().copied().eq(0..kept as u32));
@@ -311,7 +311,7 @@ mod tests {
         let mut disk = Disk::new(Lines::default(), FORGETS_SYNC);
         let last = (0..10).map(|line| disk.write(line)).last().unwrap();
         disk.complete(last);
-        disk.crash(&mut Dice::new(1));
+        disk.crash(&mut Prng::new(1));
         assert!(disk.image().0.is_empty());
     }
 }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 
 use crate::hosts::Hosts;
 use crate::network::{Death, Host, Network, Out, Side, Weather, between};
@@ -183,58 +183,58 @@ impl Planned {
 const KINDS: usize = 9;
 
 /// Draws a plan that ends at `end`.
-pub fn draw(dice: &mut Dice, targets: Targets, begin: Instant, end: Instant) -> Vec<Planned> {
-    let mut kinds: Vec<usize> = (0..KINDS).filter(|_| dice.chance(500)).collect();
+pub fn draw(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant) -> Vec<Planned> {
+    let mut kinds: Vec<usize> = (0..KINDS).filter(|_| rng.chance(500)).collect();
     if kinds.is_empty() {
-        kinds.push(dice.below(KINDS as u64) as usize);
+        kinds.push(rng.below(KINDS as u64) as usize);
     }
-    let pace = between(dice, Duration::from_secs(2), Duration::from_secs(40));
+    let pace = between(rng, Duration::from_secs(2), Duration::from_secs(40));
     let mut plan = Vec::new();
     let mut at = begin + pace;
     while at < end {
-        let kind = kinds[dice.below(kinds.len() as u64) as usize];
-        let fault = one(dice, kind, targets);
-        let lasts = lasts(dice, &fault).min(end.since(at));
+        let kind = kinds[rng.below(kinds.len() as u64) as usize];
+        let fault = one(rng, kind, targets);
+        let lasts = lasts(rng, &fault).min(end.since(at));
         plan.push(Planned { at, lasts, fault });
         // Some come in bursts: the worst happens when one falls into the consequences of another.
         at = at
-            + if dice.chance(300) {
-                between(dice, Duration::ZERO, Duration::from_millis(1_500))
+            + if rng.chance(300) {
+                between(rng, Duration::ZERO, Duration::from_millis(1_500))
             } else {
-                between(dice, pace / 8, pace * 2)
+                between(rng, pace / 8, pace * 2)
             };
     }
-    aim(&mut dice.child("elections"), begin, end, &mut plan);
-    spoil(&mut dice.child("storage"), targets, begin, end, &mut plan);
+    aim(&mut rng.child("elections"), begin, end, &mut plan);
+    spoil(&mut rng.child("storage"), targets, begin, end, &mut plan);
     plan
 }
 
 /// Adds bad disks, and commands that come again, to every third plan. The rest of a plan does not depend
 /// on it.
-fn spoil(dice: &mut Dice, targets: Targets, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
-    if dice.chance(667) {
+fn spoil(rng: &mut Prng, targets: Targets, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
+    if rng.chance(667) {
         return;
     }
     let mut at = begin;
     loop {
-        at = at + between(dice, Duration::from_secs(2), Duration::from_secs(20));
+        at = at + between(rng, Duration::from_secs(2), Duration::from_secs(20));
         if at >= end {
             return;
         }
-        let host = node(dice, targets.nodes);
+        let host = node(rng, targets.nodes);
         let of = |what| Fault::Storage { host, what };
-        let fault = match dice.below(5) {
+        let fault = match rng.below(5) {
             0 => of(Storage::Torn),
             1 => of(Storage::Rot),
             2 => of(Storage::Full),
             3 => of(Storage::Broken),
             4.. => Fault::Echo { host },
         };
-        let lasts = between(dice, Duration::from_millis(200), Duration::from_secs(9));
+        let lasts = between(rng, Duration::from_millis(200), Duration::from_secs(9));
         let lasts = lasts.min(end.since(at));
         // A node may well die while it has no room.
-        if fault == of(Storage::Full) && dice.chance(700) {
-            let fault = if dice.chance(400) {
+        if fault == of(Storage::Full) && rng.chance(700) {
+            let fault = if rng.chance(400) {
                 of(Storage::Torn)
             } else {
                 Fault::Crash {
@@ -251,91 +251,91 @@ fn spoil(dice: &mut Dice, targets: Targets, begin: Instant, end: Instant, plan: 
 }
 
 /// Adds what aims at elections to every second plan. The rest of a plan does not depend on it.
-fn aim(dice: &mut Dice, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
-    if dice.chance(500) {
+fn aim(rng: &mut Prng, begin: Instant, end: Instant, plan: &mut Vec<Planned>) {
+    if rng.chance(500) {
         return;
     }
     let mut at = begin;
     loop {
-        at = at + between(dice, Duration::from_secs(3), Duration::from_secs(25));
+        at = at + between(rng, Duration::from_secs(3), Duration::from_secs(25));
         if at >= end {
             return;
         }
-        let fault = match dice.below(3) {
+        let fault = match rng.below(3) {
             0 => Fault::Depose,
             1 => Fault::Ambush,
             2.. => Fault::AmbushAgents,
         };
-        let lasts = between(dice, Duration::from_millis(400), Duration::from_secs(8));
+        let lasts = between(rng, Duration::from_millis(400), Duration::from_secs(8));
         let lasts = lasts.min(end.since(at));
         plan.push(Planned { at, lasts, fault });
     }
 }
 
-fn node(dice: &mut Dice, count: usize) -> Host {
-    Host(dice.below(count as u64) as usize)
+fn node(rng: &mut Prng, count: usize) -> Host {
+    Host(rng.below(count as u64) as usize)
 }
 
-fn pair(dice: &mut Dice, hosts: usize) -> (Host, Host) {
-    let a = dice.below(hosts as u64) as usize;
-    let b = dice.below(hosts as u64 - 1) as usize;
+fn pair(rng: &mut Prng, hosts: usize) -> (Host, Host) {
+    let a = rng.below(hosts as u64) as usize;
+    let b = rng.below(hosts as u64 - 1) as usize;
     (Host(a), Host(if b >= a { b + 1 } else { b }))
 }
 
-fn one(dice: &mut Dice, kind: usize, targets: Targets) -> Fault {
-    let death = if dice.chance(500) {
+fn one(rng: &mut Prng, kind: usize, targets: Targets) -> Fault {
+    let death = if rng.chance(500) {
         Death::Process
     } else {
         Death::Machine
     };
     match kind {
         0 | 1 => Fault::Crash {
-            host: node(dice, targets.nodes),
+            host: node(rng, targets.nodes),
             death,
             wipe: false,
         },
         2 => Fault::Crash {
-            host: node(dice, targets.wipeable),
+            host: node(rng, targets.wipeable),
             death,
             wipe: true,
         },
         3 => Fault::Pause {
-            host: node(dice, targets.nodes),
+            host: node(rng, targets.nodes),
         },
         4 => {
             // Half of the time those who use the cluster hear both sides.
-            let hosts = if dice.chance(500) {
+            let hosts = if rng.chance(500) {
                 targets.hosts
             } else {
                 targets.nodes
             };
-            let (group, rest) = (0..hosts).map(Host).partition(|_| dice.chance(400));
+            let (group, rest) = (0..hosts).map(Host).partition(|_| rng.chance(400));
             Fault::Split { group, rest }
         }
         5 => {
-            let (from, to) = pair(dice, targets.hosts);
+            let (from, to) = pair(rng, targets.hosts);
             Fault::Deaf { from, to }
         }
         6 => Fault::Storm {
             weather: Weather {
                 delay_least: Duration::from_micros(200),
-                delay_most: between(dice, Duration::from_millis(1), Duration::from_millis(400)),
-                loss: dice.below(300) as u16,
-                duplicates: dice.below(100) as u16,
+                delay_most: between(rng, Duration::from_millis(1), Duration::from_millis(400)),
+                loss: rng.below(300) as u16,
+                duplicates: rng.below(100) as u16,
             },
         },
         7 => Fault::SlowDisk {
-            host: node(dice, targets.nodes),
-            factor: 10 + dice.below(400) as u32,
+            host: node(rng, targets.nodes),
+            factor: 10 + rng.below(400) as u32,
         },
         8.. => {
-            let (a, b) = pair(dice, targets.hosts);
+            let (a, b) = pair(rng, targets.hosts);
             Fault::Reset { a, b }
         }
     }
 }
 
-fn lasts(dice: &mut Dice, fault: &Fault) -> Duration {
+fn lasts(rng: &mut Prng, fault: &Fault) -> Duration {
     let (least, most) = match fault {
         Fault::Crash { .. } => (100, 20_000),
         Fault::Pause { .. } => (200, 12_000),
@@ -350,11 +350,11 @@ fn lasts(dice: &mut Dice, fault: &Fault) -> Duration {
         | Fault::Storage { .. } => (0, 0),
     };
     let long = between(
-        dice,
+        rng,
         Duration::from_millis(least),
         Duration::from_millis(most),
     );
-    if dice.chance(700) {
+    if rng.chance(700) {
         long.min(Duration::from_millis(least + (most - least) / 4))
     } else {
         long
@@ -374,10 +374,10 @@ mod tests {
         };
         let end = Instant::ZERO + Duration::from_secs(600);
         for seed in 0..200 {
-            let plan = draw(&mut Dice::new(seed), targets, Instant::ZERO, end);
+            let plan = draw(&mut Prng::new(seed), targets, Instant::ZERO, end);
             assert_eq!(
                 plan,
-                draw(&mut Dice::new(seed), targets, Instant::ZERO, end)
+                draw(&mut Prng::new(seed), targets, Instant::ZERO, end)
             );
             assert!(!plan.is_empty());
             assert!(plan.iter().all(|planned| planned.at + planned.lasts <= end));

@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
-use shoal_api::{Dice, Generation, HostPort, Instant, NodeId};
+use shoal_api::{Generation, HostPort, Instant, NodeId, Prng};
 use shoal_feed::client::{Client, Input, LinkId, Output};
 use shoal_feed::{FeedRequest, Inbox, Publisher, Stamp, Subscription, Table};
 
+use crate::bug::Bug;
 use crate::invariants::CONVERGENCE;
-use crate::plant::Plant;
 use crate::queue::Queue;
 use crate::report::{Report, Violation};
 use crate::trace::Trace;
@@ -34,8 +34,8 @@ const CHANGE_BYTES: u64 = 120;
 /// The world.
 #[derive(Debug)]
 pub struct Feeds {
-    dice: Dice,
-    plant: Option<Plant>,
+    rng: Prng,
+    bug: Option<Bug>,
     queue: Queue<Event>,
     ledger: Vec<(Vec<u64>, Table)>,
     masters: [Master; MASTERS],
@@ -92,10 +92,10 @@ enum Event {
 
 impl Feeds {
     /// One episode of faults for every five seconds of `faulty`, each followed by a calm period.
-    pub fn run(seed: u64, faulty: Duration, plant: Option<Plant>) -> Report {
-        let dice = Dice::new(seed).child("feed");
+    pub fn run(seed: u64, faulty: Duration, bug: Option<Bug>) -> Report {
+        let rng = Prng::new(seed).child("feed");
         let agent = |_| Agent {
-            client: Client::new(Vec::new(), dice.clone()),
+            client: Client::new(Vec::new(), rng.clone()),
             generation: Generation(0),
             links: BTreeMap::new(),
             position: 0,
@@ -104,8 +104,8 @@ impl Feeds {
         };
         let mut world = Feeds {
             agents: (0..AGENTS).map(agent).collect(),
-            dice,
-            plant,
+            rng,
+            bug,
             queue: Queue::default(),
             ledger: vec![Default::default()],
             masters: Default::default(),
@@ -233,7 +233,7 @@ impl Feeds {
     fn edit(&mut self) {
         let mut rows = self.ledger[self.ledger.len() - 1].0.clone();
         rows.remove(self.pick(rows.len()));
-        rows.insert(self.pick(rows.len()), self.dice.next_u64());
+        rows.insert(self.pick(rows.len()), self.rng.next_u64());
         self.commit(rows);
     }
 
@@ -257,10 +257,10 @@ impl Feeds {
     /// Its disk may lack the last tables.
     fn restart_agent(&mut self, number: usize) {
         self.cut(|it| it.agent == number);
-        let (unsaved, dice) = (self.pick(5), Dice::new(self.dice.next_u64()));
+        let (unsaved, rng) = (self.pick(5), Prng::new(self.rng.next_u64()));
         let agent = &mut self.agents[number];
         agent.position = agent.position.saturating_sub(unsaved);
-        agent.client = Client::new(vec![self.ledger[agent.position].1.clone()], dice);
+        agent.client = Client::new(vec![self.ledger[agent.position].1.clone()], rng);
         agent.generation.0 += 1;
         agent.links.clear();
         agent.report.clear();
@@ -274,7 +274,7 @@ impl Feeds {
     }
 
     fn gossip(&mut self, agent: usize) {
-        let keeps_frozen = self.plant == Some(Plant::FeedKeepsFrozenMaster);
+        let keeps_frozen = self.bug == Some(Bug::FeedKeepsFrozenMaster);
         let all = (0..MASTERS).map(|it| (it + agent) % MASTERS);
         let live = all.filter(|it| keeps_frozen || !self.masters[*it].is_frozen);
         let addresses = live.map(|it| HostPort::new("master", it as u16)).collect();
@@ -343,7 +343,7 @@ impl Feeds {
             number: request.number,
             link: LinkId(id as u64),
         };
-        let number = match self.plant == Some(Plant::FeedNumbersByArrival) {
+        let number = match self.bug == Some(Bug::FeedNumbersByArrival) {
             true => self.trace.events(),
             false => stamp.number,
         };
@@ -362,7 +362,7 @@ impl Feeds {
             master
                 .subscriptions
                 .insert(id, Subscription::new(&request.versions));
-            let reads = self.plant != Some(Plant::FeedSkipsRead);
+            let reads = self.bug != Some(Bug::FeedSkipsRead);
             self.apply(
                 connection.master,
                 if reads { self.ledger.len() - 1 } else { 0 },
@@ -381,7 +381,7 @@ impl Feeds {
         if master.is_frozen {
             return;
         }
-        if self.plant == Some(Plant::FeedForgetsHistory) {
+        if self.bug == Some(Bug::FeedForgetsHistory) {
             master.publisher = Publisher::default();
         }
         master.applied = master.applied.max(position);
@@ -401,7 +401,7 @@ impl Feeds {
                     .map_or("full copies", |_| "differences"),
                 1,
             );
-            if !self.dice.chance(self.loss) {
+            if !self.rng.chance(self.loss) {
                 let input = Input::Received(self.connections[id].link, response);
                 self.transmit(id, Event::ToAgent(id, input));
             }
@@ -453,7 +453,7 @@ impl Feeds {
     }
 
     fn transmit(&mut self, id: usize, event: Event) {
-        let longest = if self.dice.chance(100) { 1_500 } else { 30 };
+        let longest = if self.rng.chance(100) { 1_500 } else { 30 };
         let (at, connection) = (self.within(longest), &mut self.connections[id]);
         if !connection.is_broken {
             connection.busy_until = connection.busy_until.max(at);
@@ -462,11 +462,11 @@ impl Feeds {
     }
 
     fn pick(&mut self, bound: usize) -> usize {
-        self.dice.below(bound as u64) as usize
+        self.rng.below(bound as u64) as usize
     }
 
     fn within(&mut self, milliseconds: u64) -> Instant {
-        self.queue.now() + Duration::from_millis(self.dice.below(milliseconds))
+        self.queue.now() + Duration::from_millis(self.rng.below(milliseconds))
     }
 
     /// Returns the new total.

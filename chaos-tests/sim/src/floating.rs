@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant, NodeId};
+use shoal_api::{Instant, NodeId, Prng};
 use shoal_site::floating::{Config, Election, Health, Input, Output};
 use shoal_site::limits::FLOATING_RESTART;
 
-use crate::plant::Plant;
+use crate::bug::Bug;
 use crate::queue::Queue;
 use crate::report::{Report, Violation};
 use crate::trace::Trace;
@@ -95,8 +95,8 @@ impl Machine {
 /// One run.
 #[derive(Debug)]
 pub struct Lan {
-    dice: Dice,
-    plant: Option<Plant>,
+    rng: Prng,
+    bug: Option<Bug>,
     queue: Queue<(usize, Input)>,
     machines: Vec<Machine>,
     /// For the client in each part of the LAN, the machine that announced the address last.
@@ -112,12 +112,12 @@ pub struct Lan {
 
 impl Lan {
     /// Runs one episode for each second of `faulty`.
-    pub fn run(seed: u64, faulty: Duration, plant: Option<Plant>) -> Report {
-        let mut dice = Dice::new(seed).child("floating");
+    pub fn run(seed: u64, faulty: Duration, bug: Option<Bug>) -> Report {
+        let mut rng = Prng::new(seed).child("floating");
         let mut lan = Lan {
-            machines: (0..2 + dice.below(4)).map(|_| Machine::default()).collect(),
-            dice,
-            plant,
+            machines: (0..2 + rng.below(4)).map(|_| Machine::default()).collect(),
+            rng,
+            bug,
             queue: Queue::default(),
             caches: [None; 2],
             loss: 0,
@@ -130,7 +130,7 @@ impl Lan {
         lan.settle();
         let mut counts = BTreeMap::new();
         for _ in 0..faulty.as_secs() {
-            let (name, fault) = FAULTS[lan.dice.below(FAULTS.len() as u64) as usize];
+            let (name, fault) = FAULTS[lan.rng.below(FAULTS.len() as u64) as usize];
             *counts.entry(name).or_default() += 1;
             lan.episode(fault);
         }
@@ -147,7 +147,7 @@ impl Lan {
 
     fn episode(&mut self, fault: Fault) {
         let before = self.acquisitions;
-        self.loss = self.dice.below(600) as u16;
+        self.loss = self.rng.below(600) as u16;
         self.run_up_to(FAILOVER);
         self.loss = 0;
         self.settle();
@@ -157,7 +157,7 @@ impl Lan {
             "lost datagrams moved it",
         );
         let victims: Vec<usize> = (0..self.machines.len())
-            .filter(|_| self.dice.chance(500))
+            .filter(|_| self.rng.chance(500))
             .collect();
         let is_harmless = matches!(fault, Fault::Restart | Fault::Mute)
             || !victims.iter().any(|at| self.has_address(*at));
@@ -168,7 +168,7 @@ impl Lan {
         if fault == Fault::Stop {
             self.run_for(FLOATING_RESTART);
         }
-        let is_brief = self.dice.chance(300);
+        let is_brief = self.rng.chance(300);
         match is_brief {
             true => self.run_up_to(FAILOVER),
             false => self.settle(),
@@ -221,7 +221,7 @@ impl Lan {
         // A process that resumes reads its timer and its sockets in any order.
         let mut backlog = std::mem::take(&mut self.machines[at].backlog);
         backlog.insert(
-            self.dice.below(backlog.len() as u64 + 1) as usize,
+            self.rng.below(backlog.len() as u64 + 1) as usize,
             Input::Wake,
         );
         backlog.push(Input::Health(HEALTHY));
@@ -232,7 +232,7 @@ impl Lan {
         let config = Config {
             node: NodeId(at as u128),
             address: Ipv4Addr::new(192, 0, 2, 100),
-            plants: Plant::machine(self.plant),
+            bugs: Bug::machine(self.bug),
         };
         let agent = Election::new(self.queue.now(), config);
         self.queue.push(agent.next_deadline(), (at, Input::Wake));
@@ -293,7 +293,7 @@ impl Lan {
                 self.machines[at].address = Some((since.unwrap_or(now), end));
             }
             Output::Remove => self.machines[at].address = None,
-            Output::Probe if rival.is_some() && self.plant != Some(Plant::ProbesUnanswered) => {
+            Output::Probe if rival.is_some() && self.bug != Some(Bug::ProbesUnanswered) => {
                 self.deliver(at, Input::Answered)
             }
             Output::Probe => {}
@@ -308,7 +308,7 @@ impl Lan {
                 let is_mute = [at, to]
                     .iter()
                     .any(|it| self.machines[*it].fault == Some(Fault::Mute));
-                if others.contains(&to) && !is_mute && !self.dice.chance(self.loss) {
+                if others.contains(&to) && !is_mute && !self.rng.chance(self.loss) {
                     self.deliver(to, Input::Message(NodeId(at as u128), message));
                 }
             }
@@ -364,7 +364,7 @@ impl Lan {
     }
 
     fn up_to(&mut self, most: Duration) -> Duration {
-        Duration::from_nanos(self.dice.below(most.as_nanos() as u64))
+        Duration::from_nanos(self.rng.below(most.as_nanos() as u64))
     }
 
     fn part(&self, is_apart: bool) -> Vec<usize> {

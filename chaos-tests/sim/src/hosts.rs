@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant, Timestamp};
+use shoal_api::{Instant, Prng, Timestamp};
 
 use crate::network::Host;
 
@@ -40,14 +40,14 @@ const EPOCH: i64 = 1_780_000_000_000_000_000;
 #[derive(Debug)]
 pub struct Hosts {
     hosts: Vec<HostState>,
-    dice: Dice,
+    rng: Prng,
     /// Whether all calendars agree.
     agree: bool,
 }
 
 impl Hosts {
     /// So many hosts, all down.
-    pub fn new(count: usize, dice: Dice) -> Hosts {
+    pub fn new(count: usize, rng: Prng) -> Hosts {
         let host = HostState {
             up: false,
             life: 0,
@@ -64,7 +64,7 @@ impl Hosts {
         };
         Hosts {
             hosts: vec![host; count],
-            dice,
+            rng,
             agree: false,
         }
     }
@@ -91,8 +91,8 @@ impl Hosts {
 
     /// A process begins: its clock starts anywhere, its calendar is a little off.
     pub fn start(&mut self, host: Host) -> u64 {
-        let clock = Duration::from_nanos(self.dice.below(3_600_000_000_000));
-        let calendar = self.dice.below(200_000_000) as i64 - 100_000_000;
+        let clock = Duration::from_nanos(self.rng.below(3_600_000_000_000));
+        let calendar = self.rng.below(200_000_000) as i64 - 100_000_000;
         let state = &mut self.hosts[host.0];
         state.up = true;
         state.life += 1;
@@ -140,7 +140,7 @@ impl Hosts {
     /// When a write that begins at this moment will be synced: everything that arrives during one
     /// sync is synced together by the next.
     pub fn disk_done(&mut self, host: Host, now: Instant) -> Instant {
-        let nanos = 150_000 + self.dice.below(1_500_000);
+        let nanos = 150_000 + self.rng.below(1_500_000);
         let state = &mut self.hosts[host.0];
         let sync = Duration::from_nanos(nanos) * state.disk_factor;
         if let Some(next) = state.next_end

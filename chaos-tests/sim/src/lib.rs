@@ -12,6 +12,7 @@
 //! with agents that reach no master for most of the time and have jobs to run by themselves.
 
 pub mod aimed;
+pub mod bug;
 pub mod cluster;
 pub mod coverage;
 pub mod disk;
@@ -25,7 +26,6 @@ pub mod jepsen;
 pub mod lanes;
 pub mod log;
 pub mod network;
-pub mod plant;
 pub mod queue;
 pub mod replicas;
 pub mod report;

@@ -1,22 +1,22 @@
 //! What a master's disk holds, as the simulator sees it: a log, a hard state and a snapshot.
 
-use shoal_api::{Dice, Index};
+use shoal_api::{Index, Prng};
 use shoal_disk::segment;
 use shoal_quorum::{Batch, HardState, LogEntry, Recovered, Snapshot, Ticket};
 
+use crate::bug::Bug;
 use crate::disk::{
     Damage, FORGETS_SYNC, Honesty, Image, Layout, Refused, SYNCS_LATE, Written, ruin,
 };
-use crate::plant::Plant;
 
-/// Entries that a restart with a planted bug takes for torn.
+/// Entries that a restart with an injected bug takes for torn.
 const CUT: usize = 3;
 
 /// How honest a master's disk is.
-pub fn honesty(plant: Option<Plant>) -> Honesty {
-    if plant == Some(Plant::ForgetSync) {
+pub fn honesty(bug: Option<Bug>) -> Honesty {
+    if bug == Some(Bug::ForgetSync) {
         FORGETS_SYNC
-    } else if plant == Some(Plant::SyncLate) {
+    } else if bug == Some(Bug::SyncLate) {
         SYNCS_LATE
     } else {
         Honesty::Honest
@@ -24,11 +24,11 @@ pub fn honesty(plant: Option<Plant>) -> Honesty {
 }
 
 /// What a crash does to a master's disk besides.
-pub fn after_crash(plant: Option<Plant>, image: &mut LogImage) {
-    if plant == Some(Plant::VoteWithoutSync) {
+pub fn after_crash(bug: Option<Bug>, image: &mut LogImage) {
+    if bug == Some(Bug::VoteWithoutSync) {
         image.forget_vote();
     }
-    if plant == Some(Plant::CutTail) {
+    if bug == Some(Bug::CutTail) {
         image.cut_tail(CUT);
     }
 }
@@ -76,7 +76,7 @@ impl LogImage {
         }
     }
 
-    /// A planted bug: term and vote are synced only with entries, as what follows from them.
+    /// An injected bug: term and vote are synced only with entries, as what follows from them.
     pub fn forget_vote(&mut self) {
         let start = self.snapshot.as_ref().map(|snapshot| snapshot.term);
         let last = self.entries.last().map(|entry| entry.term).or(start);
@@ -84,7 +84,7 @@ impl LogImage {
         self.hard_state.term = last.unwrap_or(self.hard_state.term);
     }
 
-    /// A planted bug: the last entries are taken for torn.
+    /// An injected bug: the last entries are taken for torn.
     pub fn cut_tail(&mut self, entries: usize) {
         let keep = self.entries.len().saturating_sub(entries);
         self.entries.truncate(keep);
@@ -148,7 +148,7 @@ impl Layout for LogImage {
         synced: &[Written<LogWrite>],
         under_way: &[Written<LogWrite>],
         damage: Damage,
-        dice: &mut Dice,
+        rng: &mut Prng,
     ) -> Result<usize, Refused> {
         let is_batch =
             |written: &&Written<LogWrite>| matches!(written.write, LogWrite::Batch { .. });
@@ -168,12 +168,12 @@ impl Layout for LogImage {
             })
             .collect();
         let on_disk = [segment::begin(BEFORE), pieces[..durable].concat()].concat();
-        let mut bytes = ruin(&on_disk, &pieces[durable..], damage, dice);
+        let mut bytes = ruin(&on_disk, &pieces[durable..], damage, rng);
         bytes.extend([0; 64]);
         let durable = BEFORE + durable as u64;
         let mark = match damage {
             // Its own write is not synced either.
-            Damage::Torn => BEFORE + dice.below(durable - BEFORE + 1),
+            Damage::Torn => BEFORE + rng.below(durable - BEFORE + 1),
             Damage::Rot => durable,
         };
         let last = match (segment::last_whole(bytes, mark), damage) {
@@ -238,7 +238,7 @@ mod tests {
         for seed in 0..200 {
             let mut disk = disk(9, 5);
             let loss = Loss::Damage(Damage::Torn);
-            assert_eq!(disk.lose(loss, &mut Dice::new(seed)), Ok(()));
+            assert_eq!(disk.lose(loss, &mut Prng::new(seed)), Ok(()));
             let entries = disk.image().recover().entries;
             assert!(
                 entries
@@ -256,7 +256,7 @@ mod tests {
         let (mut refused, mut cut) = (0, 0);
         for seed in 0..200 {
             let mut disk = disk(9, 5);
-            match disk.lose(Loss::Damage(Damage::Rot), &mut Dice::new(seed)) {
+            match disk.lose(Loss::Damage(Damage::Rot), &mut Prng::new(seed)) {
                 Ok(()) => {
                     let entries = disk.image().recover().entries.len();
                     assert!((9..14).contains(&entries));

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 
 /// One end of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -156,7 +156,7 @@ pub struct Network<P> {
     hosts: usize,
     cuts: Vec<u32>,
     weather: Weather,
-    dice: Dice,
+    rng: Prng,
     streams: BTreeMap<StreamNumber, Stream<P>>,
     last_stream: u64,
 }
@@ -168,12 +168,12 @@ const PATIENCE_MOST: Duration = Duration::from_secs(12);
 
 impl<P: Clone> Network<P> {
     /// A quiet network between so many hosts.
-    pub fn new(hosts: usize, dice: Dice) -> Network<P> {
+    pub fn new(hosts: usize, rng: Prng) -> Network<P> {
         Network {
             hosts,
             cuts: vec![0; hosts * hosts],
             weather: Weather::FAIR,
-            dice,
+            rng,
             streams: BTreeMap::new(),
             last_stream: 0,
         }
@@ -187,7 +187,7 @@ impl<P: Clone> Network<P> {
     /// How long the next thing takes.
     pub fn delay(&mut self) -> Duration {
         between(
-            &mut self.dice,
+            &mut self.rng,
             self.weather.delay_least,
             self.weather.delay_most,
         )
@@ -204,10 +204,10 @@ impl<P: Clone> Network<P> {
 
     /// Sends a datagram.
     pub fn datagram(&mut self, now: Instant, from: Host, to: Host, payload: P, out: &mut Out<P>) {
-        if self.is_cut(from, to) || self.dice.chance(self.weather.loss) {
+        if self.is_cut(from, to) || self.rng.chance(self.weather.loss) {
             return;
         }
-        if self.dice.chance(self.weather.duplicates) {
+        if self.rng.chance(self.weather.duplicates) {
             let at = now + self.delay();
             out.push((
                 at,
@@ -396,7 +396,7 @@ impl<P: Clone> Network<P> {
             let wait = match death {
                 Death::Process if self.is_connected(host, other) => self.delay(),
                 Death::Process | Death::Machine => {
-                    between(&mut self.dice, PATIENCE_LEAST, PATIENCE_MOST)
+                    between(&mut self.rng, PATIENCE_LEAST, PATIENCE_MOST)
                 }
             };
             out.push((
@@ -433,7 +433,7 @@ impl<P: Clone> Network<P> {
         self.cuts[from.0 * self.hosts + to.0] += 1;
         let numbers: Vec<StreamNumber> = self.between_hosts(from, to);
         for number in numbers {
-            let wait = between(&mut self.dice, PATIENCE_LEAST, PATIENCE_MOST);
+            let wait = between(&mut self.rng, PATIENCE_LEAST, PATIENCE_MOST);
             let stream = self.streams.get_mut(&number).expect("it was listed");
             if stream.silent_since.is_none() {
                 stream.silent_since = Some(now);
@@ -481,9 +481,9 @@ impl<P: Clone> Network<P> {
 }
 
 /// An even draw between two durations, both included.
-pub fn between(dice: &mut Dice, least: Duration, most: Duration) -> Duration {
+pub fn between(rng: &mut Prng, least: Duration, most: Duration) -> Duration {
     let span = most.saturating_sub(least).as_nanos() as u64;
-    least + Duration::from_nanos(dice.below(span + 1))
+    least + Duration::from_nanos(rng.below(span + 1))
 }
 
 #[cfg(test)]
@@ -494,7 +494,7 @@ mod tests {
     const B: Host = Host(1);
 
     fn network() -> Network<u32> {
-        Network::new(2, Dice::new(3))
+        Network::new(2, Prng::new(3))
     }
 
     fn seconds(count: u64) -> Instant {

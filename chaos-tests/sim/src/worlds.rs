@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::lanes::Lanes;
-use crate::plant::Plant;
 use crate::replicas::Replicas;
 use crate::report::Report;
 
@@ -82,21 +82,21 @@ impl World {
     }
 
     /// One run: so long with faults, then calm.
-    pub fn run(self, seed: u64, faulty: Duration, plant: Option<Plant>) -> Report {
+    pub fn run(self, seed: u64, faulty: Duration, bug: Option<Bug>) -> Report {
         match self {
-            World::Lanes => Lanes::new(seed, plant).run(faulty),
-            World::Floating => crate::floating::Lan::run(seed, faulty, plant),
-            World::Feed => crate::feed::Feeds::run(seed, faulty, plant),
-            World::Replicas => Replicas::new(seed, faulty, plant).run(faulty),
-            World::Cluster => Cluster::new(seed, faulty, plant).run(faulty),
-            World::Services => Cluster::of_services(seed, faulty, plant).run(faulty),
-            World::Sites => Cluster::of_sites(seed, faulty, plant).run(faulty),
-            World::Exclusive => Cluster::of_exclusive(seed, faulty, plant).run(faulty),
-            World::SiteData => Cluster::of_site_data(seed, faulty, plant).run(faulty),
-            World::Kv => Cluster::of_kv(seed, faulty, plant).run(faulty),
-            World::Controllers => Cluster::of_controllers(seed, faulty, plant).run(faulty),
-            World::Whole => Cluster::whole(seed, faulty, plant).run(faulty),
-            World::Alone => Cluster::alone(seed, faulty, plant).run(faulty),
+            World::Lanes => Lanes::new(seed, bug).run(faulty),
+            World::Floating => crate::floating::Lan::run(seed, faulty, bug),
+            World::Feed => crate::feed::Feeds::run(seed, faulty, bug),
+            World::Replicas => Replicas::new(seed, faulty, bug).run(faulty),
+            World::Cluster => Cluster::new(seed, faulty, bug).run(faulty),
+            World::Services => Cluster::of_services(seed, faulty, bug).run(faulty),
+            World::Sites => Cluster::of_sites(seed, faulty, bug).run(faulty),
+            World::Exclusive => Cluster::of_exclusive(seed, faulty, bug).run(faulty),
+            World::SiteData => Cluster::of_site_data(seed, faulty, bug).run(faulty),
+            World::Kv => Cluster::of_kv(seed, faulty, bug).run(faulty),
+            World::Controllers => Cluster::of_controllers(seed, faulty, bug).run(faulty),
+            World::Whole => Cluster::whole(seed, faulty, bug).run(faulty),
+            World::Alone => Cluster::alone(seed, faulty, bug).run(faulty),
         }
     }
 }

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use serde_json::Value;
-use shoal_api::{Dice, Timestamp};
+use shoal_api::{Prng, Timestamp};
 use shoal_sim::jepsen::{Asked, CLIENTS, Nemesis, Ran, Terms, judge};
 
 use crate::http;
@@ -73,18 +73,18 @@ fn command(asked: &Asked, folder: &Path) -> String {
 /// One client adds jobs at its machine; gives those that were acknowledged.
 fn add(
     number: usize,
-    mut dice: Dice,
+    mut rng: Prng,
     (terms, begin): (Terms, Instant),
     drawn: &Mutex<Vec<Asked>>,
     runs: &Path,
 ) -> Vec<Asked> {
-    let (mut next, mut accepted) = (begin + terms.wait(&mut dice), Vec::new());
+    let (mut next, mut accepted) = (begin + terms.wait(&mut rng), Vec::new());
     while next < begin + terms.adds {
         until_moment(next);
-        next += terms.wait(&mut dice);
+        next += terms.wait(&mut rng);
         let asked = {
             let mut drawn = drawn.lock().expect("no holder panics");
-            let asked = terms.draw(&mut dice, drawn.len() as u64 + 1, now());
+            let asked = terms.draw(&mut rng, drawn.len() as u64 + 1, now());
             drawn.push(asked.clone());
             asked
         };
@@ -119,12 +119,12 @@ fn trial(terms: Terms, trial: u32) {
     let clients: Vec<_> = (0..MACHINES)
         .map(|number| {
             let (drawn, runs) = (Arc::clone(&drawn), runs.clone());
-            let dice = Dice::new(number as u64 + 100 * u64::from(trial)).child("client");
-            thread::spawn(move || add(number, dice, (terms, begin), &drawn, &runs))
+            let rng = Prng::new(number as u64 + 100 * u64::from(trial)).child("client");
+            thread::spawn(move || add(number, rng, (terms, begin), &drawn, &runs))
         })
         .collect();
     let mut machines: Vec<usize> = (0..MACHINES).collect();
-    Dice::new(u64::from(std::process::id() + trial)).shuffle(&mut machines);
+    Prng::new(u64::from(std::process::id() + trial)).shuffle(&mut machines);
     until_moment(begin + terms.strikes.0);
     // A run whose start is not reported before the cut starts again elsewhere, as `delivery = "once"` allows.
     // Other tests delay that report. A run with named terms is alone, and keeps their timing.

@@ -486,9 +486,9 @@ fn dependencies_are_named_in_one_place() {
     none("versions and features stand in the root manifest", own);
 }
 
-/// A product has no planted bug: only the simulator takes the feature that lets one be made.
+/// A product has no injected bug: only the simulator takes the feature that lets one be made.
 #[test]
-fn only_the_simulator_plants_bugs() {
+fn only_the_simulator_injects_bugs() {
     let mut planted = Vec::new();
     let (mut takes, mut makes) = (0, 0);
     for (path, text) in texts(&["toml", "rs"]) {
@@ -496,7 +496,7 @@ fn only_the_simulator_plants_bugs() {
             continue;
         }
         let feature = text.contains("\"plants\"");
-        let made = text.contains("Plants::of(");
+        let made = text.contains("Bugs::of(");
         takes += usize::from(feature);
         makes += usize::from(made);
         if (feature || made) && !path.starts_with("chaos-tests") {
@@ -505,9 +505,9 @@ fn only_the_simulator_plants_bugs() {
     }
     assert!(
         takes == 1 && makes == 1,
-        "the simulator plants bugs in one place"
+        "the simulator injects bugs in one place"
     );
-    none("only the simulator plants bugs", planted);
+    none("only the simulator injects bugs", planted);
 }
 
 /// The names of all crates in the tree of a crate, as it is built by itself.

@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 
-use shoal_api::{Dice, Generation, Instant, NodeId};
+use shoal_api::{Generation, Instant, NodeId, Prng};
 
 use crate::limits;
 use crate::runtime::{Runtime, Via};
@@ -27,13 +27,13 @@ const RELEASE_BATCH: usize = 2;
 #[derive(Debug)]
 pub(crate) struct Challenges {
     /// Never advanced: nonces come from its children.
-    secret: Dice,
+    secret: Prng,
     /// In order of arrival. At [`limits::CHALLENGE_PACKETS`], the oldest is dropped.
     buffer: VecDeque<(Instant, Via, Packet)>,
 }
 
 impl Challenges {
-    pub fn new(secret: Dice) -> Challenges {
+    pub fn new(secret: Prng) -> Challenges {
         let buffer = VecDeque::new();
         Challenges { secret, buffer }
     }
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn each_generation_has_its_own_stable_nonce() {
-        let challenges = Challenges::new(Dice::new(1));
+        let challenges = Challenges::new(Prng::new(1));
         let nonce = |node, generation| challenges.nonce(NodeId(node), Generation(generation));
         assert_eq!(nonce(2, 1), nonce(2, 1));
         assert_ne!(nonce(2, 1), nonce(2, 2));

@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use bytes::Bytes;
 use prost::Message as _;
-use shoal_api::{Dice, Generation, NodeId};
+use shoal_api::{Generation, NodeId, Prng};
 
 use crate::members::Table;
 use crate::runtime::{Runtime, Via};
@@ -42,12 +42,12 @@ pub struct Locator {
 impl Locator {
     /// A locator of `sought`. `entropy` must come from the operating system, because it determines the nonces.
     pub fn new(label: Label, secrecy: Secrecy, sought: NodeId, entropy: u128) -> Locator {
-        let mut dice = Dice::new((entropy >> 64) as u64);
+        let mut rng = Prng::new((entropy >> 64) as u64);
         Locator {
             cipher: Cipher::new(label, secrecy, entropy as u64),
             sought,
-            asker: NodeId(dice.next_u128().max(1)),
-            challenge: dice.next_u64(),
+            asker: NodeId(rng.next_u128().max(1)),
+            challenge: rng.next_u64(),
             asked: 0,
         }
     }

@@ -165,11 +165,11 @@ mod tests {
 
     #[test]
     fn the_window_agrees_with_a_set() {
-        let mut dice = shoal_api::Dice::new(7);
+        let mut rng = shoal_api::Prng::new(7);
         let (mut filter, mut taken) = (ReplayFilter::default(), std::collections::BTreeSet::new());
         let mut newest = 0;
         for _ in 0..20_000 {
-            let number = (newest + dice.below(1_500)).saturating_sub(1_200);
+            let number = (newest + rng.below(1_500)).saturating_sub(1_200);
             let recent = newest < number + limits::REPLAY_WINDOW as u64;
             let fresh = recent && !taken.contains(&number);
             assert_eq!(

@@ -74,7 +74,7 @@ impl Seeds {
         if !rt.is_running() {
             return;
         }
-        self.challenges = [rt.dice.next_u64(), self.challenges[0]];
+        self.challenges = [rt.rng.next_u64(), self.challenges[0]];
         let hello = self.hello(rt, table);
         // After an unanswered round, also try a stream in case UDP is filtered, and the next key in case
         // this node has missed a rotation.
@@ -120,7 +120,7 @@ impl Seeds {
     /// A hello with the current round's challenge.
     pub fn hello(&mut self, rt: &mut Runtime, table: &Table) -> proto::Hello {
         if self.challenges[0] == 0 {
-            self.challenges[0] = rt.dice.next_u64();
+            self.challenges[0] = rt.rng.next_u64();
         }
         proto::Hello {
             identity: table.me().identity().to_bytes(),

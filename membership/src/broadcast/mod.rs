@@ -69,7 +69,7 @@ impl Broadcaster {
     /// Emits the events that are ready, and asks a random member for those that gossip has not brought.
     pub fn deliver(&mut self, rt: &mut Runtime, table: &Table) {
         if self.events.deliver(rt)
-            && let Some(other) = table.choose_up(1, &mut rt.dice).first()
+            && let Some(other) = table.choose_up(1, &mut rt.rng).first()
         {
             rt.send_message(other.address(), kind::EVENT_DIGEST, &self.digest(false));
         }

@@ -109,7 +109,7 @@ impl Queries {
             .unwrap_or_else(|| rt.timing.query(table.living()).min(limits::QUERY_TIMEOUT));
         let mut query = proto::Query::of(request);
         query.ltime = self.clock.tick().0;
-        query.id = rt.dice.next_u64();
+        query.id = rt.rng.next_u64();
         query.origin = table.me().identity().to_bytes();
         query.timeout_millis = u64::try_from(timeout.as_millis()).expect("it is bounded");
         let key = QueryKey {
@@ -241,7 +241,7 @@ impl Queries {
         };
         let origin = outgoing.origin.node;
         // One spare candidate replaces the originator if that is drawn.
-        let mut candidates = table.choose_up(usize::from(relays) + 1, &mut rt.dice);
+        let mut candidates = table.choose_up(usize::from(relays) + 1, &mut rt.rng);
         candidates.retain(|candidate| candidate.node != origin);
         for through in candidates.iter().take(usize::from(relays)) {
             rt.send_message(through.address(), kind::RELAY, &relay);

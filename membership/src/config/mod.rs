@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use shoal_api::member::MemberStatus;
-use shoal_api::{Generation, Name, NodeId, Plants};
+use shoal_api::{Bugs, Generation, Name, NodeId};
 use thiserror::Error;
 
 use crate::limits;
@@ -138,7 +138,7 @@ pub struct Config {
     /// seed, which is safe only in a simulation.
     pub entropy: u64,
     /// Injected bugs that test the simulator's checks; none in a real node.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 impl Config {
@@ -170,7 +170,7 @@ impl Config {
             clocks: Clocks::default(),
             replay_events: false,
             seed,
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         }
     }
 

@@ -3,7 +3,7 @@
 use std::num::{NonZeroU8, NonZeroUsize};
 use std::time::Duration;
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 use super::{Config, ConfigError, Profile, Tuning};
 use crate::limits;
@@ -249,9 +249,9 @@ impl Timing {
 }
 
 /// Adds up to 10%, so that the timers of different nodes do not synchronize.
-pub(crate) fn jittered(dice: &mut Dice, time: Duration) -> Duration {
+pub(crate) fn jittered(rng: &mut Prng, time: Duration) -> Duration {
     let tenth = u64::try_from(time.as_nanos() / 10).unwrap_or(u64::MAX - 1);
-    time + Duration::from_nanos(dice.below(tenth + 1))
+    time + Duration::from_nanos(rng.below(tenth + 1))
 }
 
 #[cfg(test)]
@@ -304,9 +304,9 @@ mod tests {
 
     #[test]
     fn jitter_only_adds() {
-        let mut dice = Dice::new(1);
+        let mut rng = Prng::new(1);
         for _ in 0..1_000 {
-            let time = jittered(&mut dice, Duration::from_millis(100));
+            let time = jittered(&mut rng, Duration::from_millis(100));
             assert!((100..=110).contains(&time.as_millis()));
         }
     }

@@ -105,7 +105,7 @@ impl BulkProbe {
             let verified = others.filter(|row| row.verified);
             let verified: Vec<NodeId> = verified.map(|row| row.member().id).collect();
             if !verified.is_empty() {
-                new.push(verified[rt.dice.below(verified.len() as u64) as usize]);
+                new.push(verified[rt.rng.below(verified.len() as u64) as usize]);
             }
             self.turn = now + rt.timing.probe_period;
         }

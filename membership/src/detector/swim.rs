@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use foca::{AccumulatingRuntime, Foca, Member, NoCustomBroadcast, OwnedNotification, State};
-use shoal_api::{Dice, NodeId, Plant, Plants};
+use shoal_api::{Bug, Bugs, NodeId, Prng};
 
 use crate::wire::{Identity, SwimCodec, SwimPacket};
 
 /// Adapts the seeded RNG to `rand_core`.
 #[derive(Debug)]
-struct SeededRng(Dice);
+struct SeededRng(Prng);
 
 impl rand_core::TryRng for SeededRng {
     type Error = Infallible;
@@ -68,7 +68,7 @@ pub(crate) struct Swim {
     runtime: AccumulatingRuntime<Identity>,
     /// The token of valid timers, copied from the latest probe timer that `foca` set.
     token: foca::TimerToken,
-    plants: Plants,
+    bugs: Bugs,
 }
 
 impl fmt::Debug for Swim {
@@ -81,12 +81,12 @@ impl fmt::Debug for Swim {
 }
 
 impl Swim {
-    pub fn new(identity: Identity, config: foca::Config, dice: Dice, plants: Plants) -> Swim {
+    pub fn new(identity: Identity, config: foca::Config, rng: Prng, bugs: Bugs) -> Swim {
         Swim {
-            foca: Foca::new(identity, config, SeededRng(dice), SwimCodec),
+            foca: Foca::new(identity, config, SeededRng(rng), SwimCodec),
             runtime: AccumulatingRuntime::new(),
             token: foca::TimerToken::default(),
-            plants,
+            bugs,
         }
     }
 
@@ -149,7 +149,7 @@ impl Swim {
             };
             if self.holds(member_id, unrefuted) {
                 fired = Fired::Declared;
-            } else if self.plants.has(Plant::IgnoreRefutations) {
+            } else if self.bugs.has(Bug::IgnoreRefutations) {
                 let down = Member::new(*member_id, u16::MAX, State::Down);
                 return (Fired::Declared, self.apply(down, true));
             } else if self.holds_down(member_id) {
@@ -281,7 +281,7 @@ mod tests {
         let two = identity(2, 1, 0, "10.0.0.2:1");
         let mut config = Timing::sample().foca(2);
         config.notify_down_members = true;
-        let mut swim = Swim::new(me, config, Dice::new(1), Plants::NONE);
+        let mut swim = Swim::new(me, config, Prng::new(1), Bugs::NONE);
         let mut timers = swim.apply(Member::alive(two), true).timers;
         for _ in 0..8 {
             let suspicion = |(timer, _): &(foca::Timer<Identity>, Duration)| {

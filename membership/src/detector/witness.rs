@@ -37,14 +37,14 @@ pub(super) fn ask(
     incarnation: u16,
     suspected: bool,
 ) -> u32 {
-    let round = (rt.dice.next_u64() as u32).max(1);
+    let round = (rt.rng.next_u64() as u32).max(1);
     let doubt = proto::Doubt {
         identity: identity.to_bytes(),
         incarnation: u32::from(incarnation),
         suspected,
         round,
     };
-    let mut witnesses = table.choose_up(WITNESSES + 1, &mut rt.dice);
+    let mut witnesses = table.choose_up(WITNESSES + 1, &mut rt.rng);
     witnesses.retain(|witness| witness.node != identity.node);
     witnesses.truncate(WITNESSES);
     for witness in witnesses {

@@ -121,7 +121,7 @@ impl Membership {
             false => Vec::new(),
         };
         if !failed.is_empty() && self.rt.is_running() {
-            let chosen = failed[self.rt.dice.below(failed.len() as u64) as usize];
+            let chosen = failed[self.rt.rng.below(failed.len() as u64) as usize];
             let effects = self.swim.announce(chosen);
             self.apply_effects(effects);
             self.table.notify_dead(&mut self.rt, chosen);

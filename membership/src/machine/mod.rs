@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use shoal_api::member::Member;
-use shoal_api::{Dice, Instant, NodeId, Timestamp};
+use shoal_api::{Instant, NodeId, Prng, Timestamp};
 
 use crate::admission::{Challenges, JoinGate, RateLimiter, ReplayFilter, Seeds};
 use crate::broadcast::Broadcaster;
@@ -89,10 +89,10 @@ impl Membership {
     pub fn new(config: Config, now: Instant) -> Result<Membership, ConfigError> {
         config.check()?;
         let identity = Identity::new(config.id, config.generation, config.gossip);
-        let dice = Dice::new(config.seed);
+        let rng = Prng::new(config.seed);
         let tags = config.tags.get().clone();
         let table = Table::new(now, identity, config.name.clone(), tags);
-        let mut rt = Runtime::new(&config, now, table.me().life(), dice.child("choices"));
+        let mut rt = Runtime::new(&config, now, table.me().life(), rng.child("choices"));
         rt.set_timer(Timer::Reconnect, rt.timing.reconnect);
         rt.set_timer(Timer::Sync, rt.timing.sync);
         rt.set_timer(Timer::Reap, rt.timing.reap);
@@ -105,9 +105,9 @@ impl Membership {
             seeds: Seeds::default(),
             replays: ReplayFilter::default(),
             gate: JoinGate::default(),
-            challenges: Challenges::new(dice.child("doorstep")),
+            challenges: Challenges::new(rng.child("doorstep")),
             limiter: RateLimiter::default(),
-            swim: Swim::new(identity, foca, dice.child("swim"), config.plants),
+            swim: Swim::new(identity, foca, rng.child("swim"), config.bugs),
             prober: Prober::default(),
             health: Health::default(),
             suspicions: Suspicions::default(),

@@ -282,7 +282,7 @@ impl Membership {
             && measured == node
         {
             self.vivaldi
-                .update(node, &coordinate, trip, &mut self.rt.dice);
+                .update(node, &coordinate, trip, &mut self.rt.rng);
         }
         if let Some(row) = self.table.get_mut(node) {
             row.set_coordinate(coordinate);

@@ -94,7 +94,7 @@ impl Membership {
             true => rt.timing.fanout * limits::BROADCAST_BURST,
             false => rt.timing.fanout,
         };
-        for to in self.table.choose_up(receivers, &mut rt.dice) {
+        for to in self.table.choose_up(receivers, &mut rt.rng) {
             let mut notified = self.notices.is_empty();
             let room = rt.writer(Carrier::Datagram).room();
             for body in queue.take(room, limits::BROADCAST_DATAGRAMS) {

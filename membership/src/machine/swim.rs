@@ -188,8 +188,8 @@ impl Membership {
             | foca::Timer::PeriodicGossip(_)
             | foca::Timer::RemoveDown(_) => match connected {
                 // Nodes that start together must not probe in lockstep.
-                true => delay.mul_f64(self.rt.dice.below(1_000) as f64 / 1_000.0),
-                false => jittered(&mut self.rt.dice, delay * factor),
+                true => delay.mul_f64(self.rt.rng.below(1_000) as f64 / 1_000.0),
+                false => jittered(&mut self.rt.rng, delay * factor),
             },
         };
         self.rt

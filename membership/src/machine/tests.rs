@@ -252,7 +252,7 @@ fn pruning_a_member_forgets_its_round_trip_samples() {
     add_member(&mut machine, two);
     let (node, rtt) = (two.node, std::time::Duration::from_millis(1));
     let coordinate = crate::Coordinate::default();
-    (machine.vivaldi).update(node, &coordinate, rtt, &mut machine.rt.dice);
+    (machine.vivaldi).update(node, &coordinate, rtt, &mut machine.rt.rng);
     machine.apply_update(Member::new(two, 0, State::Down), false);
     assert!(machine.vivaldi.has_samples(node));
     machine.step(Instant::ZERO, Input::Remove { node, prune: true });

@@ -69,7 +69,7 @@ impl Fetcher {
             return;
         }
         let random = table
-            .choose_up(1, &mut rt.dice)
+            .choose_up(1, &mut rt.rng)
             .first()
             .map(Identity::address);
         let mut asks: BTreeMap<SocketAddr, Vec<proto::Life>> = BTreeMap::new();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::BufMut;
 use foca::State;
 use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
-use shoal_api::{Dice, Instant, Name, NodeId};
+use shoal_api::{Instant, Name, NodeId, Prng};
 
 use crate::coordinates::Coordinate;
 use crate::limits;
@@ -587,15 +587,15 @@ impl Table {
     }
 
     /// Up to `count` distinct random members that are up, excluding this node.
-    pub fn choose_up(&self, count: usize, dice: &mut Dice) -> Vec<Identity> {
+    pub fn choose_up(&self, count: usize, rng: &mut Prng) -> Vec<Identity> {
         let count = count.min(self.living.len());
         let mut chosen: Vec<usize> = Vec::with_capacity(count);
         // Floyd's sampling algorithm.
         for last in self.living.len() - count..self.living.len() {
-            let rank = dice.below(last as u64 + 1) as usize;
+            let rank = rng.below(last as u64 + 1) as usize;
             chosen.push(if chosen.contains(&rank) { last } else { rank });
         }
-        dice.shuffle(&mut chosen);
+        rng.shuffle(&mut chosen);
         let row = |rank: usize| &self.rows[&self.living[rank]];
         let identity = |rank: usize| row(rank).identity();
         chosen.into_iter().map(identity).collect()

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use prost::Message;
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 
 use self::schedule::Schedule;
 use self::streams::Streams;
@@ -42,7 +42,7 @@ pub(crate) struct Runtime {
     pub now: Instant,
     pub phase: Phase,
     pub timing: Timing,
-    pub dice: Dice,
+    pub rng: Prng,
     pub schedule: Schedule,
     pub stats: Stats,
     pub cipher: Cipher,
@@ -54,12 +54,12 @@ pub(crate) struct Runtime {
 }
 
 impl Runtime {
-    pub fn new(config: &Config, now: Instant, me: Life, dice: Dice) -> Runtime {
+    pub fn new(config: &Config, now: Instant, me: Life, rng: Prng) -> Runtime {
         Runtime {
             now,
             phase: Phase::Running,
             timing: Timing::new(config),
-            dice,
+            rng,
             schedule: Schedule::default(),
             stats: Stats::default(),
             cipher: Cipher::new(config.label.clone(), config.secrecy.clone(), config.entropy),
@@ -100,7 +100,7 @@ impl Runtime {
 
     /// The instant `delay` from now, plus jitter.
     pub fn after(&mut self, delay: Duration) -> Instant {
-        self.now + jittered(&mut self.dice, delay)
+        self.now + jittered(&mut self.rng, delay)
     }
 
     /// Sets a timer, with jitter.

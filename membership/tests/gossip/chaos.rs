@@ -35,7 +35,7 @@ impl Chaos {
     }
 
     fn pick(&mut self) -> u8 {
-        1 + self.network.dice.below(u64::from(NODES)) as u8
+        1 + self.network.rng.below(u64::from(NODES)) as u8
     }
 
     fn seeds(&self, not: u8) -> Vec<std::net::SocketAddr> {
@@ -45,7 +45,7 @@ impl Chaos {
     fn act(&mut self) {
         let number = self.pick();
         let (state, generation) = self.states[&number];
-        match (self.network.dice.below(12), state) {
+        match (self.network.rng.below(12), state) {
             (0 | 1, State::Up) => {
                 self.network.crash(number);
                 self.states.insert(number, (State::Crashed, generation));
@@ -69,22 +69,22 @@ impl Chaos {
             (4, State::Up) => self.network.pause(number, Duration::from_millis(1_500)),
             (5, _) => {
                 let side: Vec<_> = (1..=NODES)
-                    .filter(|_| self.network.dice.chance(400))
+                    .filter(|_| self.network.rng.chance(400))
                     .collect();
                 self.network.partition(&side);
             }
             (6 | 7, _) => self.network.partition(&[]),
             (8, _) => {
                 self.network.link = Link {
-                    loss_per_mille: self.network.dice.below(300) as u16,
-                    duplicate_per_mille: self.network.dice.below(200) as u16,
-                    delay_max: Duration::from_millis(1 + self.network.dice.below(100)),
+                    loss_per_mille: self.network.rng.below(300) as u16,
+                    duplicate_per_mille: self.network.rng.below(200) as u16,
+                    delay_max: Duration::from_millis(1 + self.network.rng.below(100)),
                 };
             }
             (9, _) => self.network.link = RELIABLE,
             _ => {}
         }
-        let pause = Duration::from_millis(self.network.dice.below(3_000));
+        let pause = Duration::from_millis(self.network.rng.below(3_000));
         self.network.run(pause);
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::network::{Network, address, id, numbers, tags};
 use bytes::Bytes;
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 use shoal_membership::{
     DropReason, EventBody, EventName, Input, Member, Membership, Output, Profile, QueryOptions,
     QueryRequest, QueryToken, StreamId,
@@ -210,7 +210,7 @@ fn boundaries(datagram: &[u8]) -> BTreeSet<usize> {
 #[test]
 fn corruption_with_a_valid_checksum_breaks_no_node() {
     let (mut network, sample) = recorded();
-    let mut dice = Dice::new(5);
+    let mut rng = Prng::new(5);
     for (to, bytes) in sample {
         let Some((node, now)) = (network.nodes.iter())
             .find(|(_, node)| node.address == to)
@@ -220,12 +220,12 @@ fn corruption_with_a_valid_checksum_breaks_no_node() {
         };
         for _ in 0..150 {
             let mut bad = bytes.to_vec();
-            for _ in 0..=dice.below(3) {
-                let at = ENVELOPE_BYTES + dice.below((bad.len() - ENVELOPE_BYTES) as u64) as usize;
-                match dice.below(3) {
-                    0 => bad[at] = dice.next_u64() as u8,
-                    1 => bad[at] ^= 1 << dice.below(8),
-                    _ => drop(bad.splice(at..at, [dice.next_u64() as u8])),
+            for _ in 0..=rng.below(3) {
+                let at = ENVELOPE_BYTES + rng.below((bad.len() - ENVELOPE_BYTES) as u64) as usize;
+                match rng.below(3) {
+                    0 => bad[at] = rng.next_u64() as u8,
+                    1 => bad[at] ^= 1 << rng.below(8),
+                    _ => drop(bad.splice(at..at, [rng.next_u64() as u8])),
                 }
             }
             bad.truncate(1_400);
@@ -249,12 +249,12 @@ fn corruption_with_a_valid_checksum_breaks_no_node() {
 fn random_bytes_are_dropped() {
     let (mut network, _) = recorded();
     let now = network.now;
-    let mut dice = Dice::new(6);
+    let mut rng = Prng::new(6);
     let machine = &mut network.nodes.get_mut(&id(1)).expect("it runs").machine;
     let before = members(machine);
     for length in 0..=1_401_u64 {
         for plausible in [false, true] {
-            let mut bytes: Vec<_> = (0..length).map(|_| dice.next_u64() as u8).collect();
+            let mut bytes: Vec<_> = (0..length).map(|_| rng.next_u64() as u8).collect();
             if plausible && bytes.len() >= ENVELOPE_BYTES {
                 let label = crc32fast::hash(LABEL).to_be_bytes();
                 bytes[..6].copy_from_slice(&[1, 0, 0, 0, 0, 0]);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Instant, Name, NodeId};
+use shoal_api::{Generation, Instant, Name, NodeId, Prng};
 use shoal_membership::{
     AnswerBody, Config, Input, Label, MemberEvent, MemberStatus, Membership, NodeTags, Output,
     Profile, Query, Reply, StreamId, UserEvent,
@@ -85,7 +85,7 @@ pub struct Network {
     /// Datagrams do not get through.
     pub no_datagrams: bool,
     sent: u64,
-    pub dice: Dice,
+    pub rng: Prng,
     trace: u64,
     /// If set, records each datagram with its destination.
     pub recording: Option<Vec<(SocketAddr, Bytes)>>,
@@ -138,7 +138,7 @@ impl Network {
             deaf: None,
             no_datagrams: false,
             sent: 0,
-            dice: Dice::new(seed),
+            rng: Prng::new(seed),
             trace: 0xcbf2_9ce4_8422_2325,
             recording: None,
             recorded_sender: None,
@@ -154,7 +154,7 @@ impl Network {
             Name::new(&format!("node-{number}")).expect("a name"),
             Label::new("test").expect("a label"),
             address(number),
-            self.dice.next_u64(),
+            self.rng.next_u64(),
         );
         config.profile = self.profile;
         config.tags = tags(&[("number", &number.to_string())]);
@@ -321,13 +321,13 @@ impl Network {
         {
             recording.push((to, bytes.clone()));
         }
-        let copies = 1 + u32::from(self.dice.chance(self.link.duplicate_per_mille));
+        let copies = 1 + u32::from(self.rng.chance(self.link.duplicate_per_mille));
         for _ in 0..copies {
-            if self.no_datagrams || self.dice.chance(self.link.loss_per_mille) {
+            if self.no_datagrams || self.rng.chance(self.link.loss_per_mille) {
                 continue;
             }
             let limit = self.link.delay_max.as_nanos() as u64;
-            let delay = Duration::from_nanos(50_000 + self.dice.below(limit));
+            let delay = Duration::from_nanos(50_000 + self.rng.below(limit));
             self.sent += 1;
             let payload = Payload::Datagram(bytes.clone());
             self.flights

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use shoal_api::{Dice, FormatLevel, NodeId, Timestamp};
+use shoal_api::{FormatLevel, NodeId, Prng, Timestamp};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::networks::{CLUSTER, Lease, Pool, address_of, scope_of};
 use shoal_master::{Request, State};
@@ -98,7 +98,7 @@ impl Range {
 
 /// Each number below `count`, in the order in which this owner tries them.
 fn search(owner: &str, count: u32) -> impl Iterator<Item = u32> + use<> {
-    let start = Dice::new(0).child(owner).below(count.into()) as u32;
+    let start = Prng::new(0).child(owner).below(count.into()) as u32;
     (start..count).chain(0..start)
 }
 

@@ -3,9 +3,9 @@
 use shoal_agent_shell::settings::isolation::Isolator;
 use shoal_api::container::Setting;
 use shoal_api::layer::KeptLayer;
+use shoal_api::policy::{Offline, RestartPolicy, Restarts};
 use shoal_api::service::Backoff;
 use shoal_api::site::SiteTask;
-use shoal_api::standing::{Offline, RestartPolicy, Restarts};
 use shoal_api::task::{Demand, Uri};
 use shoal_api::{Image, ServiceId, Timestamp};
 

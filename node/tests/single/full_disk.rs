@@ -65,8 +65,8 @@ fn inner(node: &Node) -> Option<Pid> {
 
 fn order(place: &Place, size: usize) -> Result<String, String> {
     // Random letters, because the log is compressed.
-    let mut dice = shoal_api::Dice::new(1);
-    let letters = (0..size).map(|_| char::from(b'a' + dice.below(26) as u8));
+    let mut rng = shoal_api::Prng::new(1);
+    let letters = (0..size).map(|_| char::from(b'a' + rng.below(26) as u8));
     let env = format!("A={}", String::from_iter(letters));
     let arguments = ["run", "--detach", "--env", &env, "--", "true"];
     let mut command = place.shoal(&arguments);

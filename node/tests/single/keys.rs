@@ -144,12 +144,12 @@ fn strangers_are_not_heard_and_change_nothing() {
 
     // Ten thousand joins under random names, and whatever else comes to a stranger's mind.
     let socket = UdpSocket::bind((one.ip, 0)).expect("loopback binds");
-    let mut dice = shoal_api::Dice::new(1);
+    let mut rng = shoal_api::Prng::new(1);
     let before = dropped(&one, "plain") + dropped(&one, "forged");
     let id = one_key_id(&one);
     for number in 0..10_000_u32 {
         let mut bytes: Vec<u8> = (0..60 + number % 400)
-            .map(|_| dice.next_u64() as u8)
+            .map(|_| rng.next_u64() as u8)
             .collect();
         bytes[..6].copy_from_slice(&[1, 0, 0, 0, 0, 0]);
         if number % 2 == 0 {

@@ -56,21 +56,21 @@ pub mod resource;
 pub mod text;
 mod workload;
 
-pub use base::{dice, id, level, memo, plant, ring, signal, size, time, units};
+pub use base::{bug, id, level, memo, ring, rng, signal, size, time, units};
 pub use cluster::{agent, framework, maintenance, member, zone};
 pub use protocol::{call, constraint, matcher, notice, offer, operation, session};
 pub use resource::{host_ports, quota, terms};
 pub use workload::container::{image, isolation, layer, linux};
 pub use workload::job::local;
 pub use workload::network::private_network;
-pub use workload::service::{dependencies, holding, pod, scaling, standing, supervision};
+pub use workload::service::{dependencies, pod, policy, reservation, scaling, supervision};
 pub use workload::site::{overrides, site_volumes};
 pub use workload::task::{check, executor, lifecycle, secret, usage};
 pub use workload::volume::{named, nfs, trash};
 pub use workload::{container, extension, job, lane, network, run, service, site, task};
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
-pub use dice::Dice;
+pub use bug::{Bug, Bugs};
 pub use framework::{Capability, FrameworkInfo};
 pub use id::{
     AgentId, ClusterId, ContainerId, Epoch, ExecutorId, Fence, FrameworkId, Generation,
@@ -80,9 +80,9 @@ pub use id::{
 pub use image::Image;
 pub use level::{FormatLevel, Protocol};
 pub use maintenance::{Machine, Unavailability, Window};
-pub use plant::{Plant, Plants};
 pub use quota::{Amounts, Quota, Weight};
 pub use resource::{Amount, Range, Resource, Resources, Value};
+pub use rng::Prng;
 pub use run::{RunId, RunRefusal, RunSpec, Slot, SlotState};
 pub use service::{InstanceId, ServiceId, ServiceRefusal, ServiceSpec};
 pub use task::demands::Demands;

@@ -14,8 +14,6 @@ mod reasons;
 pub mod runs;
 pub mod services;
 
-use placement::spread;
-
 pub use elapsed::has_elapsed;
 pub use fleet::Fleet;
 pub use jobs::{Jobs, JobsCommand};

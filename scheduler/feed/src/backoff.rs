@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 /// The pauses between attempts. Each is between half of its ceiling and all of it, and the ceiling doubles.
 #[derive(Clone, Debug)]
@@ -10,23 +10,23 @@ pub struct Backoff {
     first: Duration,
     longest: Duration,
     ceiling: Duration,
-    dice: Dice,
+    rng: Prng,
 }
 
 impl Backoff {
     /// The ceiling grows from `first` to `longest`.
-    pub fn new(first: Duration, longest: Duration, dice: Dice) -> Backoff {
+    pub fn new(first: Duration, longest: Duration, rng: Prng) -> Backoff {
         Backoff {
             first,
             longest,
             ceiling: first,
-            dice,
+            rng,
         }
     }
 
     /// The pause after a failure.
     pub fn pause(&mut self) -> Duration {
-        let pause = self.ceiling * (500 + self.dice.below(501) as u32) / 1000;
+        let pause = self.ceiling * (500 + self.rng.below(501) as u32) / 1000;
         self.ceiling = self.longest.min(self.ceiling * 2);
         pause
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use shoal_api::{Dice, HostPort, Instant};
+use shoal_api::{HostPort, Instant, Prng};
 
 use crate::backoff::Backoff;
 use crate::limits::{REDIAL_MAX, REDIAL_MIN, REPORT_LINGER};
@@ -26,7 +26,7 @@ pub struct Client {
     /// Paces the links that carry tables.
     retry: Retry,
     last_link: u64,
-    dice: Dice,
+    rng: Prng,
     outputs: VecDeque<Output>,
 }
 
@@ -88,8 +88,8 @@ struct Retry {
 }
 
 impl Retry {
-    fn new(dice: &mut Dice) -> Retry {
-        let backoff = Backoff::new(REDIAL_MIN, REDIAL_MAX, Dice::new(dice.next_u64()));
+    fn new(rng: &mut Prng) -> Retry {
+        let backoff = Backoff::new(REDIAL_MIN, REDIAL_MAX, Prng::new(rng.next_u64()));
         Retry {
             at: Instant::ZERO,
             backoff,
@@ -112,16 +112,16 @@ impl Master {
 
 impl Client {
     /// Starts from the stored tables. Without tables it only reports.
-    pub fn new(tables: Vec<Table>, mut dice: Dice) -> Client {
+    pub fn new(tables: Vec<Table>, mut rng: Prng) -> Client {
         Client {
             tables,
             report: Bytes::new(),
             number: 0,
             linger_until: None,
             masters: Vec::new(),
-            retry: Retry::new(&mut dice),
+            retry: Retry::new(&mut rng),
             last_link: 0,
-            dice,
+            rng,
             outputs: VecDeque::new(),
         }
     }
@@ -211,7 +211,7 @@ impl Client {
             if let Some(position) = known.iter().position(|it| it.address == address) {
                 self.masters.push(known.swap_remove(position));
             } else if self.masters.iter().all(|it| it.address != address) {
-                let retry = Retry::new(&mut self.dice);
+                let retry = Retry::new(&mut self.rng);
                 self.masters.push(Master {
                     address,
                     link: None,

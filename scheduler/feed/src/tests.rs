@@ -1,7 +1,7 @@
 //! Tests of single rules. The simulator's `feed` world tests them together.
 
 use prost::Message;
-use shoal_api::{Dice, Generation, HostPort, Instant, NodeId};
+use shoal_api::{Generation, HostPort, Instant, NodeId, Prng};
 
 use crate::client::{Client, Input, LinkId, Output};
 use crate::limits::{HISTORY, REDIAL_MIN, REPORT_LINGER};
@@ -55,10 +55,10 @@ fn a_changed_row_costs_only_its_changed_bytes() {
 
 #[test]
 fn a_patch_rebuilds_bytes_that_are_not_protobuf() {
-    let mut dice = Dice::new(1);
+    let mut rng = Prng::new(1);
     let mut bytes = || {
         Vec::from_iter(
-            (0..dice.below(900)).map(|_| [8, 8, 8, 10, 10, 2, 130][dice.below(7) as usize]),
+            (0..rng.below(900)).map(|_| [8, 8, 8, 10, 10, 2, 130][rng.below(7) as usize]),
         )
     };
     for _ in 0..500 {
@@ -88,7 +88,7 @@ fn an_outdated_report_that_is_served_last_does_not_remove_the_current_one() {
 
 #[test]
 fn reports_use_the_open_links_and_a_failover_waits() {
-    let mut client = Client::new(vec![table(0)], Dice::new(1));
+    let mut client = Client::new(vec![table(0)], Prng::new(1));
     let mut step = |now, input| {
         client.step(now, input);
         let outputs = std::iter::from_fn(|| client.poll_output()).map(|it| match it {

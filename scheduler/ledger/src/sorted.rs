@@ -572,7 +572,7 @@ impl<K: Ord + Clone, V: Clone> FromIterator<(K, V)> for Sorted<K, V> {
 mod tests {
     use std::collections::BTreeMap;
 
-    use shoal_api::Dice;
+    use shoal_api::Prng;
 
     use super::*;
 
@@ -592,18 +592,18 @@ mod tests {
     #[test]
     fn behaves_as_a_tree_map_and_images_stay() {
         for seed in 0..20 {
-            let mut dice = Dice::new(seed);
+            let mut rng = Prng::new(seed);
             let (mut sorted, mut model) = (Sorted::new(), BTreeMap::new());
             let mut images: Vec<(Sorted<u64, u64>, BTreeMap<u64, u64>)> = Vec::new();
             let mut key = 0;
             for step in 0..3_000_u64 {
                 // Runs of neighbours, in both directions, and leaps.
-                key = match dice.below(4) {
-                    0 => dice.below(400),
+                key = match rng.below(4) {
+                    0 => rng.below(400),
                     1 => (key + 399) % 400,
                     2.. => (key + 1) % 400,
                 };
-                match dice.below(8) {
+                match rng.below(8) {
                     0..=3 => assert_eq!(sorted.insert(key, step), model.insert(key, step)),
                     4..=6 => assert_eq!(sorted.remove(&key), model.remove(&key)),
                     7.. => {
@@ -619,7 +619,7 @@ mod tests {
                 for near in key.saturating_sub(2)..key + 3 {
                     assert_eq!(sorted.get(&near), model.get(&near));
                 }
-                let (from, to) = (dice.below(400), dice.below(400));
+                let (from, to) = (rng.below(400), rng.below(400));
                 if from <= to {
                     assert!(sorted.range(from..to).eq(model.range(from..to)));
                     assert!(sorted.range(from..=to).eq(model.range(from..=to)));
@@ -641,17 +641,17 @@ mod tests {
 
     #[test]
     fn branches_split_and_join() {
-        let mut dice = Dice::new(1);
+        let mut rng = Prng::new(1);
         let (mut sorted, mut model) = (Sorted::new(), BTreeMap::new());
         while model.len() < 12_000 {
-            let key = dice.below(1 << 40);
+            let key = rng.below(1 << 40);
             assert_eq!(sorted.insert(key, key), model.insert(key, key));
         }
         check(&sorted, &model);
         let image = (sorted.clone(), model.clone());
         assert!(sorted.branches.len() > 2);
         while !model.is_empty() {
-            let from = dice.below(1 << 40);
+            let from = rng.below(1 << 40);
             let ends = model.range(from..).take(7).map(|(key, _)| *key);
             for key in ends.collect::<Vec<_>>() {
                 assert_eq!(sorted.remove(&key), model.remove(&key));
@@ -670,14 +670,14 @@ mod tests {
 
     #[test]
     fn ranges_go_whole_and_images_stay() {
-        let mut dice = Dice::new(2);
+        let mut rng = Prng::new(2);
         let count = (3 * CHUNKS_PER_BRANCH * ROWS_PER_CHUNK) as u64;
         let mut sorted: Sorted<u64, u64> = (0..count).map(|key| (key, key)).collect();
         let mut model: BTreeMap<u64, u64> = (0..count).map(|key| (key, key)).collect();
         let image = (sorted.clone(), model.clone());
         let some = |_| {
-            let from = dice.below(count);
-            from..from + dice.below(300)
+            let from = rng.below(count);
+            from..from + rng.below(300)
         };
         let mut ranges: Vec<_> = (0..60).map(some).collect();
         // Nothing, the first branch, and what is left.
@@ -719,8 +719,8 @@ mod tests {
         let runs = (0..count).map(|key| (count - key / 10 * 10 + key % 10, key));
         let runs: Sorted<u64, u64> = runs.collect();
         assert!(room(&runs) < 1.3, "{}", room(&runs));
-        let mut dice = Dice::new(4);
-        let scattered = (0..count).map(|key| (dice.below(1 << 40), key));
+        let mut rng = Prng::new(4);
+        let scattered = (0..count).map(|key| (rng.below(1 << 40), key));
         let scattered: Sorted<u64, u64> = scattered.collect();
         assert!(room(&scattered) < 1.35, "{}", room(&scattered));
         let most = chunks(&scattered)

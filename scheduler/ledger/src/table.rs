@@ -370,7 +370,7 @@ impl<K: Eq, V: Eq> Eq for Table<K, V> {}
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::Dice;
+    use shoal_api::Prng;
 
     use super::*;
     use crate::entry::ModuleNumber;
@@ -384,27 +384,27 @@ mod tests {
 
     #[test]
     fn the_hash_follows_every_change_and_forgets_the_way() {
-        let mut dice = Dice::new(3);
+        let mut rng = Prng::new(3);
         let mut table: Table<u64, String> = Table::new(ID);
         let mut hashes = Vec::new();
         for step in 0..2_000 {
-            let key = dice.below(100);
+            let key = rng.below(100);
             // Few keys are written often, so that rows without a hash are mostly met again.
             let often = key % 4;
-            match dice.below(8) {
+            match rng.below(8) {
                 0 | 1 => drop(table.insert(key, format!("{step}"))),
                 2 => drop(table.remove(&key)),
                 3 => drop(table.update(&key, |value| value.push('!'))),
                 4 => drop(table.insert(often, format!("{step}"))),
                 5 => table.hash_changed(),
                 6 => {
-                    let range = key..key + dice.below(5);
+                    let range = key..key + rng.below(5);
                     let there = table.range(range.clone()).count();
                     assert_eq!(table.remove_range(&range), there);
                 }
                 7.. => drop(table.update_often(&often, |value| value.push('?'))),
             }
-            if dice.below(3) == 0 {
+            if rng.below(3) == 0 {
                 table.remove(&often);
             }
             let image = table.clone();

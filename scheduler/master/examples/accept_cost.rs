@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::{
-    AgentId, ClusterId, FrameworkId, Generation, HostPort, Instant, Name, NodeId, OfferId, Origin,
-    Plants, RaftId, RequestId, StreamId,
+    AgentId, Bugs, ClusterId, FrameworkId, Generation, HostPort, Instant, Name, NodeId, OfferId,
+    Origin, RaftId, RequestId, StreamId,
 };
 use shoal_master::{
     Config, Conn, Forwarded, Input, LedgerCommand, LedgerMessage, Master, Outcome, Output,
@@ -59,7 +59,7 @@ fn config(id: u64) -> Config {
             snapshot_bytes: u64::MAX,
             ..Tuning::default()
         },
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     }
 }
 

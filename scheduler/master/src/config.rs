@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{ClusterId, FaultDomain, Generation, HostPort, Name, NodeId, Plants, RaftId};
+use shoal_api::{Bugs, ClusterId, FaultDomain, Generation, HostPort, Name, NodeId, RaftId};
 
 /// The identity and the settings of this master.
 #[derive(Clone, Debug)]
@@ -29,7 +29,7 @@ pub struct Config {
     pub seed: u64,
     pub tuning: Tuning,
     /// Injected bugs that the simulator must detect. Empty in a real node.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 /// Timeouts and sizes that an operator can change.

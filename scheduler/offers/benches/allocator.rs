@@ -11,8 +11,8 @@ use bytes::Bytes;
 use criterion::{BatchSize, Criterion, criterion_group, criterion_main};
 use shoal_api::constraint::RoleConstraints;
 use shoal_api::{
-    AgentId, AgentInfo, Capability, Dice, FrameworkId, FrameworkInfo, HostPort, Instant, Name,
-    NodeId, Origin, Resources, Role, Weight,
+    AgentId, AgentInfo, Capability, FrameworkId, FrameworkInfo, HostPort, Instant, Name, NodeId,
+    Origin, Prng, Resources, Role, Weight,
 };
 use shoal_offers::allocator::{AgentView, Allocator, FrameworkView, QuotaView, View};
 
@@ -121,7 +121,7 @@ fn decline(allocator: &mut Allocator, world: &World, agents: usize) {
 
 fn passes(criterion: &mut Criterion) {
     let world = world();
-    let fresh = Allocator::new(Dice::new(1), &world);
+    let fresh = Allocator::new(Prng::new(1), &world);
     let mut group = criterion.benchmark_group("allocator");
     group.sample_size(20);
     group.bench_function(

@@ -13,9 +13,8 @@ use bytes::Bytes;
 use shoal_api::call::AgentName;
 use shoal_api::task::Command as Program;
 use shoal_api::{
-    AgentId, Epoch, Generation, Incarnation, Index, Instant, Name, NodeId, Origin, Plants,
-    RequestId, Resources, Source, StatusUpdate, StreamId, TaskKey, TaskSpec, TaskState, Timestamp,
-    UpdateId,
+    AgentId, Bugs, Epoch, Generation, Incarnation, Index, Instant, Name, NodeId, Origin, RequestId,
+    Resources, Source, StatusUpdate, StreamId, TaskKey, TaskSpec, TaskState, Timestamp, UpdateId,
 };
 use shoal_ledger::{Command, Entry, Header, Module, Outcomes};
 use shoal_offers::{Context, Effect, Offers, OffersCommand, Outcome, encode_result, sample};
@@ -78,7 +77,7 @@ impl Bench {
                 header: &command.header,
                 incarnation: Incarnation(1),
                 origin: Origin(7),
-                plants: Plants::NONE,
+                bugs: Bugs::NONE,
             };
             let typed = OffersCommand::decode(&command.body).expect("a command");
             self.effects.clear();

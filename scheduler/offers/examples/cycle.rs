@@ -14,7 +14,7 @@ use bytes::Bytes;
 use shoal_api::call::{AgentName, Filters, Launch, Subscribe};
 use shoal_api::task::Command as Program;
 use shoal_api::{
-    Amount, Capability, Dice, FrameworkInfo, Incarnation, Index, Instant, NodeId, Origin, Plants,
+    Amount, Bugs, Capability, FrameworkInfo, Incarnation, Index, Instant, NodeId, Origin, Prng,
     Quota, RequestId, Resources, Role, StreamId, TaskId, TaskSpec, Timestamp, Weight,
 };
 use shoal_ledger::Header;
@@ -64,7 +64,7 @@ impl World {
             header: &header,
             incarnation: Incarnation(1),
             origin: Origin(7),
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         };
         let mut effects = Vec::new();
         let applied = self.offers.apply(&context, command, &mut effects);
@@ -145,7 +145,7 @@ fn framework(number: u64) -> OffersCommand {
 
 /// The median times of a full pass and of a pass after one agent becomes free, and the number of offers.
 fn passes(world: &World) -> (Duration, Duration, usize) {
-    let fresh = Allocator::new(Dice::new(1), &world.offers);
+    let fresh = Allocator::new(Prng::new(1), &world.offers);
     let (mut cycles, mut events) = (Vec::new(), Vec::new());
     let mut made = 0;
     for _ in 0..ROUNDS {
@@ -171,7 +171,7 @@ fn passes(world: &World) -> (Duration, Duration, usize) {
 
 /// The ledger's memory per task.
 fn task_bytes(world: &mut World, agents: u64) -> u64 {
-    let mut allocator = Allocator::new(Dice::new(1), &world.offers);
+    let mut allocator = Allocator::new(Prng::new(1), &world.offers);
     let offers = allocator.allocate(Instant::ZERO, &world.offers).offers;
     world.apply(OffersCommand::OffersMade { offers });
     let offers: Vec<_> = world.offers.offers().map(|row| row.offer.clone()).collect();
@@ -224,7 +224,7 @@ fn main() {
     for agents in [1_000, 10_000, 50_000] {
         let before = memory();
         let mut world = World::new(agents);
-        let idle = Allocator::new(Dice::new(1), &world.offers);
+        let idle = Allocator::new(Prng::new(1), &world.offers);
         let bytes = memory().saturating_sub(before) / agents;
         drop(idle);
         world.subscribe();

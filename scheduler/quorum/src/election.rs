@@ -1,4 +1,4 @@
-//! When to campaign: the election timeout from dice of our own, and the hint of a broken stream.
+//! When to campaign: the election timeout from our seeded RNG, and the hint of a broken stream.
 //!
 //! Raft draws its timeout from an ambient generator at every reset. [`ElectionClock`] overwrites it
 //! with a pure function of seed, id, term, role and the number of times that the waiting began anew,
@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant, RaftId};
+use shoal_api::{Instant, Prng, RaftId};
 
 use crate::limits;
 
@@ -42,7 +42,7 @@ impl ElectionClock {
             mixed = (mixed.rotate_left(23) ^ part).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         }
         let ticks = u64::from(self.election_ticks);
-        let drawn = ticks + Dice::new(mixed).below(ticks);
+        let drawn = ticks + Prng::new(mixed).below(ticks);
         usize::try_from(drawn).expect("ticks are few")
     }
 }

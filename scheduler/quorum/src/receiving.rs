@@ -135,7 +135,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use shoal_api::{Dice, Instant};
+    use shoal_api::{Instant, Prng};
 
     use super::*;
     use crate::message::SnapshotReceived;
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn a_snapshot_arrives_whole_though_pieces_are_lost_and_doubled() {
         let (mut sending, mut receiving) = (Sending::default(), Receiving::default());
-        let mut dice = Dice::new(1);
+        let mut rng = Prng::new(1);
         let mut now = Instant::ZERO;
         sending.begin(now, RaftId(2), &snapshot());
         let mut whole = None;
@@ -173,7 +173,7 @@ mod tests {
             now = now + Duration::from_millis(100);
             assert!(sending.expire(now).is_empty(), "progress is made");
             for (_, piece) in sending.pieces(3) {
-                if dice.chance(200) {
+                if rng.chance(200) {
                     continue;
                 }
                 for _ in 0..2 {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_api::overrides::{Command, Override, Refusal};
 use shoal_api::ring::Ring;
-use shoal_api::{Generation, Instant, NodeId, Plant, Plants, Timestamp};
+use shoal_api::{Bug, Bugs, Generation, Instant, NodeId, Timestamp};
 
 use crate::coverage::needs;
 use crate::failures::Failures;
@@ -29,7 +29,7 @@ pub struct Config {
     /// The node's generation.
     pub generation: Generation,
     /// Injected bugs, for the simulator.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 /// What the member's own agent has.
@@ -208,7 +208,7 @@ impl Site {
         self.activate(&plan);
         self.step_volumes(&plan, wall, about_volumes);
         if let Some(local) = &mut self.local
-            && !self.config.plants.has(Plant::CountFailingProcesses)
+            && !self.config.bugs.has(Bug::CountFailingProcesses)
         {
             self.failures.mark(now, &plan, local);
         }
@@ -456,14 +456,13 @@ impl Site {
             }
             let census = self.census(&service);
             let first_decision = active_since + census.after;
-            let is_hasty =
-                self.config.plants.has(Plant::DecideRightAfterBoot) && now < first_decision;
+            let is_hasty = self.config.bugs.has(Bug::DecideRightAfterBoot) && now < first_decision;
             let has_listened = first_decision <= now + limits::SETTLE || is_hasty;
             let is_last = plan
                 .services
                 .iter()
                 .any(|it| it.id == service && it.minority_may_start)
-                && !self.config.plants.has(Plant::LastBoxStaysIdle);
+                && !self.config.bugs.has(Bug::LastBoxStaysIdle);
             takeover.set_ready(now, (hears_enough || is_last) && has_listened);
             takeover.count(now, &census);
             if is_hasty {
@@ -471,7 +470,7 @@ impl Site {
             }
             let (start, stop) = (
                 takeover.choose_starts(now, &census),
-                takeover.choose_stops(now, &census, self.config.plants),
+                takeover.choose_stops(now, &census, self.config.bugs),
             );
             self.started += start.len() as u64;
             for task in start {

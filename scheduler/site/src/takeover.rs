@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use shoal_api::{Instant, NodeId, Plant, Plants};
+use shoal_api::{Bug, Bugs, Instant, NodeId};
 
 use crate::limits;
 use crate::note::{Process, State};
@@ -202,12 +202,7 @@ impl Takeover {
 
     /// The task ids of this member's standbys that return to idle now. A standby is surplus while the healthy
     /// instances and the healthy standbys ahead of it fill all wanted places.
-    pub fn choose_stops(
-        &mut self,
-        now: Instant,
-        census: &Census<'_>,
-        plants: Plants,
-    ) -> Vec<String> {
+    pub fn choose_stops(&mut self, now: Instant, census: &Census<'_>, bugs: Bugs) -> Vec<String> {
         let entries = census.entries.iter().copied();
         let (mut serving, instances): (Vec<Entry<'_>>, Vec<Entry<'_>>) =
             entries.partition(|entry| entry.process.is_standby);
@@ -217,7 +212,7 @@ impl Takeover {
         let mut healthy = instances.iter().filter(|entry| entry.is_healthy()).count();
         let (earlier, mut stopping) = (std::mem::take(&mut self.surplus_since), Vec::new());
         for entry in serving {
-            let gives_up = entry.process.is_failing && plants.has(Plant::StopFailingStandbys);
+            let gives_up = entry.process.is_failing && bugs.has(Bug::StopFailingStandbys);
             if entry.is_own && (healthy >= census.wanted as usize || gives_up) {
                 let task = &entry.process.task;
                 let since = earlier.get(task).copied().unwrap_or(now);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::ring::Ring;
-use shoal_api::{Generation, Instant, NodeId, Plants, Timestamp};
+use shoal_api::{Bugs, Generation, Instant, NodeId, Timestamp};
 
 use crate::note::{Datagram, Mark, Note, Process};
 use crate::plan::{Job, Member, Service};
@@ -102,7 +102,7 @@ impl Net {
         let config = Config {
             node: self.nodes[at],
             generation: Generation(self.generation),
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         };
         Site::new(config, BTreeMap::new())
     }

@@ -3,7 +3,7 @@
 use std::net::Ipv4Addr;
 
 use prost::Message as _;
-use shoal_api::{Instant, NodeId, Plants};
+use shoal_api::{Bugs, Instant, NodeId};
 use shoal_site::floating::{Config, Election, Health, Input, Message};
 
 use crate::target::{Memory, Target, Verdict};
@@ -37,7 +37,7 @@ fn run(bytes: &[u8]) -> Verdict {
     let config = Config {
         node: NodeId(1),
         address: Ipv4Addr::from(message.address),
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let (now, received) = (Instant::ZERO, Input::Message(PEER, message));
     let mut election = Election::new(now, config);

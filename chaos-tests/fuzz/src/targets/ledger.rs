@@ -7,7 +7,7 @@ use shoal_api::call::{AgentName, Filters, Launch, Subscribe};
 use shoal_api::id::{Generation, NodeId, OfferId, RequestId, StreamId, UpdateId};
 use shoal_api::session::AgentMessage;
 use shoal_api::task::TaskState;
-use shoal_api::{Command, Index, Instant, Plants, Room, RunSpec, Timestamp};
+use shoal_api::{Bugs, Command, Index, Instant, Room, RunSpec, Timestamp};
 use shoal_builtin::RunsCommand;
 use shoal_ledger::{Entry, Header};
 use shoal_master::placed::{Accept, Placed};
@@ -55,7 +55,7 @@ const HOLDER: NodeId = NodeId(3);
 fn state() -> &'static State {
     static STATE: OnceLock<State> = OnceLock::new();
     STATE.get_or_init(|| {
-        let mut state = State::new(Plants::NONE);
+        let mut state = State::new(Bugs::NONE);
         let first = [
             LedgerCommand::Charter(CharterCommand::Founded {
                 cluster: shoal_api::ClusterId(7),
@@ -402,7 +402,7 @@ fn applied(state: &mut State, entry: &Bytes) {
         panic!("{violation}");
     }
     let chunks = state.write();
-    match State::read(&chunks, Plants::NONE) {
+    match State::read(&chunks, Bugs::NONE) {
         Ok(read) => assert_eq!(read.hash(), state.hash(), "an image is the state"),
         Err(error) => panic!("an image cannot be read: {error}"),
     }
@@ -477,14 +477,14 @@ fn snapshot(mut input: &[u8]) -> Verdict {
     for (position, chunk) in chunks.iter().enumerate() {
         rows += usize::from(shoal_ledger::snapshot::look_at(position, chunk).is_ok());
     }
-    let Ok(state) = State::read(&chunks, Plants::NONE) else {
+    let Ok(state) = State::read(&chunks, Bugs::NONE) else {
         return Verdict::Refused;
     };
     assert_eq!(rows, chunks.len(), "what is read can be looked at");
     if let Err(violation) = state.check() {
         panic!("{violation}");
     }
-    let again = State::read(&state.write(), Plants::NONE).map(|again| again.hash());
+    let again = State::read(&state.write(), Bugs::NONE).map(|again| again.hash());
     assert_eq!(again.ok(), Some(state.hash()), "an image is the state");
     Verdict::Accepted
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use shoal_api::{Generation, Instant, NodeId, Plants, Timestamp};
+use shoal_api::{Bugs, Generation, Instant, NodeId, Timestamp};
 use shoal_images::downloads::Answer;
 use shoal_site::lease::{self, Leases, Want, message};
 use shoal_site::note::{Datagram, Mark, Note, Port, Process, Wanted};
@@ -108,7 +108,7 @@ fn exercise(plan: Plan, datagrams: Vec<Bytes>) {
     let config = Config {
         node: OWN,
         generation: Generation(1),
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let local = Local {
         processes: vec![process(STANDBY, State::Idle)],
@@ -148,7 +148,7 @@ fn lease(bytes: &[u8]) -> Verdict {
     let config = Config {
         node: OWN,
         generation: Generation(1),
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let members = (1..=5).map(|id| Member {
         node: NodeId(id).into(),

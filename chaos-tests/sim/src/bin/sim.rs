@@ -1,7 +1,7 @@
 //! `sim`: runs seeds of the simulator and says what they found.
 //!
 //! `sim --seeds N [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: N runs of each world from
-//! seed S on (1 by default), each with M minutes of faults (5 by default), without or with a planted
+//! seed S on (1 by default), each with M minutes of faults (5 by default), without or with an injected
 //! bug. Exit code 0 if every promise held, 1 if one was broken, 2 if the arguments are wrong. A broken
 //! promise comes with the command that replays it.
 //!
@@ -9,7 +9,7 @@
 //! scheduler. Exit code 1 if the median misses its target.
 //!
 //! `sim --plants [--seeds N] [--seed S] [--minutes M] [--world WORLD] [--plant BUG]`: looks for every
-//! planted bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default) each, and
+//! injected bug, or for one, in at most N seeds (400 by default) of M minutes (1 by default) each, and
 //! prints a table of what found it and after how many seeds and simulated minutes. Exit code 0 if each
 //! was found as what it is, 1 if one was not.
 //!
@@ -19,10 +19,10 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use shoal_sim::bug::{Bug, INJECTIONS, Injection};
 use shoal_sim::cluster::uplink;
 use shoal_sim::coverage::Coverage;
 use shoal_sim::lanes::model;
-use shoal_sim::plant::{PLANTED, Plant, Planted};
 use shoal_sim::report::{Report, Violation};
 use shoal_sim::trace::Trace;
 use shoal_sim::worlds::World;
@@ -33,15 +33,15 @@ struct Arguments {
     first: u64,
     lane_agents: Option<u64>,
     minutes: Option<u64>,
-    plants: bool,
+    bugs: bool,
     uplinks: Option<u64>,
     worlds: Vec<World>,
-    plant: Option<Plant>,
+    bug: Option<Bug>,
 }
 
 /// Minutes of faults of a run, unless it is told.
 const MINUTES: u64 = 5;
-/// Seeds in which a planted bug is looked for, unless it is told.
+/// Seeds in which an injected bug is looked for, unless it is told.
 const PATIENCE: u64 = 400;
 /// The largest number of sites in the model of uplinks.
 const MOST_SITES: u64 = 2_000;
@@ -63,17 +63,17 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
         first: 1,
         lane_agents: None,
         minutes: None,
-        plants: false,
+        bugs: false,
         uplinks: None,
         worlds: World::ALL.to_vec(),
-        plant: None,
+        bug: None,
     };
     while let Some(word) = words.next() {
         if word == "--help" || word == "-h" {
             return Ok(None);
         }
         if word == "--plants" {
-            arguments.plants = true;
+            arguments.bugs = true;
             continue;
         }
         let value = words
@@ -96,9 +96,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Option<Arguments>, S
                 arguments.worlds = vec![world];
             }
             "--plant" => {
-                let plant =
-                    Plant::named(&value).ok_or_else(|| format!("there is no bug {value}"))?;
-                arguments.plant = Some(plant);
+                let bug = Bug::named(&value).ok_or_else(|| format!("there is no bug {value}"))?;
+                arguments.bug = Some(bug);
             }
             other => return Err(format!("{other} is not known")),
         }
@@ -123,15 +122,13 @@ fn say(world: World, report: &Report, took: Duration, arguments: &Arguments) {
     );
     if let Some(violation) = &report.violation {
         println!("VIOLATION of {violation}");
-        let plant = arguments
-            .plant
-            .map(|plant| format!(" --plant {}", plant.name()));
+        let bug = arguments.bug.map(|bug| format!(" --plant {}", bug.name()));
         println!(
             "replay: sim --world {} --seeds 1 --seed {} --minutes {}{}",
             world.name(),
             report.seed,
             arguments.minutes.unwrap_or(MINUTES),
-            plant.unwrap_or_default()
+            bug.unwrap_or_default()
         );
     }
 }
@@ -151,7 +148,7 @@ fn model_lanes(agents: u64, seed: u64) -> ExitCode {
     ExitCode::from(u8::from(ratio > model::TARGET))
 }
 
-/// The search for one planted bug.
+/// The search for one injected bug.
 #[derive(Debug)]
 struct Search {
     seeds: u64,
@@ -159,7 +156,7 @@ struct Search {
     found: Option<Violation>,
 }
 
-fn search(planted: &Planted, arguments: &Arguments) -> Search {
+fn search(injection: &Injection, arguments: &Arguments) -> Search {
     let faulty = Duration::from_secs(arguments.minutes.unwrap_or(1) * 60);
     let mut search = Search {
         seeds: 0,
@@ -170,7 +167,7 @@ fn search(planted: &Planted, arguments: &Arguments) -> Search {
         .first
         .saturating_add(arguments.seeds.unwrap_or(PATIENCE));
     for seed in arguments.first..last {
-        let report = planted.world.run(seed, faulty, Some(planted.plant));
+        let report = injection.world.run(seed, faulty, Some(injection.bug));
         search.seeds += 1;
         search.simulated += report.simulated;
         if report.violation.is_some() {
@@ -182,35 +179,35 @@ fn search(planted: &Planted, arguments: &Arguments) -> Search {
 }
 
 #[expect(clippy::print_stdout, reason = "the report is what the program is for")]
-fn find_plants(arguments: &Arguments) -> ExitCode {
+fn find_bugs(arguments: &Arguments) -> ExitCode {
     // A bug may well be found by an assertion; the table says so, without a backtrace.
     std::panic::set_hook(Box::new(|_| {}));
-    let wanted = PLANTED.iter().filter(|planted| {
-        arguments.worlds.contains(&planted.world)
-            && arguments.plant.is_none_or(|plant| plant == planted.plant)
+    let wanted = INJECTIONS.iter().filter(|injection| {
+        arguments.worlds.contains(&injection.world)
+            && arguments.bug.is_none_or(|bug| bug == injection.bug)
     });
     let (mut all, mut missed) = (0, 0);
     println!(
         "{:<26} {:<9} {:>5} {:>8}  invariant",
         "plant", "world", "seeds", "minutes"
     );
-    for planted in wanted {
+    for injection in wanted {
         let Search {
             seeds,
             simulated,
             found,
-        } = search(planted, arguments);
+        } = search(injection, arguments);
         let name = found.as_ref().map(|violation| violation.invariant);
-        let expected = name.is_some_and(|name| planted.breaks.contains(&name));
+        let expected = name.is_some_and(|name| injection.breaks.contains(&name));
         let says = match name {
             Some(name) if expected => name.to_owned(),
             Some(name) => format!("UNEXPECTED: {name}"),
             None => "NOT FOUND".to_owned(),
         };
         let minutes = simulated.as_secs_f64() / 60.0;
-        let (plant, world) = (planted.plant.name(), planted.world.name());
-        println!("{plant:<26} {world:<9} {seeds:>5} {minutes:>8.1}  {says}");
-        if let (Some(violation), true) = (&found, arguments.plant.is_some()) {
+        let (bug, world) = (injection.bug.name(), injection.world.name());
+        println!("{bug:<26} {world:<9} {seeds:>5} {minutes:>8.1}  {says}");
+        if let (Some(violation), true) = (&found, arguments.bug.is_some()) {
             println!("{violation}");
         }
         all += 1;
@@ -237,7 +234,7 @@ fn run(arguments: &Arguments) -> ExitCode {
         for seed in arguments.first..last {
             let start = Instant::now();
             let faulty = Duration::from_secs(arguments.minutes.unwrap_or(MINUTES) * 60);
-            let report = world.run(seed, faulty, arguments.plant);
+            let report = world.run(seed, faulty, arguments.bug);
             say(*world, &report, start.elapsed(), arguments);
             all.content(report.trace.to_string().as_bytes());
             simulated += report.simulated;
@@ -295,7 +292,7 @@ fn main() -> ExitCode {
             first,
             ..
         })) => model_lanes(agents, first),
-        Ok(Some(arguments)) if arguments.plants => find_plants(&arguments),
+        Ok(Some(arguments)) if arguments.bugs => find_bugs(&arguments),
         Ok(Some(arguments)) => match arguments.uplinks {
             Some(sites) => model_uplinks(sites, &arguments),
             None => run(&arguments),
@@ -319,6 +316,6 @@ mod tests {
     fn help_is_no_mistake() {
         assert!(parsed(&["--seeds", "1", "--help"]).unwrap().is_none());
         assert!(parsed(&["--seeds"]).is_err());
-        assert!(parsed(&["--plants"]).unwrap().unwrap().plants);
+        assert!(parsed(&["--plants"]).unwrap().unwrap().bugs);
     }
 }

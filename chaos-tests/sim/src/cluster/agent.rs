@@ -15,19 +15,19 @@ use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentInfo, Dice, Fence, Generation, HostPort, Name, NodeId, Reason, Resources, Room,
+    AgentInfo, Fence, Generation, HostPort, Name, NodeId, Prng, Reason, Resources, Room,
     StatusUpdate, TaskKey, TaskState, UpdateId,
 };
 
 use super::gossip::{address, host_of};
 use super::processes::Keeper;
 use super::{Cluster, Deed, Event, MASTERS, Packet};
+use crate::bug::Bug;
 use crate::disk::{
     Damage, Disk, FORGETS_SYNC, Honesty, Image, Layout, Loss, Refused, Written, ruin,
 };
 use crate::invariants::Fact;
 use crate::network::{Death, Host, Side, StreamNumber};
-use crate::plant::Plant;
 
 /// What an agent's disk holds.
 #[derive(Debug, Default)]
@@ -47,7 +47,7 @@ impl Layout for Records {
         synced: &[Written<(Ticket, Record)>],
         under_way: &[Written<(Ticket, Record)>],
         damage: Damage,
-        dice: &mut Dice,
+        rng: &mut Prng,
     ) -> Result<usize, Refused> {
         let frame = |written: &[Written<(Ticket, Record)>]| {
             let mut frames = Frames::default();
@@ -56,10 +56,10 @@ impl Layout for Records {
             }
             frames.take()
         };
-        let begun = dice.below(under_way.len() as u64 + 1) as usize;
+        let begun = rng.below(under_way.len() as u64 + 1) as usize;
         let each: Vec<Vec<u8>> = synced.chunks(1).map(frame).collect();
         let on_disk = [MAGIC.to_vec(), each.concat()].concat();
-        let bytes = ruin(&on_disk, &[frame(&under_way[..begun])], damage, dice);
+        let bytes = ruin(&on_disk, &[frame(&under_way[..begun])], damage, rng);
         let mark = match damage {
             // Its own write is not synced either.
             Damage::Torn => 0,
@@ -132,12 +132,12 @@ const PIPE: Duration = Duration::from_micros(300);
 const MEASURE: Duration = Duration::from_secs(5);
 
 impl AgentNode {
-    pub(super) fn new(at: usize, plant: Option<Plant>) -> AgentNode {
+    pub(super) fn new(at: usize, bug: Option<Bug>) -> AgentNode {
         let node = NodeId(0x2000_0000 + at as u128);
         // Who lends has little, so that it is wanted back.
         let cpus = if at % 2 == 1 { 1 } else { 2 + at % 3 };
         let text = format!("cpus:{cpus};mem:2048;disk:4096;ports:[31000-31009]");
-        let honesty = if plant == Some(Plant::ForgetCheckpoints) {
+        let honesty = if bug == Some(Bug::ForgetCheckpoints) {
             FORGETS_SYNC
         } else {
             Honesty::Honest
@@ -195,8 +195,8 @@ impl Cluster {
         let now = self.hosts.clock(host, self.queue.now());
         let calendar = self.hosts.calendar(host, self.queue.now());
         let life = self.hosts.get(host).life;
-        let seed = self.dice.next_u64();
-        let plants = Plant::machine(self.plant);
+        let seed = self.rng.next_u64();
+        let bugs = Bug::machine(self.bug);
         let started = self.queue.now();
         let agent = self.agent(host);
         agent.started = started;
@@ -205,7 +205,7 @@ impl Cluster {
             generation: agent.generation,
             boot: agent.keeper.boot,
             lends: agent.lends,
-            plants,
+            bugs,
             calendar: shoal_builtin::jobs::local::coming,
             seed,
         };
@@ -241,13 +241,13 @@ impl Cluster {
     /// The process dies. Who finds its checkpoint damaged moves it away, and is a new agent.
     pub(super) fn crash_agent(&mut self, host: Host, death: Death, loss: Loss) {
         let at = self.hosts.calendar(host, self.queue.now());
-        let boot = BootId(self.crash_dice.next_u128());
+        let boot = BootId(self.crash_rng.next_u128());
         let index = host.0 - MASTERS;
         let agent = &mut self.agents[index];
         agent.machine = None;
         agent.wake = None;
         agent.connections.clear();
-        let lost = agent.disk.lose(loss, &mut self.crash_dice).is_err();
+        let lost = agent.disk.lose(loss, &mut self.crash_rng).is_err();
         agent.keeper.listener = None;
         if death == Death::Machine {
             for task in agent.keeper.power_off(boot, at) {
@@ -403,7 +403,7 @@ impl Cluster {
         }
     }
 
-    /// A planted bug: an update is confirmed as soon as a master hears it.
+    /// An injected bug: an update is confirmed as soon as a master hears it.
     pub(super) fn confirm_early(&mut self, stream: StreamNumber, message: &AgentMessage) {
         for update in message.updates() {
             let durable = MasterMessage::UpdateDurable {
@@ -609,7 +609,7 @@ impl Cluster {
         let at = self.hosts.calendar(host, now);
         match deed {
             Deed::Listen { life } => {
-                let forgets = self.plant == Some(Plant::KeeperForgets);
+                let forgets = self.bug == Some(Bug::KeeperForgets);
                 let keeper = &mut self.agent(host).keeper;
                 if forgets {
                     keeper.forget_all();

@@ -15,17 +15,17 @@ use shoal_api::job::{
 };
 use shoal_api::service::Backoff;
 use shoal_api::task::Assignment;
-use shoal_api::{Dice, Instant, Timestamp};
+use shoal_api::{Instant, Prng, Timestamp};
 use shoal_builtin::Jobs;
 use shoal_builtin::jobs::{JobsCommand, Past};
 
 use super::builtin::{any, frail_service, of_services, template};
 use super::operator::{DESK, Order};
 use super::{CALM, Cluster, Driver, Event, MASTERS, NODES, Packet};
+use crate::bug::Bug;
 use crate::faults::{Fault, Planned, Storage};
 use crate::invariants::{Fact, Firing};
 use crate::network::{Death, Host, between};
-use crate::plant::Plant;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// When the jobs are due first. All agents have them by then, and things begin to break.
@@ -62,7 +62,7 @@ struct Steady {
 /// Who has such jobs.
 #[derive(Debug)]
 pub(super) struct Alone {
-    dice: Dice,
+    rng: Prng,
     steady: Vec<Steady>,
     phase: Phase,
     /// Runs that began where no master could be reached.
@@ -87,20 +87,20 @@ pub(super) fn trigger(first: Timestamp, period: Duration) -> Trigger {
     })
 }
 
-pub(super) fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
-    let runs = between(dice, Duration::ZERO, 3 * SECOND);
+pub(super) fn spec(rng: &mut Prng, trigger: Trigger) -> JobSpec {
+    let runs = between(rng, Duration::ZERO, 3 * SECOND);
     JobSpec {
-        task: template(dice, runs),
+        task: template(rng, runs),
         trigger,
-        retries: dice.below(2) as u32,
+        retries: rng.below(2) as u32,
         retry_wait: Backoff {
             first: SECOND,
             factor: 1000,
             most: SECOND,
         },
-        lateness: dice.chance(500).then_some(2 * SECOND),
-        catch_up: any(dice, [CatchUp::None, CatchUp::Last, CatchUp::All]),
-        overlap: any(dice, [Overlap::Skip, Overlap::Queue, Overlap::Replace]),
+        lateness: rng.chance(500).then_some(2 * SECOND),
+        catch_up: any(rng, [CatchUp::None, CatchUp::Last, CatchUp::All]),
+        overlap: any(rng, [Overlap::Skip, Overlap::Queue, Overlap::Replace]),
         delivery: Delivery::Local,
         limit: None,
         failure: Failure::Hard,
@@ -110,7 +110,7 @@ pub(super) fn spec(dice: &mut Dice, trigger: Trigger) -> JobSpec {
         definition: Bytes::new(),
         decoded: Default::default(),
         completion: Completion::Task,
-        untrusted_clock: any(dice, [UntrustedClock::Run, UntrustedClock::Hold]),
+        untrusted_clock: any(rng, [UntrustedClock::Run, UntrustedClock::Hold]),
         kept_uris: Vec::new(),
         secrets: Vec::new(),
     }
@@ -130,13 +130,13 @@ fn write(job: JobName, spec: JobSpec) -> JobsCommand {
 }
 
 impl Alone {
-    fn new(mut dice: Dice) -> Alone {
+    fn new(mut rng: Prng) -> Alone {
         let mut steady = |text| {
-            let period = between(&mut dice, 2 * SECOND, 4 * SECOND);
+            let period = between(&mut rng, 2 * SECOND, 4 * SECOND);
             Steady {
                 name: name(text),
                 period,
-                spec: spec(&mut dice, trigger(Timestamp::default(), period)),
+                spec: spec(&mut rng, trigger(Timestamp::default(), period)),
                 is_prompt: false,
             }
         };
@@ -150,7 +150,7 @@ impl Alone {
             ..prompt.spec
         };
         Alone {
-            dice,
+            rng,
             steady: vec![prompt, other],
             phase: Phase::Busy,
             begun: 0,
@@ -184,14 +184,14 @@ impl Alone {
 
     /// Something is done to the restless job, every few seconds.
     fn disturb(&mut self, jobs: &Jobs, wall: Timestamp) -> Option<JobsCommand> {
-        let dice = &mut self.dice;
-        if !dice.chance(300) {
+        let rng = &mut self.rng;
+        if !rng.chance(300) {
             return None;
         }
         let job = name(RESTLESS);
-        let switch = any(dice, [Switch::Off, Switch::On]);
+        let switch = any(rng, [Switch::Off, Switch::On]);
         let old = jobs.job(&job).map(|row| row.spec.trigger.clone());
-        Some(match (dice.below(8), old) {
+        Some(match (rng.below(8), old) {
             (0, Some(_)) => JobsCommand::Remove(job),
             (1, Some(_)) => JobsCommand::Stop(job),
             (2, Some(_)) => JobsCommand::Start {
@@ -199,45 +199,45 @@ impl Alone {
                 arguments: None,
             },
             (3 | 4, Some(_)) => JobsCommand::Turn { job, switch },
-            (5 | 6, Some(old)) => write(job, spec(dice, old)),
+            (5 | 6, Some(old)) => write(job, spec(rng, old)),
             (_, _) => {
-                let period = between(dice, SECOND, 4 * SECOND);
-                write(job, spec(dice, trigger(wall, period)))
+                let period = between(rng, SECOND, 4 * SECOND);
+                write(job, spec(rng, trigger(wall, period)))
             }
         })
     }
 }
 
 /// Agents are cut off again and again, and more happens to them meanwhile. All masters may be down, too.
-fn plan(dice: &mut Dice, period: Duration, end: Instant) -> Vec<Planned> {
+fn plan(rng: &mut Prng, period: Duration, end: Instant) -> Vec<Planned> {
     let begin = Instant::ZERO + FIRST;
     let mut plan = Vec::new();
     for agent in (MASTERS..NODES).map(Host) {
-        let mut at = begin + between(dice, Duration::ZERO, 8 * SECOND);
+        let mut at = begin + between(rng, Duration::ZERO, 8 * SECOND);
         while at < end {
-            let lasts = between(dice, 8 * SECOND, 30 * SECOND).min(end.since(at));
+            let lasts = between(rng, 8 * SECOND, 30 * SECOND).min(end.since(at));
             // Half of the time the other agents hear it.
-            let others = if dice.chance(500) { MASTERS } else { NODES };
+            let others = if rng.chance(500) { MASTERS } else { NODES };
             let rest = (0..others).map(Host).filter(|other| *other != agent);
             let fault = Fault::Split {
                 group: vec![agent],
                 rest: rest.collect(),
             };
             plan.push(Planned { at, lasts, fault });
-            for _ in 0..dice.below(4) {
-                let within = between(dice, Duration::ZERO, lasts);
-                let (fault, lasts) = hardship(dice, agent);
-                let at = moment(dice, at + within, period).min(end);
+            for _ in 0..rng.below(4) {
+                let within = between(rng, Duration::ZERO, lasts);
+                let (fault, lasts) = hardship(rng, agent);
+                let at = moment(rng, at + within, period).min(end);
                 let lasts = lasts.min(end.since(at));
                 plan.push(Planned { at, lasts, fault });
             }
-            at = at + lasts + between(dice, SECOND, 10 * SECOND);
+            at = at + lasts + between(rng, SECOND, 10 * SECOND);
         }
     }
-    if dice.chance(500) {
-        let at = begin + between(dice, Duration::ZERO, end.since(begin));
+    if rng.chance(500) {
+        let at = begin + between(rng, Duration::ZERO, end.since(begin));
         for host in (0..MASTERS).map(Host) {
-            let lasts = between(dice, SECOND, 20 * SECOND).min(end.since(at));
+            let lasts = between(rng, SECOND, 20 * SECOND).min(end.since(at));
             let fault = crash(host, Death::Process);
             plan.push(Planned { at, lasts, fault });
         }
@@ -246,15 +246,15 @@ fn plan(dice: &mut Dice, period: Duration, end: Instant) -> Vec<Planned> {
 }
 
 /// That moment, or just after the next time that is due: agents write down then that they begin.
-fn moment(dice: &mut Dice, at: Instant, period: Duration) -> Instant {
-    if dice.chance(500) {
+fn moment(rng: &mut Prng, at: Instant, period: Duration) -> Instant {
+    if rng.chance(500) {
         return at;
     }
     let begin = Instant::ZERO + FIRST;
     let (passed, period) = (at.since(begin).as_nanos(), period.as_nanos());
     let due = passed.div_ceil(period) * period;
     let due = Duration::from_nanos(due as u64);
-    begin + due + between(dice, Duration::ZERO, Duration::from_millis(8))
+    begin + due + between(rng, Duration::ZERO, Duration::from_millis(8))
 }
 
 fn crash(host: Host, death: Death) -> Fault {
@@ -266,33 +266,33 @@ fn crash(host: Host, death: Death) -> Fault {
 }
 
 /// What happens to an agent, and for how long. None loses what was on its disk: that would be another agent.
-fn hardship(dice: &mut Dice, host: Host) -> (Fault, Duration) {
+fn hardship(rng: &mut Prng, host: Host) -> (Fault, Duration) {
     let of = |what| Fault::Storage { host, what };
-    let fault = match dice.below(8) {
+    let fault = match rng.below(8) {
         0..3 => crash(host, Death::Process),
         3 => crash(host, Death::Machine),
         4 => of(Storage::Torn),
         5 => of(Storage::Full),
         6 => Fault::Pause { host },
         7.. => {
-            let seconds = dice.below(17) as i64 - 8;
+            let seconds = rng.below(17) as i64 - 8;
             let ahead = seconds * 1_000_000_000;
             Fault::Clock { host, ahead }
         }
     };
-    let most = if dice.chance(500) { 1 } else { 10 };
-    let lasts = between(dice, Duration::from_millis(20), most * SECOND);
+    let most = if rng.chance(500) { 1 } else { 10 };
+    let lasts = between(rng, Duration::from_millis(20), most * SECOND);
     (fault, lasts)
 }
 
 impl Cluster {
     /// A cluster whose agents have jobs to run by themselves, and a plan of faults for so long.
-    pub fn alone(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let dice = Dice::new(seed).child("alone");
-        let alone = Alone::new(dice.child("jobs"));
+    pub fn alone(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let rng = Prng::new(seed).child("alone");
+        let alone = Alone::new(rng.child("jobs"));
         let (period, end) = (alone.steady[0].period, Instant::ZERO + faulty);
-        let plan = plan(&mut dice.child("faults"), period, end);
-        Cluster::build(seed, plan, plant, (None, Some(alone), None))
+        let plan = plan(&mut rng.child("faults"), period, end);
+        Cluster::build(seed, plan, bug, (None, Some(alone), None))
     }
 
     /// The faults; then the jobs go on for a while, are off, and are gone.
@@ -322,11 +322,11 @@ impl Cluster {
         let command = alone.next(&self.newest.1.jobs, first, wall);
         let services = &self.newest.1.services;
         let of_service = match (alone.phase, services.services().next()) {
-            (Phase::Busy, None) => Some(frail_service(&mut alone.dice)),
+            (Phase::Busy, None) => Some(frail_service(&mut alone.rng)),
             (Phase::Busy, Some(_)) => None,
-            (Phase::Off | Phase::Gone, _) => of_services(&mut alone.dice, services, true),
+            (Phase::Off | Phase::Gone, _) => of_services(&mut alone.rng, services, true),
         };
-        let to = Host(alone.dice.below(MASTERS as u64) as usize);
+        let to = Host(alone.rng.below(MASTERS as u64) as usize);
         if let Some(command) = command {
             self.send_datagram(DESK, to, Packet::Order(Order::Jobs(command)));
         }

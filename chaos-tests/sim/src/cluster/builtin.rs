@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::check::Pace;
-use shoal_api::holding::{Accepts, Holding, KeptVolume};
 use shoal_api::job::{
     CatchUp, Clocks, Completion, Delivery, Failure, JobName, JobSpec, News, Overlap, Schedule,
     Step, Switch, Trigger, Urgency,
 };
 use shoal_api::pod::{Container, Pod};
+use shoal_api::policy::{Attempts, Finished, Offline, Priority, Restarts};
+use shoal_api::reservation::{Accepts, Holding, KeptVolume};
 use shoal_api::scaling::{Measure, Measured, Scaling};
 use shoal_api::service::{
     Backoff, Constraint, Field, ProbePort, Readiness, Rule, ServiceKind, ServicePort, ServiceProbe,
     Share, TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
 };
-use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
-use shoal_api::{Amount, Dice, InstanceId, Resources, Role, ServiceId, ServiceSpec, Timestamp};
+use shoal_api::{Amount, InstanceId, Prng, Resources, Role, ServiceId, ServiceSpec, Timestamp};
 use shoal_builtin::jobs::{JobWrite, JobsCommand, Past, RunOrder, WriteMode};
 use shoal_builtin::services::{
     Cancel, Measurement, Others, Scale, ServiceChange, ServicesCommand, Steer, Wanted,
@@ -30,18 +30,18 @@ use super::processes::Script;
 const SERVICES: [&str; 3] = ["/a", "/b/c", "/b/d"];
 const JOBS: [&str; 3] = ["one", "two", "three"];
 
-pub(super) fn template(dice: &mut Dice, runs: Duration) -> TaskTemplate {
+pub(super) fn template(rng: &mut Prng, runs: Duration) -> TaskTemplate {
     let script = Script {
         runs,
-        code: u8::from(dice.chance(200)),
-        stubborn: dice.chance(100),
+        code: u8::from(rng.chance(200)),
+        stubborn: rng.chance(100),
     };
     TaskTemplate {
         command: script.command(),
         context: Vec::new(),
         environment: Vec::new(),
         user: None,
-        resources: Resources::scalar_of("cpus", Amount(50 + dice.below(200) as i64)),
+        resources: Resources::scalar_of("cpus", Amount(50 + rng.below(200) as i64)),
         uris: Vec::new(),
         constraints: Vec::new(),
         kill_grace: Some(Duration::from_millis(500)),
@@ -49,69 +49,69 @@ pub(super) fn template(dice: &mut Dice, runs: Duration) -> TaskTemplate {
     }
 }
 
-fn spec(dice: &mut Dice) -> ServiceSpec {
-    let runs = Duration::from_secs(if dice.chance(300) { 3 } else { 10_000 });
-    let mut task = template(dice, runs);
-    if dice.chance(200) {
+fn spec(rng: &mut Prng) -> ServiceSpec {
+    let runs = Duration::from_secs(if rng.chance(300) { 3 } else { 10_000 });
+    let mut task = template(rng, runs);
+    if rng.chance(200) {
         task.constraints.push(Constraint {
             field: Field::Hostname,
             rule: Rule::MaxPer(2),
         });
     }
     ServiceSpec {
-        instances: dice.below(5) as u32,
+        instances: rng.below(5) as u32,
         task,
         ports: Vec::<ServicePort>::new(),
-        kind: match dice.below(10) {
+        kind: match rng.below(10) {
             0 => ServiceKind::Everywhere,
-            1 | 2 => ServiceKind::Scaled(Arc::new(scaling(dice))),
+            1 | 2 => ServiceKind::Scaled(Arc::new(scaling(rng))),
             _ => ServiceKind::Counted,
         },
         health: Vec::new(),
         readiness: None,
         check: None,
-        trial: trial(dice),
+        trial: trial(rng),
         upgrade: Upgrade {
-            minimum: dice.below(1001) as u16,
-            surplus: dice.below(1001) as u16,
+            minimum: rng.below(1001) as u16,
+            surplus: rng.below(1001) as u16,
         },
         backoff: Backoff {
             first: Duration::from_secs(1),
             factor: 1150,
             most: Duration::from_secs(10),
         },
-        unreachable: match dice.chance(300) {
+        unreachable: match rng.chance(300) {
             true => Unreachable::Wait,
             false => Unreachable::Replace {
-                inactive: Duration::from_secs(dice.below(5)),
-                expunge: Duration::from_secs(5 + dice.below(5)),
+                inactive: Duration::from_secs(rng.below(5)),
+                expunge: Duration::from_secs(5 + rng.below(5)),
             },
         },
         victim: Victim::Youngest,
-        dependencies: match dice.chance(200) {
+        dependencies: match rng.chance(200) {
             true => vec![Arc::from("/b")],
             false => Vec::new(),
         },
-        config: dice.below(3),
+        config: rng.below(3),
         definition: Bytes::new(),
         decoded: Default::default(),
         pod: None,
         networks: Vec::new(),
         holding: Holding::default(),
         demands: Vec::new(),
-        priority: dice.chance(500).then(|| Priority {
-            level: dice.below(5) as i16,
-            keep: Share::Count(dice.below(3) as u32),
+        priority: rng.chance(500).then(|| Priority {
+            level: rng.below(5) as i16,
+            keep: Share::Count(rng.below(3) as u32),
         }),
-        restarts: restarts(dice),
+        restarts: restarts(rng),
     }
 }
 
 /// A service of so many instances that nothing ends by itself, and that all have to serve while they are replaced.
-pub fn steady_service(dice: &mut Dice, instances: u32) -> ServiceSpec {
+pub fn steady_service(rng: &mut Prng, instances: u32) -> ServiceSpec {
     ServiceSpec {
         instances,
-        task: template(dice, Duration::from_secs(10_000)),
+        task: template(rng, Duration::from_secs(10_000)),
         kind: ServiceKind::Counted,
         trial: Trial::default(),
         upgrade: Upgrade {
@@ -121,13 +121,13 @@ pub fn steady_service(dice: &mut Dice, instances: u32) -> ServiceSpec {
         dependencies: Vec::new(),
         restarts: Restarts::default(),
         priority: None,
-        ..spec(dice)
+        ..spec(rng)
     }
 }
 
 /// Writes a small service whose instances end by themselves every few seconds.
-pub(super) fn frail_service(dice: &mut Dice) -> ServicesCommand {
-    let mut task = template(dice, Duration::from_secs(4));
+pub(super) fn frail_service(rng: &mut Prng) -> ServicesCommand {
+    let mut task = template(rng, Duration::from_secs(4));
     task.resources = Resources::scalar_of("cpus", Amount(10));
     let spec = ServiceSpec {
         instances: 3,
@@ -136,11 +136,11 @@ pub(super) fn frail_service(dice: &mut Dice) -> ServicesCommand {
         trial: Trial::default(),
         dependencies: Vec::new(),
         restarts: Restarts {
-            offline: any(dice, [Offline::Keep, Offline::Restart]),
+            offline: any(rng, [Offline::Keep, Offline::Restart]),
             ..Restarts::default()
         },
         priority: None,
-        ..spec(dice)
+        ..spec(rng)
     };
     ServicesCommand::Change {
         changes: vec![ServiceChange {
@@ -154,11 +154,11 @@ pub(super) fn frail_service(dice: &mut Dice) -> ServicesCommand {
 }
 
 /// What is new may be a pod, or have a volume, or both; what is there stays what it is.
-fn spec_after(dice: &mut Dice, old: Option<&ServiceSpec>) -> ServiceSpec {
-    let (mut spec, kind) = (spec(dice), dice.below(10));
+fn spec_after(rng: &mut Prng, old: Option<&ServiceSpec>) -> ServiceSpec {
+    let (mut spec, kind) = (spec(rng), rng.below(10));
     let is_pod = old.map_or(kind < 2, ServiceSpec::is_pod);
     if is_pod {
-        spec = as_pod(spec, [container_task(dice), container_task(dice)]);
+        spec = as_pod(spec, [container_task(rng), container_task(rng)]);
     }
     let is_resident = old.map_or((1..4).contains(&kind), ServiceSpec::is_resident);
     if is_resident {
@@ -238,44 +238,44 @@ pub(super) fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
-fn container_task(dice: &mut Dice) -> TaskTemplate {
-    let runs = Duration::from_secs(if dice.chance(200) { 3 } else { 10_000 });
-    template(dice, runs)
+fn container_task(rng: &mut Prng) -> TaskTemplate {
+    let runs = Duration::from_secs(if rng.chance(200) { 3 } else { 10_000 });
+    template(rng, runs)
 }
 
-fn restarts(dice: &mut Dice) -> Restarts {
-    let limit = dice.chance(200).then(|| Attempts {
-        failures: 1 + dice.below(3) as u32,
+fn restarts(rng: &mut Prng) -> Restarts {
+    let limit = rng.chance(200).then(|| Attempts {
+        failures: 1 + rng.below(3) as u32,
         within: Duration::from_secs(60),
     });
     Restarts {
-        finished: any(dice, [Finished::Again, Finished::Again, Finished::Done]),
-        offline: any(dice, [Offline::Wait, Offline::Keep, Offline::Restart]),
+        finished: any(rng, [Finished::Again, Finished::Again, Finished::Done]),
+        offline: any(rng, [Offline::Wait, Offline::Keep, Offline::Restart]),
         limit,
     }
 }
 
-fn scaling(dice: &mut Dice) -> Scaling {
+fn scaling(rng: &mut Prng) -> Scaling {
     Scaling {
         least: 1,
-        most: 1 + dice.below(5) as u32,
+        most: 1 + rng.below(5) as u32,
         measures: vec![Measure::Cpu(500)],
-        window: Duration::from_secs(dice.below(3)),
+        window: Duration::from_secs(rng.below(3)),
         tolerance: 100,
         pace: 1000,
     }
 }
 
 /// What the leader measured of a service that scales itself, true or not.
-fn measured(dice: &mut Dice, services: &Services) -> Option<ServicesCommand> {
+fn measured(rng: &mut Prng, services: &Services) -> Option<ServicesCommand> {
     let (_, row, _) = services
         .definitions
         .autoscaled()
         .find(|(_, row, _)| !super::whole::autoscaler::has_load(row))?;
-    let least = dice.below(6_000);
+    let least = rng.below(6_000);
     let need = Measured::Need {
         least,
-        most: least + dice.below(1_000),
+        most: least + rng.below(1_000),
     };
     Some(ServicesCommand::Measured(vec![Measurement {
         service: row.number,
@@ -284,30 +284,30 @@ fn measured(dice: &mut Dice, services: &Services) -> Option<ServicesCommand> {
     }]))
 }
 
-fn trial(dice: &mut Dice) -> Trial {
-    let seconds = |dice: &mut Dice| Duration::from_secs(dice.below(20));
+fn trial(rng: &mut Prng) -> Trial {
+    let seconds = |rng: &mut Prng| Duration::from_secs(rng.below(20));
     Trial {
-        failures: dice.chance(300).then(|| dice.below(3) as u32),
-        limit: dice.chance(200).then(|| seconds(dice)),
-        watch: match dice.chance(300) {
-            true => seconds(dice),
+        failures: rng.chance(300).then(|| rng.below(3) as u32),
+        limit: rng.chance(200).then(|| seconds(rng)),
+        watch: match rng.chance(300) {
+            true => seconds(rng),
             false => Duration::ZERO,
         },
-        verdict: match dice.chance(500) {
+        verdict: match rng.chance(500) {
             true => Verdict::Undo,
             false => Verdict::Pause,
         },
-        stops: match dice.chance(200) {
+        stops: match rng.chance(200) {
             true => vec![Share::Count(1), Share::Part(500)],
             false => Vec::new(),
         },
-        batch: dice.chance(200).then_some(Share::Count(2)),
+        batch: rng.chance(200).then_some(Share::Count(2)),
     }
 }
 
 /// The next thing to do with services; at last they are removed.
 pub(super) fn of_services(
-    dice: &mut Dice,
+    rng: &mut Prng,
     services: &Services,
     calm: bool,
 ) -> Option<ServicesCommand> {
@@ -328,21 +328,21 @@ pub(super) fn of_services(
         let (id, _) = services.services().next()?;
         return Some(change(id.clone(), Wanted::Nothing));
     }
-    let id = SERVICES[dice.below(SERVICES.len() as u64) as usize];
+    let id = SERVICES[rng.below(SERVICES.len() as u64) as usize];
     let id = ServiceId::new(id).expect("it is a path");
     let there = services.service(&id).map(|row| row.number);
-    if dice.chance(300)
-        && let Some(command) = measured(dice, services)
+    if rng.chance(300)
+        && let Some(command) = measured(rng, services)
     {
         return Some(command);
     }
-    Some(match (dice.below(9), there) {
+    Some(match (rng.below(9), there) {
         (0, Some(_)) => change(id, Wanted::Nothing),
         (1, Some(_)) => change(id, Wanted::Restart),
         (2, Some(number)) => {
             let all = services.instances_of(number).map(|(one, _)| one);
-            let some: Vec<InstanceId> = all.filter(|_| dice.chance(500)).collect();
-            let scale = if dice.chance(500) {
+            let some: Vec<InstanceId> = all.filter(|_| rng.chance(500)).collect();
+            let scale = if rng.chance(500) {
                 Scale::Down
             } else {
                 Scale::Keep
@@ -354,7 +354,7 @@ pub(super) fn of_services(
         }
         (3, _) => {
             let (deployment, _) = services.deployments().next()?;
-            let how = if dice.chance(500) {
+            let how = if rng.chance(500) {
                 Cancel::Revert
             } else {
                 Cancel::Stop
@@ -363,7 +363,7 @@ pub(super) fn of_services(
         }
         (4, _) => {
             let (deployment, _) = services.deployments().next()?;
-            let how = if dice.chance(700) {
+            let how = if rng.chance(700) {
                 Steer::Resume
             } else {
                 Steer::Pause
@@ -372,14 +372,14 @@ pub(super) fn of_services(
         }
         (_, _) => {
             let old = services.service(&id).map(|row| &*row.spec);
-            change(id, Wanted::Spec(Box::new(spec_after(dice, old))))
+            change(id, Wanted::Spec(Box::new(spec_after(rng, old))))
         }
     })
 }
 
 /// The next thing to do with jobs; at last they are removed.
 pub(super) fn of_jobs(
-    dice: &mut Dice,
+    rng: &mut Prng,
     jobs: &Jobs,
     wall: Timestamp,
     calm: bool,
@@ -388,11 +388,11 @@ pub(super) fn of_jobs(
         let (name, _) = jobs.jobs().next()?;
         return Some(JobsCommand::Remove(name.clone()));
     }
-    let name = JOBS[dice.below(JOBS.len() as u64) as usize];
+    let name = JOBS[rng.below(JOBS.len() as u64) as usize];
     let job = JobName::new(name).expect("it is a name");
     let is_there = jobs.job(&job).is_some();
-    let switch = any(dice, [Switch::Off, Switch::On]);
-    Some(match dice.below(12) {
+    let switch = any(rng, [Switch::Off, Switch::On]);
+    Some(match rng.below(12) {
         8 => JobsCommand::Pause(switch),
         9 if is_there => JobsCommand::Turn { job, switch },
         10 if is_there => {
@@ -409,11 +409,11 @@ pub(super) fn of_jobs(
             JobsCommand::Start { job, arguments }
         }
         _ => {
-            let spec = job_spec(dice, jobs, &job, wall);
-            let mode = any(dice, [WriteMode::Replace, WriteMode::Apply]);
+            let spec = job_spec(rng, jobs, &job, wall);
+            let mode = any(rng, [WriteMode::Replace, WriteMode::Apply]);
             let mut write = JobWrite::new(job, spec, Past::default(), mode, wall);
-            if dice.chance(250) {
-                let role = Role::new(any(dice, ["batch", "data"])).expect("it is a role");
+            if rng.chance(250) {
+                let role = Role::new(any(rng, ["batch", "data"])).expect("it is a role");
                 write.demands.push(shoal_api::task::Demand::Role(role));
             }
             JobsCommand::Write(Box::new(write))
@@ -421,54 +421,54 @@ pub(super) fn of_jobs(
     })
 }
 
-pub(super) fn any<T: Copy, const N: usize>(dice: &mut Dice, of: [T; N]) -> T {
-    of[dice.below(N as u64) as usize]
+pub(super) fn any<T: Copy, const N: usize>(rng: &mut Prng, of: [T; N]) -> T {
+    of[rng.below(N as u64) as usize]
 }
 
 /// A random job. Few have a local job as a parent, because the ledger refuses that.
-fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> JobSpec {
+fn job_spec(rng: &mut Prng, jobs: &Jobs, job: &JobName, wall: Timestamp) -> JobSpec {
     let parents = jobs
         .jobs()
-        .filter(|(_, row)| row.spec.delivery != Delivery::Local || dice.chance(20));
+        .filter(|(_, row)| row.spec.delivery != Delivery::Local || rng.chance(20));
     let parents = parents.map(|(name, _)| name.clone());
     let parents: Vec<JobName> = parents.filter(|parent| parent != job).collect();
-    let trigger = match !parents.is_empty() && dice.chance(300) {
+    let trigger = match !parents.is_empty() && rng.chance(300) {
         true => Trigger::Parents(parents),
         false => {
-            let past = Timestamp::from_nanos(wall.as_nanos() - dice.below(20_000_000_000) as i64);
+            let past = Timestamp::from_nanos(wall.as_nanos() - rng.below(20_000_000_000) as i64);
             let schedule = Schedule {
                 first: any(
-                    dice,
+                    rng,
                     [Schedule::empty_start(wall), Schedule::written_start(past)],
                 ),
-                times: dice.chance(300).then(|| dice.below(4) as u32),
+                times: rng.chance(300).then(|| rng.below(4) as u32),
                 zone: Arc::from("Europe/Berlin"),
                 step: Step::Period {
                     months: 0,
                     days: 0,
-                    nanos: (500 + dice.below(9_000)) * 1_000_000,
+                    nanos: (500 + rng.below(9_000)) * 1_000_000,
                 },
                 clocks: Clocks::default(),
             };
             Trigger::Schedule(schedule)
         }
     };
-    let runs = Duration::from_millis(dice.below(3_000));
+    let runs = Duration::from_millis(rng.below(3_000));
     JobSpec {
-        task: template(dice, runs),
+        task: template(rng, runs),
         trigger,
-        retries: dice.below(3) as u32,
+        retries: rng.below(3) as u32,
         retry_wait: Backoff {
             first: Duration::from_secs(1),
             factor: 2000,
             most: Duration::from_secs(3),
         },
-        lateness: dice
+        lateness: rng
             .chance(500)
-            .then(|| Duration::from_secs(any(dice, [2, 30]))),
-        catch_up: any(dice, [CatchUp::None, CatchUp::Last, CatchUp::All]),
+            .then(|| Duration::from_secs(any(rng, [2, 30]))),
+        catch_up: any(rng, [CatchUp::None, CatchUp::Last, CatchUp::All]),
         overlap: any(
-            dice,
+            rng,
             [
                 Overlap::Skip,
                 Overlap::Queue,
@@ -477,12 +477,12 @@ fn job_spec(dice: &mut Dice, jobs: &Jobs, job: &JobName, wall: Timestamp) -> Job
             ],
         ),
         delivery: any(
-            dice,
+            rng,
             [Delivery::Once, Delivery::AtMostOnce, Delivery::AtLeastOnce],
         ),
         limit: None,
         failure: Failure::Soft,
-        urgency: match dice.chance(300) {
+        urgency: match rng.chance(300) {
             true => Urgency::High,
             false => Urgency::Normal,
         },

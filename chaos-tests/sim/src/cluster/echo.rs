@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use shoal_api::session::MasterMessage;
-use shoal_api::{Dice, Epoch, Fence, Incarnation, NodeId};
+use shoal_api::{Epoch, Fence, Incarnation, NodeId, Prng};
 
 use super::{Cluster, MASTERS, Packet};
 use crate::network::{Host, Side};
@@ -17,7 +17,7 @@ const REMEMBERED: usize = 24;
 #[derive(Debug)]
 pub(super) struct Echoes {
     said: BTreeMap<NodeId, VecDeque<MasterMessage>>,
-    dice: Dice,
+    rng: Prng,
 }
 
 /// The fence of a command.
@@ -45,10 +45,10 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
 }
 
 impl Echoes {
-    pub(super) fn new(dice: Dice) -> Echoes {
+    pub(super) fn new(rng: Prng) -> Echoes {
         Echoes {
             said: BTreeMap::new(),
-            dice,
+            rng,
         }
     }
 
@@ -64,9 +64,9 @@ impl Echoes {
     /// have higher numbers.
     fn draw(&mut self, node: NodeId) -> Option<MasterMessage> {
         let said = self.said.get(&node).filter(|said| !said.is_empty())?;
-        let at = self.dice.below(said.len() as u64) as usize;
+        let at = self.rng.below(said.len() as u64) as usize;
         let mut message = said[at].clone();
-        if self.dice.chance(500)
+        if self.rng.chance(500)
             && let Some(fence) = fence_of(&mut message)
         {
             fence.incarnation = Incarnation(fence.incarnation.0 - 1);

@@ -20,7 +20,7 @@ const SERVED: Duration = Duration::from_secs(150);
 
 impl Cluster {
     pub(super) fn encore(&mut self) {
-        let lost = Host(MASTERS + self.crash_dice.below(AGENTS as u64) as usize);
+        let lost = Host(MASTERS + self.crash_rng.below(AGENTS as u64) as usize);
         self.crash(lost, Death::Machine, Loss::UnderWay);
         let end = self.queue.now() + MISSED;
         self.run_until(end);

@@ -12,7 +12,7 @@ use shoal_api::call::{
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::offer::{Offer, Offered};
 use shoal_api::{
-    AgentId, Amount, Capability, Dice, FrameworkId, FrameworkInfo, Instant, OfferId, Range,
+    AgentId, Amount, Capability, FrameworkId, FrameworkInfo, Instant, OfferId, Prng, Range,
     Resource, Resources, Role, StreamId, TaskId, TaskSpec, TaskState, Terms, UpdateId, Value,
 };
 
@@ -144,39 +144,39 @@ pub struct Framework {
     pub wanted: usize,
     /// Whether it also reserves resources, with operations that have an id.
     pub operates: bool,
-    dice: Dice,
+    rng: Prng,
     deeds: Vec<Deed>,
 }
 
 impl Framework {
     /// A framework that has never subscribed.
-    pub fn new(number: usize, masters: usize, mut dice: Dice) -> Framework {
+    pub fn new(number: usize, masters: usize, mut rng: Prng) -> Framework {
         let timeouts = [0, 2, 20, 600, 100_000];
-        let timeout = timeouts[dice.below(timeouts.len() as u64) as usize];
+        let timeout = timeouts[rng.below(timeouts.len() as u64) as usize];
         let mut capabilities = BTreeSet::from([Capability::MultiRole]);
-        if dice.chance(600) {
+        if rng.chance(600) {
             capabilities.insert(Capability::PartitionAware);
         }
-        if dice.child("killing").chance(500) {
+        if rng.child("killing").chance(500) {
             capabilities.insert(Capability::TaskKillingState);
         }
-        if dice.child("borrowing").chance(600) {
+        if rng.child("borrowing").chance(600) {
             capabilities.insert(Capability::RevocableResources);
         }
         let roles = ["x", "y", "*"];
         let role = |at: u64| Role::new(roles[at as usize]).expect("the names are roles");
-        let mut own = BTreeSet::from([role(dice.below(3))]);
-        if dice.chance(300) {
-            own.insert(role(dice.below(3)));
+        let mut own = BTreeSet::from([role(rng.below(3))]);
+        if rng.chance(300) {
+            own.insert(role(rng.below(3)));
         }
         let manners = Manners {
-            target: 1 + dice.below(8) as usize,
-            holds: dice.below(200) as u16,
-            forgets: dice.below(80) as u16,
-            kills: dice.below(40) as u16,
-            drops: dice.below(6) as u16,
-            tears: u16::from(dice.chance(250)),
-            asks: dice.child("curiosity").below(120) as u16,
+            target: 1 + rng.below(8) as usize,
+            holds: rng.below(200) as u16,
+            forgets: rng.below(80) as u16,
+            kills: rng.below(40) as u16,
+            drops: rng.below(6) as u16,
+            tears: u16::from(rng.chance(250)),
+            asks: rng.child("curiosity").below(120) as u16,
         };
         Framework {
             number,
@@ -208,7 +208,7 @@ impl Framework {
             calm: false,
             wanted: 0,
             operates: false,
-            dice,
+            rng,
             deeds: Vec::new(),
         }
     }
@@ -252,7 +252,7 @@ impl Framework {
         }
         self.last_call += 1;
         self.calls.insert(self.last_call, (now, launches));
-        let master = self.dice.below(self.masters as u64) as usize;
+        let master = self.rng.below(self.masters as u64) as usize;
         let call = Box::new(FrameworkCall {
             framework,
             stream,
@@ -303,7 +303,7 @@ impl Framework {
     }
 
     fn lost(&mut self, now: Instant) {
-        let wait = Duration::from_millis(100 + self.dice.below(3_000));
+        let wait = Duration::from_millis(100 + self.rng.below(3_000));
         self.connection = Connection::None { retry: now + wait };
         self.stream = None;
         self.held.clear();
@@ -328,15 +328,15 @@ impl Framework {
             | Notice::Failure { .. } => {}
             Notice::Offers(offers) => {
                 for Offered { offer, .. } in offers {
-                    let holds = !self.calm && self.dice.chance(self.manners.holds);
-                    let wait = if holds { self.dice.below(20_000) } else { 0 };
+                    let holds = !self.calm && self.rng.chance(self.manners.holds);
+                    let wait = if holds { self.rng.below(20_000) } else { 0 };
                     let until = now + Duration::from_millis(wait);
                     self.held.push((until, Arc::unwrap_or_clone(offer)));
                 }
                 self.use_offers(now);
             }
             Notice::InverseOffers(offers) => {
-                let answer = match self.dice.below(3) {
+                let answer = match self.rng.below(3) {
                     0 => return,
                     1 => InverseAnswer::Accept,
                     _ => InverseAnswer::Decline,
@@ -371,12 +371,12 @@ impl Framework {
             self.number
         );
         if let (Some(update), Some(agent)) = (status.update, status.agent.clone())
-            && (self.calm || !self.dice.chance(self.manners.forgets))
+            && (self.calm || !self.rng.chance(self.manners.forgets))
         {
-            let wait = if self.dice.chance(100) {
-                self.dice.below(4_000)
+            let wait = if self.rng.chance(100) {
+                self.rng.below(4_000)
             } else {
-                self.dice.below(20)
+                self.rng.below(20)
             };
             let due = now + Duration::from_millis(wait);
             let task = Arc::clone(&status.task);
@@ -420,7 +420,7 @@ impl Framework {
         match self.connection {
             Connection::None { retry } if retry <= now => {
                 self.connection = Connection::Dialling { since: now };
-                let master = self.dice.below(self.masters as u64) as usize;
+                let master = self.rng.below(self.masters as u64) as usize;
                 self.deeds.push(Deed::Dial(master));
             }
             Connection::Dialling { since } if now.since(since) > CALL_TIMEOUT => self.hang_up(now),
@@ -444,9 +444,9 @@ impl Framework {
         self.use_offers(now);
         self.reconcile(now);
         self.kill(now);
-        if !self.calm && self.dice.chance(self.manners.drops) {
+        if !self.calm && self.rng.chance(self.manners.drops) {
             self.hang_up(now);
-        } else if !self.calm && self.dice.chance(self.manners.tears) && self.dice.chance(10) {
+        } else if !self.calm && self.rng.chance(self.manners.tears) && self.rng.chance(10) {
             self.call(now, Call::Teardown, Vec::new());
         }
     }
@@ -483,13 +483,13 @@ impl Framework {
             let every = if self.calm {
                 15
             } else {
-                20 + self.dice.below(60)
+                20 + self.rng.below(60)
             };
             self.reconcile_at = now + Duration::from_secs(every);
             self.call(now, Call::Reconcile(Vec::new()), Vec::new());
         }
-        if !self.calm && !self.tasks.is_empty() && self.dice.chance(self.manners.asks) {
-            let at = self.dice.below(self.tasks.len() as u64) as usize;
+        if !self.calm && !self.tasks.is_empty() && self.rng.chance(self.manners.asks) {
+            let at = self.rng.below(self.tasks.len() as u64) as usize;
             let tracked = self.tasks.values_mut().nth(at);
             tracked.expect("it is within the count").asked = Instant::ZERO;
         }
@@ -512,8 +512,8 @@ impl Framework {
     }
 
     fn kill(&mut self, now: Instant) {
-        if !self.tasks.is_empty() && self.dice.chance(self.manners.kills) {
-            let at = self.dice.below(self.tasks.len() as u64) as usize;
+        if !self.tasks.is_empty() && self.rng.chance(self.manners.kills) {
+            let at = self.rng.below(self.tasks.len() as u64) as usize;
             let tracked = self
                 .tasks
                 .values_mut()
@@ -535,7 +535,7 @@ impl Framework {
             }
         }
         for task in due {
-            let short = self.dice.chance(300).then(|| Duration::from_millis(200));
+            let short = self.rng.chance(300).then(|| Duration::from_millis(200));
             self.call(
                 now,
                 Call::Kill {
@@ -559,7 +559,7 @@ impl Framework {
         for offer in due {
             let launches = self.launches(&offer);
             let ids: Vec<OfferId> = vec![offer.id];
-            let refuse = Duration::from_millis(self.dice.below(6_000));
+            let refuse = Duration::from_millis(self.rng.below(6_000));
             let filters = if self.calm {
                 Filters {
                     refuse: Duration::from_secs(3_600),
@@ -568,7 +568,7 @@ impl Framework {
                 Filters { refuse }
             };
             if launches.is_empty() {
-                let call = match self.operates && !self.calm && self.dice.chance(100) {
+                let call = match self.operates && !self.calm && self.rng.chance(100) {
                     true => super::whole::reserve_and_unreserve(&offer, filters),
                     false => Call::Decline {
                         offers: ids,
@@ -615,7 +615,7 @@ impl Framework {
                 break;
             }
             let number = self.launched + launches.len() as u64;
-            let id = format!("t{}-{}-{number}", self.number, self.dice.below(1 << 40));
+            let id = format!("t{}-{}-{number}", self.number, self.rng.below(1 << 40));
             let spec = TaskSpec {
                 id: TaskId::new(&id).expect("letters and digits are an id"),
                 name: Arc::from("simulated"),
@@ -637,27 +637,27 @@ impl Framework {
     }
 
     fn script(&mut self) -> Script {
-        let long = self.dice.chance(150);
+        let long = self.rng.chance(150);
         let millis = if long {
             1_000_000
         } else {
-            50 + self.dice.below(15_000)
+            50 + self.rng.below(15_000)
         };
         Script {
             runs: Duration::from_millis(millis),
-            code: if self.dice.chance(200) {
-                1 + self.dice.below(20) as u8
+            code: if self.rng.chance(200) {
+                1 + self.rng.below(20) as u8
             } else {
                 0
             },
-            stubborn: self.dice.chance(150),
+            stubborn: self.rng.chance(150),
         }
     }
 
     fn wanted(&mut self, left: &Resources) -> Resources {
         // Little is lent at a time: who borrows takes what there is.
         let lent = left.revocable();
-        let borrows = !lent.is_empty() && self.dice.chance(700);
+        let borrows = !lent.is_empty() && self.rng.chance(700);
         let scalar = |name: &str, amount: u64| {
             let (amount, most) = (Amount(amount as i64), lent.scalar(name));
             if !borrows || most == Amount::ZERO {
@@ -670,10 +670,10 @@ impl Framework {
             Resource::on(Arc::from(name), Value::Scalar(amount.min(most)), terms)
         };
         let mut list = vec![
-            scalar("cpus", 100 + self.dice.below(900)),
-            scalar("mem", 32_000 + self.dice.below(200_000)),
+            scalar("cpus", 100 + self.rng.below(900)),
+            scalar("mem", 32_000 + self.rng.below(200_000)),
         ];
-        if let (true, Some(Value::Ranges(ranges))) = (self.dice.chance(400), left.get("ports"))
+        if let (true, Some(Value::Ranges(ranges))) = (self.rng.chance(400), left.get("ports"))
             && let Some(range) = ranges.first()
         {
             let value = Value::Ranges(vec![Range {

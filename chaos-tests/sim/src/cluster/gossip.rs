@@ -10,9 +10,9 @@ use shoal_api::{HostPort, Name, NodeId};
 use shoal_membership::{Config, Input, Label, Membership, NodeTags, Output};
 
 use super::{CLUSTER, Cluster, Event, MASTERS, Packet};
+use crate::bug::Bug;
 use crate::invariants::Fact;
 use crate::network::Host;
-use crate::plant::Plant;
 
 /// One node's gossip.
 #[derive(Debug, Default)]
@@ -104,11 +104,11 @@ impl Cluster {
             tag("roles", "agent".to_owned());
             self.agents[host.0 - MASTERS].raise_generation()
         };
-        let seed = self.dice.next_u64();
+        let seed = self.rng.next_u64();
         let site = self.remote_site(host);
         let label = Label::new(site.unwrap_or_default()).expect("the label is short");
         let mut config = Config::new(node, generation, name, label, address(host), seed);
-        config.plants = Plant::machine(self.plant);
+        config.bugs = Bug::machine(self.bug);
         config.tags = NodeTags::new(tags).expect("the tags are few");
         let now = self.hosts.clock(host, self.queue.now());
         let mut machine = Membership::new(config, now).expect("the configuration is sound");
@@ -178,7 +178,7 @@ impl Cluster {
                     self.check_declared(host, &event);
                     if host.0 < MASTERS {
                         let failure = declared_dead(&event).is_some();
-                        if failure && self.plant == Some(Plant::FailuresUnheard) {
+                        if failure && self.bug == Some(Bug::FailuresUnheard) {
                             continue;
                         }
                         self.step_master(host, shoal_master::Input::Member(event));

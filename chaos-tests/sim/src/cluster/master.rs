@@ -16,11 +16,11 @@ use super::echo::fence_of;
 use super::framework::Word;
 use super::gossip::peer;
 use super::{CLUSTER, Cluster, Event, MASTERS, Packet};
+use crate::bug::Bug;
 use crate::disk::{Disk, Loss};
 use crate::invariants::Fact;
 use crate::log::{LogImage, LogWrite, after_crash, honesty};
 use crate::network::{Host, Side, StreamNumber};
-use crate::plant::Plant;
 
 /// Entries between two snapshots: few, so that they happen.
 const SNAPSHOT_ENTRIES: u64 = 400;
@@ -41,7 +41,7 @@ pub(super) struct MasterNode {
     wake: Option<shoal_api::Instant>,
 }
 
-/// A planted bug: a command says which session it is of, and not where in it.
+/// An injected bug: a command says which session it is of, and not where in it.
 fn forget_index(message: &mut MasterMessage) {
     if let Some(fence) = fence_of(message) {
         fence.index = Index(0);
@@ -49,23 +49,23 @@ fn forget_index(message: &mut MasterMessage) {
 }
 
 impl MasterNode {
-    pub(super) fn founder(at: usize, all: &[RaftId], plant: Option<Plant>) -> MasterNode {
+    pub(super) fn founder(at: usize, all: &[RaftId], bug: Option<Bug>) -> MasterNode {
         let node = NodeId(0x1000_0000 + at as u128);
-        MasterNode::with(node, all[at], LogImage::of(found(all)), plant)
+        MasterNode::with(node, all[at], LogImage::of(found(all)), bug)
     }
 
     pub(super) fn with(
         node: NodeId,
         raft: RaftId,
         image: LogImage,
-        plant: Option<Plant>,
+        bug: Option<Bug>,
     ) -> MasterNode {
         MasterNode {
             node,
             raft,
             machine: None,
             links: [None; MASTERS],
-            disk: Disk::new(image, honesty(plant)),
+            disk: Disk::new(image, honesty(bug)),
             generation: Generation(0),
             applied: Index(0),
             wake: None,
@@ -82,11 +82,11 @@ impl Cluster {
     pub(super) fn start_master(&mut self, host: Host) {
         let (name, node) = self.identity(host);
         let now = self.hosts.clock(host, self.queue.now());
-        let seed = self.dice.next_u64();
+        let seed = self.rng.next_u64();
         let master = &mut self.masters[host.0];
         let config = Config {
             node,
-            generation: if self.plant == Some(Plant::GenerationNotRaised) {
+            generation: if self.bug == Some(Bug::GenerationNotRaised) {
                 Generation(1)
             } else {
                 master.generation
@@ -111,7 +111,7 @@ impl Cluster {
                 },
                 ..Tuning::default()
             },
-            plants: Plant::machine(self.plant),
+            bugs: Bug::machine(self.bug),
         };
         match Master::new(config, now, master.disk.image().recover()) {
             Ok(machine) => master.machine = Some(machine),
@@ -132,8 +132,8 @@ impl Cluster {
         let master = &mut self.masters[host.0];
         master.machine = None;
         master.wake = None;
-        let lost = master.disk.lose(loss, &mut self.crash_dice).is_err();
-        after_crash(self.plant, master.disk.image_mut());
+        let lost = master.disk.lose(loss, &mut self.crash_rng).is_err();
+        after_crash(self.bug, master.disk.image_mut());
         for other in 0..MASTERS {
             let link = self.masters[host.0].links[other].take();
             if link.is_some_and(|(_, side)| side == Side::Dialler) {
@@ -146,7 +146,7 @@ impl Cluster {
             self.lost_masters.push(old.raft);
             let (node, raft) = (NodeId(old.node.0 + 0x100), RaftId(old.raft.0 + 100));
             let image = LogImage::of(Recovered::default());
-            self.masters[host.0] = MasterNode::with(node, raft, image, self.plant);
+            self.masters[host.0] = MasterNode::with(node, raft, image, self.bug);
         }
     }
 
@@ -196,7 +196,7 @@ impl Cluster {
 
     pub(super) fn imaged(&mut self, host: Host, index: Index, image: &Arc<State>) {
         let chunks = image.write();
-        let index = if self.plant == Some(Plant::SnapshotIndexWrong) {
+        let index = if self.bug == Some(Bug::SnapshotIndexWrong) {
             Index(index.0 + 1)
         } else {
             index
@@ -237,7 +237,7 @@ impl Cluster {
         self.trace.content(bytes);
         let message: AgentMessage =
             postcard::from_bytes(bytes).expect("an agent sends well-formed messages");
-        if self.plant == Some(Plant::ConfirmUpdatesEarly) {
+        if self.bug == Some(Bug::ConfirmUpdatesEarly) {
             self.confirm_early(stream, &message);
         }
         self.step_master(
@@ -271,7 +271,7 @@ impl Cluster {
     }
 
     fn redial_peer(&mut self, from: Host, to: Host) {
-        let wait = Duration::from_millis(50 + self.dice.below(400));
+        let wait = Duration::from_millis(50 + self.rng.below(400));
         self.queue
             .push(self.queue.now() + wait, Event::DialPeer { from, to });
     }
@@ -395,7 +395,7 @@ impl Cluster {
             Output::Compact(through) => self.write_log(host, LogWrite::Compact(through)),
             Output::TakeSnapshot { index, image } => {
                 let life = self.hosts.get(host).life;
-                let at = self.queue.now() + Duration::from_millis(1 + self.dice.below(20));
+                let at = self.queue.now() + Duration::from_millis(1 + self.rng.below(20));
                 self.queue.push(
                     at,
                     Event::Imaged {
@@ -453,7 +453,7 @@ impl Cluster {
     }
 
     fn tell_agent(&mut self, host: Host, conn: Conn, mut message: MasterMessage) {
-        if self.plant == Some(Plant::FencesLackIndex) {
+        if self.bug == Some(Bug::FencesLackIndex) {
             forget_index(&mut message);
         }
         self.commanded(host, conn, &message);
@@ -465,7 +465,7 @@ impl Cluster {
 
     fn tell_stream(&mut self, host: Host, conn: Conn, notice: Notice) {
         let rescinds = matches!(notice, Notice::Rescind(_));
-        if rescinds && self.plant == Some(Plant::RescindLost) {
+        if rescinds && self.bug == Some(Bug::RescindLost) {
             return;
         }
         self.handed.told(host, conn, &notice);

@@ -36,16 +36,16 @@ use std::time::Duration;
 
 use shoal_agent::{ConnectionId, Signal};
 use shoal_api::task::Assignment;
-use shoal_api::{ClusterId, Dice, Index, Instant, RaftId, TaskKey};
+use shoal_api::{ClusterId, Index, Instant, Prng, RaftId, TaskKey};
 use shoal_master::{Ask, State};
 
 use crate::aimed::Aimed;
+use crate::bug::Bug;
 use crate::disk::Loss;
 use crate::faults::{self, Fault, Planned, Targets};
 use crate::hosts::Hosts;
 use crate::invariants::{Fact, Watch};
 use crate::network::{Carried, Death, Host, Network, Out, Weather};
-use crate::plant::Plant;
 use crate::queue::Queue;
 use crate::report::{Report, unwound};
 use crate::trace::Trace;
@@ -214,11 +214,11 @@ pub struct Cluster {
     /// The newest ledger that any replica has applied.
     newest: (Index, State),
     plan: Vec<Planned>,
-    plant: Option<Plant>,
+    bug: Option<Bug>,
     watch: Watch,
     trace: Trace,
-    dice: Dice,
-    crash_dice: Dice,
+    rng: Prng,
+    crash_rng: Prng,
     wiped: Option<RaftId>,
     happened: u64,
     aimed: Aimed,
@@ -251,12 +251,12 @@ pub struct Cluster {
 
 impl Cluster {
     /// A founded cluster and a plan of faults for so long.
-    pub fn new(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        Cluster::build(seed, Cluster::plan(seed, faulty), plant, (None, None, None))
+    pub fn new(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        Cluster::build(seed, Cluster::plan(seed, faulty), bug, (None, None, None))
     }
 
     fn plan(seed: u64, faulty: Duration) -> Vec<Planned> {
-        let dice = Dice::new(seed).child("cluster");
+        let rng = Prng::new(seed).child("cluster");
         let targets = Targets {
             hosts: HOSTS,
             nodes: NODES,
@@ -264,7 +264,7 @@ impl Cluster {
         };
         let begin = Instant::ZERO + Duration::from_secs(5);
         faults::draw(
-            &mut dice.child("faults"),
+            &mut rng.child("faults"),
             targets,
             begin,
             Instant::ZERO + faulty,
@@ -274,54 +274,54 @@ impl Cluster {
     fn build(
         seed: u64,
         plan: Vec<Planned>,
-        plant: Option<Plant>,
+        bug: Option<Bug>,
         (times, alone, workload): (
             Option<times::Times>,
             Option<alone::Alone>,
             Option<services::Workload>,
         ),
     ) -> Cluster {
-        let mut world = Cluster::assemble(seed, plan, plant, AGENTS);
+        let mut world = Cluster::assemble(seed, plan, bug, AGENTS);
         (world.times, world.alone, world.workload) = (times, alone, workload);
         world.begin();
         world
     }
 
     /// A world with that many agents in which nothing is scheduled yet.
-    fn assemble(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, agents: usize) -> Cluster {
-        let dice = Dice::new(seed).child("cluster");
+    fn assemble(seed: u64, plan: Vec<Planned>, bug: Option<Bug>, agents: usize) -> Cluster {
+        let rng = Prng::new(seed).child("cluster");
         let hosts = HOSTS - AGENTS + agents;
         let ids: Vec<RaftId> = (0..MASTERS).map(|at| RaftId(at as u64 + 1)).collect();
         Cluster {
             queue: Queue::default(),
-            network: Network::new(hosts, dice.child("network")),
-            hosts: Hosts::new(hosts, dice.child("hosts")),
+            network: Network::new(hosts, rng.child("network")),
+            hosts: Hosts::new(hosts, rng.child("hosts")),
             masters: (0..MASTERS)
-                .map(|at| MasterNode::founder(at, &ids, plant))
+                .map(|at| MasterNode::founder(at, &ids, bug))
                 .collect(),
-            agents: (0..agents).map(|at| AgentNode::new(at, plant)).collect(),
+            agents: (0..agents).map(|at| AgentNode::new(at, bug)).collect(),
             gossips: (0..MASTERS + agents).map(|_| Gossip::default()).collect(),
             frameworks: (0..FRAMEWORKS)
-                .map(|at| Framework::new(at, MASTERS, dice.child(&format!("framework {at}"))))
+                .map(|at| Framework::new(at, MASTERS, rng.child(&format!("framework {at}"))))
                 .collect(),
-            operator: operator::Operator::new(dice.child("operator")),
+            operator: operator::Operator::new(rng.child("operator")),
             users: vec![users::Line::default(); FRAMEWORKS],
             asks: BTreeMap::new(),
             last_ask: 0,
             last_run: 0,
             preempted: 0,
             restarted: 0,
-            newest: (Index(0), State::new(shoal_api::Plants::NONE)),
+            newest: (Index(0), State::new(shoal_api::Bugs::NONE)),
             plan,
-            plant,
+            bug,
             watch: Watch::of_cluster(),
             trace: Trace::default(),
-            dice: dice.child("world"),
-            crash_dice: dice.child("crashes"),
+            rng: rng.child("world"),
+            crash_rng: rng.child("crashes"),
             wiped: None,
             happened: 0,
             handed: handed::Handed::default(),
-            echoes: echo::Echoes::new(dice.child("echoes")),
+            echoes: echo::Echoes::new(rng.child("echoes")),
             times: None,
             alone: None,
             workload: None,
@@ -334,7 +334,7 @@ impl Cluster {
             lost_masters: Vec::new(),
             trouble: (0, Instant::ZERO),
             settled_at: Instant::ZERO,
-            aimed: Aimed::new(dice.child("ambushes")),
+            aimed: Aimed::new(rng.child("ambushes")),
             seed,
         }
     }
@@ -362,7 +362,7 @@ impl Cluster {
             self.hosts.let_calendars_agree();
         }
         for host in 0..self.nodes() {
-            let at = Instant::ZERO + Duration::from_millis(self.dice.below(300));
+            let at = Instant::ZERO + Duration::from_millis(self.rng.below(300));
             self.queue.push(at, Event::Start { host: Host(host) });
         }
         for to in 0..MASTERS {

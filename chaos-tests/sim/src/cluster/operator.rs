@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{Amount, Dice, Resources, RunId, RunSpec, Timestamp, Unavailability, Window};
+use shoal_api::{Amount, Prng, Resources, RunId, RunSpec, Timestamp, Unavailability, Window};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::{Answer, Ask, Input, Request, State};
 use shoal_offers::{MachineMode, MaintenanceOrder, Offers};
@@ -34,8 +34,8 @@ pub(super) enum Order {
 /// The operator.
 #[derive(Debug)]
 pub(super) struct Operator {
-    dice: Dice,
-    drain_dice: Dice,
+    rng: Prng,
+    drain_rng: Prng,
     orders: u64,
     asked: BTreeMap<Ask, Order>,
     calm: bool,
@@ -45,10 +45,10 @@ pub(super) struct Operator {
 pub(super) const DESK: Host = Host(NODES + FRAMEWORKS);
 
 impl Operator {
-    pub(super) fn new(dice: Dice) -> Operator {
+    pub(super) fn new(rng: Prng) -> Operator {
         Operator {
-            drain_dice: dice.child("drains"),
-            dice,
+            drain_rng: rng.child("drains"),
+            rng,
             orders: 0,
             asked: BTreeMap::new(),
             calm: false,
@@ -61,11 +61,11 @@ impl Operator {
 
     pub(super) fn spec(&mut self) -> RunSpec {
         let script = Script {
-            runs: Duration::from_millis(20 + self.dice.below(9_000)),
-            code: self.dice.below(3) as u8,
-            stubborn: self.dice.chance(100),
+            runs: Duration::from_millis(20 + self.rng.below(9_000)),
+            code: self.rng.below(3) as u8,
+            stubborn: self.rng.chance(100),
         };
-        let mut resources = Resources::scalar_of("cpus", Amount(50 + self.dice.below(300) as i64));
+        let mut resources = Resources::scalar_of("cpus", Amount(50 + self.rng.below(300) as i64));
         resources
             .add(&Resources::scalar_of("mem", Amount(32_000)))
             .expect("one of each kind adds up");
@@ -76,9 +76,9 @@ impl Operator {
             resources,
             user: None,
             kill_grace: Some(Duration::from_millis(500)),
-            count: 1 + self.dice.below(4) as u32,
+            count: 1 + self.rng.below(4) as u32,
             image: None,
-            priority: self.dice.chance(300).then_some(1),
+            priority: self.rng.chance(300).then_some(1),
         }
     }
 }
@@ -87,7 +87,7 @@ impl Operator {
     /// The next thing to do about machines: none is away for long, and at last none is.
     fn maintain(&mut self, offers: &Offers) -> Option<MaintenanceOrder> {
         let down = offers.machines().find(|row| row.mode == MachineMode::Down);
-        let hurries = self.calm || self.dice.chance(300);
+        let hurries = self.calm || self.rng.chance(300);
         if let Some(row) = down.filter(|_| hurries) {
             return Some(MaintenanceOrder::Up(vec![row.machine.clone()]));
         }
@@ -97,17 +97,17 @@ impl Operator {
         if self.calm {
             return planned.map(|_| MaintenanceOrder::Schedule(Vec::new()));
         }
-        if !self.dice.chance(100) {
+        if !self.rng.chance(100) {
             return None;
         }
         match planned {
-            Some(row) if self.dice.chance(300) => {
+            Some(row) if self.rng.chance(300) => {
                 Some(MaintenanceOrder::Cancel(vec![row.machine.clone()]))
             }
             Some(row) => Some(MaintenanceOrder::Down(vec![row.machine.clone()])),
             None => {
                 let agents: Vec<_> = offers.agents().collect();
-                let at = self.dice.below(agents.len().max(1) as u64) as usize;
+                let at = self.rng.below(agents.len().max(1) as u64) as usize;
                 let (_, row) = agents.get(at)?;
                 Some(MaintenanceOrder::Plan(Window {
                     machines: vec![row.info.machine()],
@@ -124,18 +124,18 @@ impl Operator {
 impl Operator {
     /// The next thing to do with services or jobs.
     fn build(&mut self, state: &State, wall: Timestamp) -> Option<Order> {
-        let (dice, calm) = (&mut self.dice, self.calm);
-        let services = |dice: &mut Dice| {
-            let command = builtin::of_services(dice, &state.services, calm);
+        let (rng, calm) = (&mut self.rng, self.calm);
+        let services = |rng: &mut Prng| {
+            let command = builtin::of_services(rng, &state.services, calm);
             command.map(Order::Services)
         };
-        let jobs = |dice: &mut Dice| {
-            let command = builtin::of_jobs(dice, &state.jobs, wall, calm);
+        let jobs = |rng: &mut Prng| {
+            let command = builtin::of_jobs(rng, &state.jobs, wall, calm);
             command.map(Order::Jobs)
         };
-        match dice.chance(500) {
-            true => services(dice).or_else(|| jobs(dice)),
-            false => jobs(dice).or_else(|| services(dice)),
+        match rng.chance(500) {
+            true => services(rng).or_else(|| jobs(rng)),
+            false => jobs(rng).or_else(|| services(rng)),
         }
     }
 }
@@ -154,10 +154,10 @@ impl Cluster {
         let wall = self.hosts.calendar(Host(0), self.queue.now());
         let operator = &mut self.operator;
         operator.orders += 1;
-        let kills = operator.calm || operator.dice.chance(150);
+        let kills = operator.calm || operator.rng.chance(150);
         let maintains = operator.maintain(&self.newest.1.offers);
         let calm = operator.calm;
-        let builds = operator.dice.below(1000) < if calm { 1000 } else { 500 };
+        let builds = operator.rng.below(1000) < if calm { 1000 } else { 500 };
         let built = builds
             .then(|| operator.build(&self.newest.1, wall))
             .flatten();
@@ -170,10 +170,10 @@ impl Cluster {
             Some(_) | None if !operator.calm => Some(Order::Create(Box::new(operator.spec()))),
             Some(_) | None => None,
         };
-        let to = Host(operator.dice.below(MASTERS as u64) as usize);
+        let to = Host(operator.rng.below(MASTERS as u64) as usize);
         let pace = if operator.calm { PACE / 6 } else { PACE };
-        let wait = Duration::from_nanos(operator.dice.below(pace.as_nanos() as u64));
-        let drain = drains::next_request(&mut operator.drain_dice, &self.newest.1, calm);
+        let wait = Duration::from_nanos(operator.rng.below(pace.as_nanos() as u64));
+        let drain = drains::next_request(&mut operator.drain_rng, &self.newest.1, calm);
         let drain = drain.map(|request| Order::Drains(Box::new(request)));
         for order in [drain, order].into_iter().flatten() {
             if self.permits(&order) {

@@ -181,7 +181,7 @@ impl Keeper {
         }
     }
 
-    /// A planted bug: the journal is gone.
+    /// An injected bug: the journal is gone.
     pub fn forget_all(&mut self) {
         self.known.clear();
     }

@@ -59,8 +59,8 @@ impl Cluster {
         for (at, raft) in ids.into_iter().enumerate() {
             let node = NodeId(0x3000_0000_0000 + u128::from(raft.0) * 0x1_0000);
             let image = LogImage::of(disk.clone());
-            self.masters[at] = MasterNode::with(node, raft, image, self.plant);
-            let back = now + between(&mut self.dice, Duration::ZERO, OUTAGE);
+            self.masters[at] = MasterNode::with(node, raft, image, self.bug);
+            let back = now + between(&mut self.rng, Duration::ZERO, OUTAGE);
             self.queue.push(back, Event::Start { host: Host(at) });
         }
         self.note(format_args!(

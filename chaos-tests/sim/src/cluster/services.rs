@@ -9,7 +9,7 @@ use std::time::Duration;
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind, Unreachable, Upgrade};
 use shoal_api::task::Demand;
 use shoal_api::{
-    Amount, Attribute, AttributeValue, Dice, FormatLevel, Incarnation, Instant, Resources,
+    Amount, Attribute, AttributeValue, FormatLevel, Incarnation, Instant, Prng, Resources,
     ServiceId, ServiceSpec,
 };
 use shoal_builtin::Services;
@@ -23,11 +23,11 @@ use super::operator::{DESK, Order};
 use super::restore::Backup;
 use super::whole::{self, Feature, Features};
 use super::{AGENTS, Cluster, Driver, Event, HOSTS, MASTERS, NODES, Packet};
+use crate::bug::Bug;
 use crate::disk::Loss;
 use crate::faults::{self, Targets};
 use crate::invariants::{Fact, Watch};
 use crate::network::{Death, Host, Weather, between};
-use crate::plant::Plant;
 
 const SECOND: Duration = Duration::from_secs(1);
 /// The time to converge after the faults. It exceeds the hold after a restore plus a rolling update.
@@ -45,7 +45,7 @@ pub(super) enum Phase {
 /// The operator of this world.
 #[derive(Debug)]
 pub(super) struct Workload {
-    dice: Dice,
+    rng: Prng,
     phase: Phase,
     /// The first definition of each service.
     services: Vec<(ServiceId, ServiceSpec)>,
@@ -56,10 +56,10 @@ pub(super) struct Workload {
 }
 
 impl Workload {
-    pub(super) fn new(mut dice: Dice, features: &Features) -> Workload {
-        let web = definition(&mut dice, features);
-        let database = with_volume(definition(&mut dice, features));
-        let mut system = definition(&mut dice, features);
+    pub(super) fn new(mut rng: Prng, features: &Features) -> Workload {
+        let web = definition(&mut rng, features);
+        let database = with_volume(definition(&mut rng, features));
+        let mut system = definition(&mut rng, features);
         system.kind = ServiceKind::Everywhere;
         system.task.constraints.push(Constraint {
             field: Field::Attribute(Arc::from(ATTRIBUTE)),
@@ -81,7 +81,7 @@ impl Workload {
         let services =
             services.map(|(path, spec, _)| (ServiceId::new(path).expect("a path"), spec));
         Workload {
-            dice,
+            rng,
             phase: Phase::Operating,
             services: services.collect(),
             backup: None,
@@ -103,7 +103,7 @@ impl Workload {
 
     /// Creates a service that is missing, or else changes one.
     fn next_command(&mut self, services: &Services, level: FormatLevel) -> Option<ServicesCommand> {
-        let dice = &mut self.dice;
+        let rng = &mut self.rng;
         if self.phase == Phase::Removing {
             // A rollout removes its own services.
             let (id, row) = services
@@ -126,15 +126,15 @@ impl Workload {
         if self.phase == Phase::Converging || self.services.is_empty() {
             return None;
         }
-        let (id, _) = &self.services[dice.below(self.services.len() as u64) as usize];
+        let (id, _) = &self.services[rng.below(self.services.len() as u64) as usize];
         let row = services.service(id)?;
         let mut spec = ServiceSpec::clone(&row.spec);
-        match dice.below(20) {
+        match rng.below(20) {
             0 => return Some(change(id, Some(row), Wanted::Nothing)),
-            1..8 => return Some(kill(dice, services, row)),
-            8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + dice.below(4) as u32,
+            1..8 => return Some(kill(rng, services, row)),
+            8..14 if spec.kind == ServiceKind::Counted => spec.instances = 1 + rng.below(4) as u32,
             14..16 if combines && self.toggles_sidecars && spec.is_resident() => {
-                whole::resize(dice, &mut spec)
+                whole::resize(rng, &mut spec)
             }
             16.. if combines && self.toggles_sidecars && spec.named_volumes().next().is_none() => {
                 spec = toggle_sidecar(spec);
@@ -150,21 +150,21 @@ impl Workload {
 }
 
 /// A service whose instances are small enough to fit on every agent.
-fn definition(dice: &mut Dice, features: &Features) -> ServiceSpec {
-    let mut spec = steady_service(dice, 2);
+fn definition(rng: &mut Prng, features: &Features) -> ServiceSpec {
+    let mut spec = steady_service(rng, 2);
     spec.task.constraints.clear();
     spec.task.resources = Resources::scalar_of("cpus", Amount(10));
     spec.upgrade = Upgrade {
-        minimum: any(dice, [500, 1000]),
-        surplus: any(dice, [500, 1000]),
+        minimum: any(rng, [500, 1000]),
+        surplus: any(rng, [500, 1000]),
     };
-    if dice.chance(300) {
+    if rng.chance(300) {
         spec.unreachable = Unreachable::Wait;
     }
     if features.has(Feature::Secrets) {
         spec.demands.push(Demand::Secrets(vec![whole::secret()]));
     }
-    if !dice.chance(250) || !features.has(Feature::Sidecars) {
+    if !rng.chance(250) || !features.has(Feature::Sidecars) {
         return spec;
     }
     let tasks = [spec.task.clone(), spec.task.clone()];
@@ -188,11 +188,11 @@ pub(super) fn change(
 }
 
 /// Kills most instances of a service at once, so that several volumes are vacant together.
-fn kill(dice: &mut Dice, services: &Services, row: &ServiceRow) -> ServicesCommand {
+fn kill(rng: &mut Prng, services: &Services, row: &ServiceRow) -> ServicesCommand {
     let all = services.instances_of(row.number).map(|(id, _)| id);
     ServicesCommand::Kill {
-        instances: all.filter(|_| dice.chance(700)).collect(),
-        scale: match dice.chance(200) {
+        instances: all.filter(|_| rng.chance(700)).collect(),
+        scale: match rng.chance(200) {
             true => Scale::Wipe,
             false => Scale::Keep,
         },
@@ -201,23 +201,23 @@ fn kill(dice: &mut Dice, services: &Services, row: &ServiceRow) -> ServicesComma
 
 impl Cluster {
     /// A cluster that runs only services, with faults for the duration `faulty`.
-    pub fn of_services(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let dice = Dice::new(seed).child("services");
+    pub fn of_services(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let rng = Prng::new(seed).child("services");
         let targets = Targets {
             hosts: HOSTS,
             nodes: NODES,
             wipeable: MASTERS,
         };
         let (begin, end) = (Instant::ZERO + 10 * SECOND, Instant::ZERO + faulty);
-        let plan = faults::draw(&mut dice.child("faults"), targets, begin, end);
+        let plan = faults::draw(&mut rng.child("faults"), targets, begin, end);
         let features = [
             Feature::Services,
             Feature::Sidecars,
             Feature::Volumes,
             Feature::Restores,
         ];
-        let workload = Workload::new(dice.child("workload"), &Features::of(features));
-        let mut world = Cluster::build(seed, plan, plant, (None, None, Some(workload)));
+        let workload = Workload::new(rng.child("workload"), &Features::of(features));
+        let mut world = Cluster::build(seed, plan, bug, (None, None, Some(workload)));
         world.watch = Watch::of_services();
         world
     }
@@ -263,15 +263,15 @@ impl Cluster {
         let Some(workload) = &mut self.workload else {
             return;
         };
-        let wait = between(&mut workload.dice, SECOND / 10, 2 * SECOND);
+        let wait = between(&mut workload.rng, SECOND / 10, 2 * SECOND);
         self.queue
             .push(self.queue.now() + wait, Event::Operate(Driver::Services));
         let is_operating = workload.phase == Phase::Operating;
         // Level 1 neither waits for agents after a restore nor adopts their tasks.
         let may_back_up = workload.takes_backups && self.newest.1.level() > FormatLevel::FIRST;
         // Sites and drains need a longer time between restores to reach their later states.
-        let may_restore = self.whole.is_none() || workload.dice.chance(200);
-        match workload.dice.below(20) {
+        let may_restore = self.whole.is_none() || workload.rng.chance(200);
+        match workload.rng.below(20) {
             0..=3 if is_operating && may_back_up && workload.backup.is_none() => {
                 workload.backup = Some(self.newest.clone());
             }
@@ -282,11 +282,11 @@ impl Cluster {
                 self.restore(backup, incarnation);
             }
             6 | 7 if is_operating => {
-                let agent = workload.dice.below(AGENTS as u64) as usize;
+                let agent = workload.rng.below(AGENTS as u64) as usize;
                 self.toggle_attribute(agent);
             }
             _ => {
-                let to = Host(workload.dice.below(MASTERS as u64) as usize);
+                let to = Host(workload.rng.below(MASTERS as u64) as usize);
                 if let Some(command) =
                     workload.next_command(&self.newest.1.services, self.newest.1.level())
                 {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use shoal_agent::End;
 use shoal_api::job::JobName;
 use shoal_api::task::Exit;
-use shoal_api::{Command, Dice, Instant, TaskKey, Timestamp};
+use shoal_api::{Command, Instant, Prng, TaskKey, Timestamp};
 use shoal_builtin::JobsCommand;
 use shoal_chronos::Dialect;
 use shoal_master::Answer;
@@ -30,7 +30,7 @@ const BEAT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub struct Times {
     terms: Terms,
-    dice: Dice,
+    rng: Prng,
     /// When each client adds its next job.
     clients: Vec<Instant>,
     /// When something breaks next.
@@ -66,9 +66,9 @@ impl Trial {
 }
 
 impl Times {
-    fn new(terms: Terms, dice: &Dice) -> Times {
-        let mut dice = dice.child("times");
-        let clients = (0..CLIENTS).map(|_| Instant::ZERO + terms.wait(&mut dice));
+    fn new(terms: Terms, rng: &Prng) -> Times {
+        let mut rng = rng.child("times");
+        let clients = (0..CLIENTS).map(|_| Instant::ZERO + terms.wait(&mut rng));
         Times {
             clients: clients.collect(),
             strike: match terms.nemesis {
@@ -77,7 +77,7 @@ impl Times {
             },
             beat: Instant::ZERO,
             terms,
-            dice,
+            rng,
             last: 0,
             asked: BTreeMap::new(),
             accepted: Vec::new(),
@@ -111,7 +111,7 @@ impl Times {
     /// The next job, as it is posted.
     fn next(&mut self, now: Timestamp) -> JobsCommand {
         self.last += 1;
-        let asked = self.terms.draw(&mut self.dice, self.last, now);
+        let asked = self.terms.draw(&mut self.rng, self.last, now);
         let script = Script {
             runs: asked.duration,
             code: 0,
@@ -204,7 +204,7 @@ fn draw(terms: Terms, leader: Option<Host>, numbers: &[usize]) -> (Vec<Fault>, u
 impl Cluster {
     /// One trial: jobs are added while things break, then all runs are read and judged.
     pub fn keep_times(seed: u64, terms: Terms) -> Trial {
-        let times = Times::new(terms, &Dice::new(seed));
+        let times = Times::new(terms, &Prng::new(seed));
         let mut world = Cluster::build(seed, Vec::new(), None, (Some(times), None, None));
         let end = Instant::ZERO + terms.adds + terms.rest;
         if let Err(why) = unwound(|| world.run_until(end)) {
@@ -235,7 +235,7 @@ impl Cluster {
         let (mut orders, mut due) = (Vec::new(), None);
         for client in 0..times.clients.len() {
             if times.clients[client] <= now && !is_over {
-                times.clients[client] = now + terms.wait(&mut times.dice);
+                times.clients[client] = now + terms.wait(&mut times.rng);
                 let order = times.next(wall);
                 if let JobsCommand::Set { next, .. } = &order {
                     due = due.or(*next);
@@ -269,7 +269,7 @@ impl Cluster {
         let leader = self.leader();
         let Some(times) = &mut self.times else { return };
         let mut numbers: Vec<usize> = (0..AGENTS).collect();
-        times.dice.shuffle(&mut numbers);
+        times.rng.shuffle(&mut numbers);
         let first = numbers
             .iter()
             .position(|number| Some(Host(*number)) == leader);

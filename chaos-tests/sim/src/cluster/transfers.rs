@@ -1,7 +1,7 @@
 //! An operator who moves, updates and restores two databases. One has a sized volume, and one a named volume.
 
 use serde_json::json;
-use shoal_api::{Dice, ServiceId};
+use shoal_api::{Prng, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_builtin::services::transfers::{self, Restore, Start, Subject};
 use shoal_builtin::{Fleet, ServicesCommand};
@@ -22,12 +22,12 @@ pub(super) enum Restores {
 
 /// The operator's next command. The ledger may refuse it.
 pub(super) fn next_command(
-    dice: &mut Dice,
+    rng: &mut Prng,
     state: &State,
     phase: Phase,
     restores: Restores,
 ) -> Option<ServicesCommand> {
-    let (services, path) = (&state.services, any(dice, DATABASES));
+    let (services, path) = (&state.services, any(rng, DATABASES));
     // As the guide to recovery advises.
     if let Some(transfer) = services
         .volumes
@@ -55,7 +55,7 @@ pub(super) fn next_command(
         .map(|it| Subject::Named(it.name.to_string()));
     let subject = homes.chain(named).last()?;
     let (from, agents) = (services.volumes.agent_of(&subject)?, state.fleet().agents());
-    let to = *agents.get(dice.below(agents.len().max(1) as u64) as usize)?;
+    let to = *agents.get(rng.below(agents.len().max(1) as u64) as usize)?;
     let mut start = Start::of_move(subject.clone(), to);
     if !agents.contains(&from) || (restores == Restores::IfDisconnected && !state.has_session(from))
     {
@@ -66,7 +66,7 @@ pub(super) fn next_command(
         });
         return Some(transfers::start(start));
     }
-    Some(match dice.below(12) {
+    Some(match rng.below(12) {
         _ if phase != Phase::Operating => return None,
         0 => transfers::cancel(services.volumes.transfers.running(&subject)?.id),
         1 => change(&id, Some(row), Wanted::Restart),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Instant, Name, NodeId};
+use shoal_api::{Generation, Instant, Name, NodeId, Prng};
 use shoal_membership::{
     Config, EventBody, EventName, Input, KEY_BYTES, Key, Keyring, Label, Member, MemberEvent,
     MemberStatus, Membership, Output, Profile, Secrecy, Stats, StreamId, Traffic,
@@ -93,7 +93,7 @@ pub struct World {
     profile: Profile,
     /// Datagrams lost of a thousand.
     pub loss_per_mille: u16,
-    dice: Dice,
+    rng: Prng,
     pipes: BTreeMap<(u32, StreamId), (u32, StreamId)>,
     accepted: u64,
     /// Whose changes of status are noted.
@@ -175,7 +175,7 @@ impl World {
             nodes: Vec::new(),
             profile,
             loss_per_mille: 0,
-            dice: Dice::new(seed),
+            rng: Prng::new(seed),
             pipes: BTreeMap::new(),
             accepted: 0,
             watched: None,
@@ -208,7 +208,7 @@ impl World {
 
     /// A number below that one.
     pub fn draw(&mut self, below: u32) -> u32 {
-        self.dice.below(u64::from(below)) as u32
+        self.rng.below(u64::from(below)) as u32
     }
 
     /// Adds members that start within that time, each joining through a given one or the first.
@@ -216,7 +216,7 @@ impl World {
         for _ in 0..count {
             let index = self.nodes.len() as u32;
             self.nodes.push(Node::default());
-            let after = Duration::from_nanos(self.dice.below(within.as_nanos() as u64 + 1));
+            let after = Duration::from_nanos(self.rng.below(within.as_nanos() as u64 + 1));
             let at = self.now() + after;
             self.queue
                 .push(at, Event::Start(index, through.unwrap_or(0)));
@@ -254,14 +254,14 @@ impl World {
     }
 
     fn machine(&mut self, index: u32) -> Membership {
-        let random = u128::from(self.dice.next_u64()) << 64;
+        let random = u128::from(self.rng.next_u64()) << 64;
         let config = Config::new(
             NodeId(random | u128::from(index) | 1 << 63),
             Generation(1),
             Name::new(&format!("n{index}")).expect("a name"),
             Label::new("sim").expect("a label"),
             address(index),
-            self.dice.next_u64(),
+            self.rng.next_u64(),
         );
         let config = Config {
             profile: self.profile,
@@ -478,14 +478,14 @@ impl World {
     }
 
     fn latency(&mut self) -> Duration {
-        Duration::from_micros(200 + self.dice.below(800))
+        Duration::from_micros(200 + self.rng.below(800))
     }
 
     fn carry_out(&mut self, index: u32, output: Output) {
         match output {
             Output::Datagram { to, bytes } => {
                 let Some(to) = index_of(to) else { return };
-                if !self.dice.chance(self.loss_per_mille) {
+                if !self.rng.chance(self.loss_per_mille) {
                     let at = self.now() + self.latency();
                     let from = index;
                     self.queue.push(at, Event::Datagram { from, to, bytes });
@@ -522,7 +522,7 @@ impl World {
         for _ in 0..segments.min(4) {
             let mut wait = first;
             let mut own = Duration::ZERO;
-            while self.dice.chance(self.loss_per_mille) {
+            while self.rng.chance(self.loss_per_mille) {
                 own += wait;
                 wait *= 2;
             }

@@ -36,7 +36,7 @@ impl Invariant for NoOvercommit {
         let borrowed = sum.revocable().on_terms(|_| Terms::default());
         let fits = borrowed.is_ok_and(|borrowed| total.contains(&borrowed));
         // What is reserved, or a volume, is of what the agent was configured with.
-        if fits && total.contains(&sum.lasting().as_configured()) {
+        if fits && total.contains(&sum.non_revocable().as_configured()) {
             Ok(())
         } else {
             Err(format!(

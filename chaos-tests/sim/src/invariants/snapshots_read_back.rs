@@ -1,6 +1,6 @@
 //! Source: ARCHITECTURE.md: "Replicas at the same index have the same hash", also a replica that starts from a snapshot.
 
-use shoal_api::Plants;
+use shoal_api::Bugs;
 use shoal_master::State;
 
 use super::{Fact, Invariant};
@@ -20,7 +20,7 @@ impl Invariant for SnapshotsReadBack {
         let Fact::Snapshot { state, chunks } = fact else {
             return Ok(());
         };
-        let read = State::read(chunks, Plants::NONE).map_err(|error| error.to_string())?;
+        let read = State::read(chunks, Bugs::NONE).map_err(|error| error.to_string())?;
         read.check().map_err(|violation| violation.to_string())?;
         let (written, verified) = (state.hash(), State::verify(chunks));
         if read.hash() != written || verified != Ok(written) {

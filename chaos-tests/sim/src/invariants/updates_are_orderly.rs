@@ -227,7 +227,7 @@ mod tests {
     use std::sync::Arc;
 
     use shoal_api::check::Findings;
-    use shoal_api::{AgentId, Dice, Origin, Timestamp};
+    use shoal_api::{AgentId, Origin, Prng, Timestamp};
     use shoal_builtin::ServicesCommand;
     use shoal_builtin::services::{Claim, Moment, Others, Scale, Seen, ServiceChange, Wanted};
 
@@ -238,7 +238,7 @@ mod tests {
     fn serving(now: Moment) -> (Services, Vec<InstanceId>) {
         let (mut services, mut out) = (Services::default(), Vec::new());
         let service = ServiceId::new("/web").unwrap();
-        let spec = steady_service(&mut Dice::new(1), 2);
+        let spec = steady_service(&mut Prng::new(1), 2);
         let change = ServicesCommand::Change {
             changes: vec![ServiceChange {
                 service: service.clone(),

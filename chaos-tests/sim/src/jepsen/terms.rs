@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::{Dice, Timestamp};
+use shoal_api::{Prng, Timestamp};
 
 use super::Asked;
 
@@ -131,33 +131,33 @@ impl Terms {
     }
 
     /// The next job, which begins 10 s from now.
-    pub fn draw(&self, dice: &mut Dice, name: u64, now: Timestamp) -> Asked {
-        let from = |dice: &mut Dice, least, count| least + dice.below(count);
+    pub fn draw(&self, rng: &mut Prng, name: u64, now: Timestamp) -> Asked {
+        let from = |rng: &mut Prng, least, count| least + rng.below(count);
         let is_hurried = self.often || self.nemesis == Nemesis::Due;
         let (duration, epsilon) = match is_hurried {
             true => (0, 1),
-            false => (from(dice, 0, 10), from(dice, 10, 20)),
+            false => (from(rng, 0, 10), from(rng, 10, 20)),
         };
         let interval = match self.often {
-            true => from(dice, 2, 4),
+            true => from(rng, 2, 4),
             // A run ends before the next window opens: Chronos lets no runs overlap.
-            false => 1 + duration + epsilon + 5 + from(dice, 0, 30),
+            false => 1 + duration + epsilon + 5 + from(rng, 0, 30),
         };
         let millis = now.as_nanos().div_euclid(1_000_000) + 10_000;
         Asked {
             name,
             start: Timestamp::from_nanos(millis * 1_000_000),
             interval: seconds(interval),
-            count: from(dice, 1, 99) as u32,
+            count: from(rng, 1, 99) as u32,
             epsilon: seconds(epsilon),
             duration: seconds(duration),
         }
     }
 
     /// How long a client waits before it adds the next job.
-    pub fn wait(&self, dice: &mut Dice) -> Duration {
+    pub fn wait(&self, rng: &mut Prng) -> Duration {
         let (least, more) = self.pace;
-        least + Duration::from_millis(dice.below(more.as_millis() as u64 + 1))
+        least + Duration::from_millis(rng.below(more.as_millis() as u64 + 1))
     }
 }
 
@@ -188,7 +188,7 @@ mod tests {
     fn jobs_are_drawn_as_in_the_original() {
         let now = "2015-08-17T22:42:02.123456Z".parse().unwrap();
         for seed in 0..1000 {
-            let job = Terms::ORIGINAL.draw(&mut Dice::new(seed), 1, now);
+            let job = Terms::ORIGINAL.draw(&mut Prng::new(seed), 1, now);
             assert!((1..100).contains(&job.count) && job.duration < seconds(10));
             assert!((seconds(10)..seconds(30)).contains(&job.epsilon));
             assert!(job.interval > job.duration + job.epsilon + seconds(5));

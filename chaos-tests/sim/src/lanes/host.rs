@@ -103,9 +103,9 @@ impl Lanes {
             },
             generation: Generation(host.generation),
             boot: host.keeper.boot,
-            seed: self.dice.next_u64(),
+            seed: self.rng.next_u64(),
             lends: None,
-            plants: self.plants,
+            bugs: self.bugs,
             calendar: shoal_builtin::jobs::local::coming,
         };
         let records = host.disk.clone();
@@ -123,7 +123,7 @@ impl Lanes {
         if host.agent.take().is_none() {
             return;
         }
-        let kept = self.dice.below(host.unsynced.len() as u64 + 1) as usize;
+        let kept = self.rng.below(host.unsynced.len() as u64 + 1) as usize;
         let unsynced = host.unsynced.drain(..).take(kept);
         host.disk.extend(unsynced.map(|(_, record)| record));
         (host.generation, host.wake, host.ledger.session) = (host.generation + 1, None, None);
@@ -131,7 +131,7 @@ impl Lanes {
             let boot = BootId(host.generation.into());
             host.keeper.power_off(boot, calendar);
             // The keeper never syncs its journal.
-            if self.dice.chance(500) {
+            if self.rng.chance(500) {
                 host.keeper.forget_all();
             }
         }
@@ -140,7 +140,7 @@ impl Lanes {
             Outage::PowerCut => "power cuts",
         });
         self.drop_streams_of_agent(at, outage);
-        let longest = if self.dice.chance(150) { 60_000 } else { 3_000 };
+        let longest = if self.rng.chance(150) { 60_000 } else { 3_000 };
         let down = self.up_to_millis(longest);
         self.later(at, down, HostEvent::Start);
     }
@@ -207,7 +207,7 @@ impl Lanes {
 
     fn spawn(&mut self, at: usize, assignment: &Arc<Assignment>) {
         let (calendar, task) = (self.calendar(), assignment.key.clone());
-        if self.is_faulty() && self.dice.chance(20) {
+        if self.is_faulty() && self.rng.chance(20) {
             let failure = Failure::Setup(Arc::from("cannot create the sandbox"));
             let process = Process::NotStarted {
                 failure,
@@ -231,7 +231,7 @@ impl Lanes {
 
     /// Aims an outage at the moment around a launch, which random faults rarely hit.
     fn maybe_stop_soon(&mut self, host: usize, per_mille: u16) {
-        if self.is_faulty() && self.dice.chance(per_mille) {
+        if self.is_faulty() && self.rng.chance(per_mille) {
             let at = self.queue.now() + self.up_to_millis(3);
             self.queue.push(at, Event::Outage(host));
         }

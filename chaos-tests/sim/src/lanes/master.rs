@@ -43,7 +43,7 @@ impl Lanes {
     }
 
     pub(super) fn launch_pin(&mut self, host: usize) {
-        let slots = 1 + self.dice.below(4) as u32;
+        let slots = 1 + self.rng.below(4) as u32;
         let ledger = &mut self.hosts[host].ledger;
         ledger.version += 1;
         let pin = pin::pin(host, ledger.version, slots);

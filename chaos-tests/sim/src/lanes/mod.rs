@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shoal_api::task::Exit;
-use shoal_api::{Dice, Instant, NodeId, Plants, TaskKey};
+use shoal_api::{Bugs, Instant, NodeId, Prng, TaskKey};
 use shoal_lanes::message::{BatchId, Work};
 use shoal_lanes::placer::{Batch, Input, Output};
 use shoal_lanes::worker::is_lane_task;
@@ -22,8 +22,8 @@ use shoal_lanes::{Placer, StreamId, limits};
 use self::checks::Checks;
 use self::host::{Host, HostEvent, Outage};
 use self::streams::{Side, Stream};
+use crate::bug::Bug;
 use crate::invariants::{CONVERGENCE, NO_FAILED_ASSERTION};
-use crate::plant::Plant;
 use crate::queue::Queue;
 use crate::report::{Report, unwound};
 use crate::trace::Trace;
@@ -77,8 +77,8 @@ impl PlacerNode {
 #[derive(Debug)]
 pub struct Lanes {
     seed: u64,
-    dice: Dice,
-    plants: Plants,
+    rng: Prng,
+    bugs: Bugs,
     queue: Queue<Event>,
     trace: Trace,
     checks: Checks,
@@ -91,14 +91,14 @@ pub struct Lanes {
 
 impl Lanes {
     /// The world of a seed, with or without an injected bug.
-    pub fn new(seed: u64, plant: Option<Plant>) -> Lanes {
-        let mut dice = Dice::new(seed).child("lanes");
-        let placer = |_| PlacerNode::new(Instant::ZERO, 0, dice.next_u64());
+    pub fn new(seed: u64, bug: Option<Bug>) -> Lanes {
+        let mut rng = Prng::new(seed).child("lanes");
+        let placer = |_| PlacerNode::new(Instant::ZERO, 0, rng.next_u64());
         Lanes {
             seed,
             placers: (0..PLACERS).map(placer).collect(),
-            dice,
-            plants: Plant::machine(plant),
+            rng,
+            bugs: Bug::machine(bug),
             queue: Queue::default(),
             trace: Trace::default(),
             checks: Checks::default(),
@@ -182,37 +182,37 @@ impl Lanes {
     }
 
     fn up_to_millis(&mut self, most: u64) -> Duration {
-        Duration::from_micros(self.dice.below(most * 1_000))
+        Duration::from_micros(self.rng.below(most * 1_000))
     }
 
     fn any(&mut self, count: usize) -> usize {
-        self.dice.below(count as u64) as usize
+        self.rng.below(count as u64) as usize
     }
 
     /// A batch whose command is a [`Script`](crate::cluster::processes::Script).
     fn batch(&mut self, count: u32, runs: Duration, code: u8) -> Batch {
-        let ignores_term = u8::from(self.dice.chance(200));
+        let ignores_term = u8::from(self.rng.chance(200));
         Batch {
-            id: self.dice.next_u128().into(),
+            id: self.rng.next_u128().into(),
             count,
             work: Work {
                 arguments: vec![format!("{} {code} {ignores_term}", runs.as_millis())],
                 is_shell: true,
                 ..Work::default()
             },
-            key: (self.dice.chance(200)).then(|| format!("key-{}", self.dice.below(4))),
+            key: (self.rng.chance(200)).then(|| format!("key-{}", self.rng.below(4))),
             retries: 0,
             wait: limits::WAIT,
         }
     }
 
     fn submit_any(&mut self) {
-        let (count, longest) = match self.dice.below(100) {
+        let (count, longest) = match self.rng.below(100) {
             0 => (1, 60_000),
             1..=5 => (2, 5_000),
             _ => (1 + self.any(8) as u32, 300),
         };
-        let (runs, code) = (self.up_to_millis(longest), u8::from(self.dice.chance(100)));
+        let (runs, code) = (self.up_to_millis(longest), u8::from(self.rng.chance(100)));
         let mut batch = self.batch(count, runs, code);
         batch.retries = [0, 0, 0, 2][self.any(4)];
         batch.wait = [Duration::from_millis(300), limits::WAIT][self.any(2)];
@@ -236,7 +236,7 @@ impl Lanes {
         let (now, host, placer) = (self.queue.now(), self.any(AGENTS), self.any(PLACERS));
         let streams: Vec<usize> = self.placers[placer].streams.values().copied().collect();
         let stream = streams.get(self.any(streams.len().max(1))).copied();
-        match (self.dice.below(12), stream) {
+        match (self.rng.below(12), stream) {
             (0 | 1, _) => self.outage(host),
             (2, _) => self.queue.push(now, Event::LaunchPin(host)),
             (3, _) => {
@@ -270,13 +270,13 @@ impl Lanes {
     /// Half of the time, its streams go silent instead of closing.
     fn kill_placer(&mut self, at: usize) {
         let generation = self.placers[at].generation + 1;
-        let new = PlacerNode::new(self.queue.now(), generation, self.dice.next_u64());
+        let new = PlacerNode::new(self.queue.now(), generation, self.rng.next_u64());
         let old = std::mem::replace(&mut self.placers[at], new);
         self.checks
             .open
             .retain(|batch, _| !old.batches.contains(batch));
         self.checks.count("dead placers");
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             for stream in old.streams.into_values() {
                 self.close_stream(stream, Side::Worker);
             }

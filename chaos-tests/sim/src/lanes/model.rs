@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::task::Assignment;
-use shoal_api::{Dice, Instant, NodeId, Plants, TaskKey};
+use shoal_api::{Bugs, Instant, NodeId, Prng, TaskKey};
 use shoal_lanes::message::{Fate, Outcome, Work};
 use shoal_lanes::placer::{self, Batch};
 use shoal_lanes::worker::{self, Order, Readiness};
@@ -69,11 +69,11 @@ struct Arrival {
 /// # Panics
 /// If no batch arrives after the warm-up.
 pub fn compare(seed: u64, agents: usize, batches: usize) -> Comparison {
-    let (mut dice, slots) = (Dice::new(seed), agents * SLOTS as usize);
+    let (mut rng, slots) = (Prng::new(seed), agents * SLOTS as usize);
     let tasks = (agents / 10).clamp(1, 100) as u32;
     let mean_gap = f64::from(tasks) * MEAN_TASK_SECONDS / (LOAD * slots as f64);
     let mut exponential = |mean: f64| {
-        let uniform = (dice.below(1 << 53) + 1) as f64 / (1_u64 << 53) as f64;
+        let uniform = (rng.below(1 << 53) + 1) as f64 / (1_u64 << 53) as f64;
         Duration::from_secs_f64(-mean * uniform.ln())
     };
     let mut at = Instant::ZERO;
@@ -83,7 +83,7 @@ pub fn compare(seed: u64, agents: usize, batches: usize) -> Comparison {
         Arrival { at, task }
     };
     let arrivals: Vec<Arrival> = (0..batches).map(arrive).collect();
-    let lanes = Model::new(&mut dice, agents, &arrivals).run(tasks);
+    let lanes = Model::new(&mut rng, agents, &arrivals).run(tasks);
     Comparison {
         batches,
         tasks,
@@ -134,9 +134,9 @@ struct Model<'a> {
 }
 
 impl<'a> Model<'a> {
-    fn new(dice: &mut Dice, agents: usize, arrivals: &'a [Arrival]) -> Model<'a> {
+    fn new(rng: &mut Prng, agents: usize, arrivals: &'a [Arrival]) -> Model<'a> {
         let worker = |agent| {
-            let mut worker = Worker::new(Instant::ZERO, Dice::new(dice.next_u64()), Plants::NONE);
+            let mut worker = Worker::new(Instant::ZERO, Prng::new(rng.next_u64()), Bugs::NONE);
             let pin = pin::pin(agent, 1, SLOTS);
             worker.add_pin(Arc::clone(&pin));
             worker.wake(Instant::ZERO, Readiness::Ready);
@@ -144,7 +144,7 @@ impl<'a> Model<'a> {
         };
         let workers = (0..agents).map(worker).collect();
         let placer = |_| {
-            let mut placer = Placer::new(Instant::ZERO, dice.next_u64());
+            let mut placer = Placer::new(Instant::ZERO, rng.next_u64());
             let nodes = (0..agents as u128).map(NodeId).collect();
             placer.step(Instant::ZERO, placer::Input::Workers(nodes));
             (placer, None)

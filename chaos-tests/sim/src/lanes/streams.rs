@@ -58,7 +58,7 @@ impl Lanes {
     pub(super) fn send_request(&mut self, stream: usize, message: Request) {
         let is_bind = matches!(message, Request::Bind(_));
         self.transmit(stream, Side::Worker, Frame::Message(message.into_bytes()));
-        if is_bind && self.is_faulty() && self.dice.chance(15) {
+        if is_bind && self.is_faulty() && self.rng.chance(15) {
             self.break_stream(stream);
         }
     }
@@ -95,7 +95,7 @@ impl Lanes {
             .frames
             .clear();
         self.close_stream(stream, Side::Placer);
-        if self.dice.chance(400) {
+        if self.rng.chance(400) {
             self.streams[stream].pipes[Side::Worker as usize]
                 .frames
                 .clear();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Instant, NodeId, RequestId, Timestamp};
+use shoal_api::{Generation, Instant, NodeId, Prng, RequestId, Timestamp};
 use shoal_ledger::{Command, Entry, Header, ModuleNumber};
 
 /// What a client asks.
@@ -44,13 +44,13 @@ pub struct Client {
     pub reads: u64,
     /// The counter that is being read, and its writes that were acknowledged before that was asked.
     reading: Option<(u64, u64)>,
-    dice: Dice,
+    rng: Prng,
     replicas: usize,
 }
 
 impl Client {
     /// A client that has asked nothing yet.
-    pub fn new(key: u64, replicas: usize, dice: Dice) -> Client {
+    pub fn new(key: u64, replicas: usize, rng: Prng) -> Client {
         Client {
             key,
             target: key as usize % replicas,
@@ -59,7 +59,7 @@ impl Client {
             acknowledged: 0,
             reads: 0,
             reading: None,
-            dice,
+            rng,
             replicas,
         }
     }
@@ -75,8 +75,8 @@ impl Client {
         if self.since.is_none() {
             self.since = Some(now);
             self.reading = None;
-            if self.dice.chance(300) {
-                let key = self.dice.below(acknowledged.len() as u64);
+            if self.rng.chance(300) {
+                let key = self.rng.below(acknowledged.len() as u64);
                 self.reading = Some((key, acknowledged[key as usize]));
                 self.turn(None);
             }
@@ -116,7 +116,7 @@ impl Client {
 
     /// Tries another replica with the next attempt.
     pub fn turn(&mut self, hint: Option<usize>) {
-        self.target = hint.unwrap_or_else(|| self.dice.below(self.replicas as u64) as usize);
+        self.target = hint.unwrap_or_else(|| self.rng.below(self.replicas as u64) as usize);
     }
 
     /// The answer is there. Returns what was read, if it was a read, with what had been acknowledged
@@ -128,7 +128,7 @@ impl Client {
         } else {
             self.acknowledged += 1;
         }
-        let think = Duration::from_micros(self.dice.below(60_000));
+        let think = Duration::from_micros(self.rng.below(60_000));
         (self.reading, think)
     }
 }

@@ -9,16 +9,16 @@ mod register;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Instant, RaftId};
+use shoal_api::{Instant, Prng, RaftId};
 use shoal_quorum::{Input, Message, Quorum};
 
 use crate::aimed::Aimed;
+use crate::bug::Bug;
 use crate::disk::{Damage, Loss};
 use crate::faults::{self, Fault, Planned, Storage, Targets};
 use crate::hosts::Hosts;
 use crate::invariants::{Fact, Watch};
 use crate::network::{Carried, Death, Host, Network, Out, Side, StreamNumber, Weather};
-use crate::plant::Plant;
 use crate::queue::Queue;
 use crate::report::{Report, unwound};
 use crate::trace::Trace;
@@ -77,10 +77,10 @@ pub struct Replicas {
     nodes: Vec<Node>,
     clients: Vec<Client>,
     plan: Vec<Planned>,
-    plant: Option<Plant>,
+    bug: Option<Bug>,
     watch: Watch,
     trace: Trace,
-    dice: Dice,
+    rng: Prng,
     quiet: bool,
     aimed: Aimed,
     /// Voter ids whose disks are gone and which still stand in the membership.
@@ -90,8 +90,8 @@ pub struct Replicas {
 
 impl Replicas {
     /// A founded cluster and a plan of faults for so long.
-    pub fn new(seed: u64, faulty: Duration, plant: Option<Plant>) -> Replicas {
-        let dice = Dice::new(seed).child("replicas");
+    pub fn new(seed: u64, faulty: Duration, bug: Option<Bug>) -> Replicas {
+        let rng = Prng::new(seed).child("replicas");
         let hosts = REPLICAS + 1;
         let targets = Targets {
             hosts,
@@ -100,7 +100,7 @@ impl Replicas {
         };
         let begin = Instant::ZERO + Duration::from_secs(3);
         let plan = faults::draw(
-            &mut dice.child("faults"),
+            &mut rng.child("faults"),
             targets,
             begin,
             Instant::ZERO + faulty,
@@ -108,22 +108,19 @@ impl Replicas {
         let ids: Vec<RaftId> = (0..REPLICAS).map(|i| RaftId(i as u64 + 1)).collect();
         let mut world = Replicas {
             queue: Queue::default(),
-            network: Network::new(hosts, dice.child("network")),
-            hosts: Hosts::new(hosts, dice.child("hosts")),
-            nodes: ids
-                .iter()
-                .map(|&id| Node::founder(id, &ids, plant))
-                .collect(),
+            network: Network::new(hosts, rng.child("network")),
+            hosts: Hosts::new(hosts, rng.child("hosts")),
+            nodes: ids.iter().map(|&id| Node::founder(id, &ids, bug)).collect(),
             clients: (0..CLIENTS)
-                .map(|key| Client::new(key, REPLICAS, dice.child(&format!("client {key}"))))
+                .map(|key| Client::new(key, REPLICAS, rng.child(&format!("client {key}"))))
                 .collect(),
             plan,
-            plant,
+            bug,
             watch: Watch::of_replicas(),
             trace: Trace::default(),
-            dice: dice.child("world"),
+            rng: rng.child("world"),
             quiet: false,
-            aimed: Aimed::new(dice.child("ambushes")),
+            aimed: Aimed::new(rng.child("ambushes")),
             lost: Vec::new(),
             seed,
         };
@@ -369,7 +366,7 @@ impl Replicas {
     }
 
     fn redial(&mut self, from: Host, to: Host) {
-        let wait = Duration::from_millis(50 + self.dice.below(400));
+        let wait = Duration::from_millis(50 + self.rng.below(400));
         self.queue
             .push(self.queue.now() + wait, Event::Dial { from, to });
     }
@@ -567,10 +564,10 @@ impl Replicas {
                 self.redial(host, Host(other));
             }
         }
-        let mut dice = self.dice.child(&format!("crash {}", self.trace.events()));
-        if self.nodes[host.0].crash(self.plant, loss, &mut dice) {
+        let mut rng = self.rng.child(&format!("crash {}", self.trace.events()));
+        if self.nodes[host.0].crash(self.bug, loss, &mut rng) {
             self.lost.push(self.nodes[host.0].id);
-            self.nodes[host.0].wipe(self.plant);
+            self.nodes[host.0].wipe(self.bug);
         }
     }
 

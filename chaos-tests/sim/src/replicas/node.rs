@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Index, RaftId, RequestId};
+use shoal_api::{Generation, Index, Prng, RaftId, RequestId};
 use shoal_ledger::Entry;
 use shoal_quorum::{Applied, Config, Input, Output, Quorum, RaftRole, ReadId, Recovered, found};
 
 use super::client::{Client, Question, Reply};
 use super::register::Register;
 use super::{Event, Packet, REPLICAS, Replicas};
+use crate::bug::{Bug, Defect};
 use crate::disk::{Disk, Loss};
 use crate::invariants::Fact;
 use crate::log::{LogImage, LogWrite, after_crash, honesty};
 use crate::network::{Death, Host, Out, Side, StreamNumber};
-use crate::plant::{Defect, Plant};
 
 /// Entries between two snapshots that a replica takes by itself.
 const SNAPSHOT_ENTRIES: u64 = 300;
@@ -41,23 +41,23 @@ pub(super) struct Node {
     reading: BTreeMap<ReadId, Reading>,
     last_read: u64,
     snapshot_at: Index,
-    /// A planted bug: the content of the next snapshot, which is one entry behind.
+    /// An injected bug: the content of the next snapshot, which is one entry behind.
     earlier: Option<Arc<[Bytes]>>,
     wake: Option<shoal_api::Instant>,
 }
 
 impl Node {
-    pub(super) fn founder(id: RaftId, all: &[RaftId], plant: Option<Plant>) -> Node {
-        Node::with(id, LogImage::of(found(all)), plant)
+    pub(super) fn founder(id: RaftId, all: &[RaftId], bug: Option<Bug>) -> Node {
+        Node::with(id, LogImage::of(found(all)), bug)
     }
 
-    fn with(id: RaftId, image: LogImage, plant: Option<Plant>) -> Node {
+    fn with(id: RaftId, image: LogImage, bug: Option<Bug>) -> Node {
         Node {
             id,
             links: [None; REPLICAS],
-            register: Register::new(Plant::machine(plant)),
+            register: Register::new(Bug::machine(bug)),
             machine: None,
-            disk: Disk::new(image, honesty(plant)),
+            disk: Disk::new(image, honesty(bug)),
             generation: Generation(0),
             waiting: BTreeMap::new(),
             reading: BTreeMap::new(),
@@ -69,10 +69,10 @@ impl Node {
     }
 
     /// The process dies; true if its disk must not be used any more.
-    pub(super) fn crash(&mut self, plant: Option<Plant>, loss: Loss, dice: &mut Dice) -> bool {
+    pub(super) fn crash(&mut self, bug: Option<Bug>, loss: Loss, rng: &mut Prng) -> bool {
         self.machine = None;
-        let lost = self.disk.lose(loss, dice).is_err();
-        after_crash(plant, self.disk.image_mut());
+        let lost = self.disk.lose(loss, rng).is_err();
+        after_crash(bug, self.disk.image_mut());
         self.waiting.clear();
         self.reading.clear();
         self.wake = None;
@@ -80,13 +80,13 @@ impl Node {
     }
 
     /// The disk is new: so is the voter id.
-    pub(super) fn wipe(&mut self, plant: Option<Plant>) {
-        let id = if plant == Some(Plant::WipedKeepsId) {
+    pub(super) fn wipe(&mut self, bug: Option<Bug>) {
+        let id = if bug == Some(Bug::WipedKeepsId) {
             self.id
         } else {
             RaftId(self.id.0 + 100)
         };
-        *self = Node::with(id, LogImage::of(Recovered::default()), plant);
+        *self = Node::with(id, LogImage::of(Recovered::default()), bug);
     }
 }
 
@@ -98,17 +98,17 @@ impl Replicas {
         self.hosts.start(host);
         let now = self.hosts.clock(host, self.queue.now());
         let seed = self
-            .dice
+            .rng
             .child(&format!("node {}", self.trace.events()))
             .next_u64();
-        let plants = Plant::machine(self.plant);
+        let bugs = Bug::machine(self.bug);
         let node = &mut self.nodes[host.0];
         node.generation = node.generation.next();
         let config = Config::new(node.id, node.generation, seed);
         let recovered = node.disk.image().recover();
         node.register = match &recovered.snapshot {
-            Some(snapshot) => Register::read(snapshot.index, &snapshot.chunks, plants),
-            None => Register::new(plants),
+            Some(snapshot) => Register::read(snapshot.index, &snapshot.chunks, bugs),
+            None => Register::new(bugs),
         };
         node.snapshot_at = node.register.index();
         match Quorum::new(config, now, recovered) {
@@ -169,7 +169,7 @@ impl Replicas {
                 for request in requests(&data) {
                     node.waiting.insert(request, (client, attempt));
                 }
-                let early = self.plant == Some(Plant::Machine(Defect::AcknowledgeEarly));
+                let early = self.bug == Some(Bug::Machine(Defect::AcknowledgeEarly));
                 let value = node.register.value(client) + 1;
                 self.step(host, Input::Propose { data });
                 if early
@@ -183,8 +183,8 @@ impl Replicas {
             }
             Question::Read(key) => {
                 let leads = node.machine.as_ref().is_some_and(Quorum::is_leader);
-                let local = self.plant == Some(Plant::ReadLocally) && leads;
-                if local || self.plant == Some(Plant::ReadAnywhere) {
+                let local = self.bug == Some(Bug::ReadLocally) && leads;
+                if local || self.bug == Some(Bug::ReadAnywhere) {
                     let value = node.register.value(key);
                     self.reply(host, client, attempt, Reply::Value(value));
                     return;
@@ -306,8 +306,8 @@ impl Replicas {
                 kind,
             } => self.apply(host, index, kind),
             Output::Restore { index, chunks, .. } => {
-                let plants = Plant::machine(self.plant);
-                self.nodes[host.0].register = Register::read(index, &chunks, plants);
+                let bugs = Bug::machine(self.bug);
+                self.nodes[host.0].register = Register::read(index, &chunks, bugs);
                 self.nodes[host.0].snapshot_at = index;
                 self.applied(host);
             }
@@ -353,11 +353,11 @@ impl Replicas {
     }
 
     fn apply(&mut self, host: Host, index: Index, kind: Applied) {
-        let plant = self.plant;
+        let bug = self.bug;
         let Node {
             register, earlier, ..
         } = &mut self.nodes[host.0];
-        *earlier = (plant == Some(Plant::SnapshotIndexWrong)).then(|| register.write());
+        *earlier = (bug == Some(Bug::SnapshotIndexWrong)).then(|| register.write());
         assert_eq!(
             index.0,
             register.index().0 + 1,

@@ -4,8 +4,8 @@ use shoal_api::RaftId;
 use shoal_quorum::{Input, MembershipChange, Quorum};
 
 use super::{REPLICAS, Replicas};
+use crate::bug::Bug;
 use crate::network::Host;
-use crate::plant::Plant;
 
 impl Replicas {
     /// A disk may be lost only while every other one counts: else it is the cluster that is lost.
@@ -35,7 +35,7 @@ impl Replicas {
         let Some(&old) = self.lost.first() else {
             return;
         };
-        if self.plant == Some(Plant::WipedKeepsId) {
+        if self.bug == Some(Bug::WipedKeepsId) {
             self.lost.clear();
             return;
         }

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use shoal_api::{Index, Plants, RequestId};
+use shoal_api::{Bugs, Index, RequestId};
 use shoal_ledger::{
     Admission, Entry, Module, ModuleNumber, Outcomes, Row, SectionId, Snapshot, StateHash, Table,
     TableNumber, Writer,
 };
 
-use crate::plant::Defect;
+use crate::bug::Defect;
 
 const NUMBER: ModuleNumber = ModuleNumber(900);
 const COUNTERS: SectionId = SectionId {
@@ -30,17 +30,17 @@ pub struct Register {
     index: Index,
     counters: Table<u64, Counter>,
     outcomes: Outcomes,
-    plants: Plants,
+    bugs: Bugs,
 }
 
 impl Register {
     /// An empty one.
-    pub fn new(plants: Plants) -> Register {
+    pub fn new(bugs: Bugs) -> Register {
         Register {
             index: Index(0),
             counters: Table::new(COUNTERS),
             outcomes: Outcomes::new(),
-            plants,
+            bugs,
         }
     }
 
@@ -74,7 +74,7 @@ impl Register {
             let key: u64 = postcard::from_bytes(&command.body).expect("a body is a key");
             match self.outcomes.admit(&command.header) {
                 Admission::Apply => {}
-                Admission::Repeat(outcome) if !self.plants.has(Defect::ApplyRetries) => {
+                Admission::Repeat(outcome) if !self.bugs.has(Defect::ApplyRetries) => {
                     values.push((request, postcard::from_bytes(&outcome).expect("a value")));
                     continue;
                 }
@@ -101,7 +101,7 @@ impl Register {
 
     /// A snapshot of all of it.
     pub fn write(&self) -> Arc<[Bytes]> {
-        if self.plants.has(Defect::ForgetOutcomes) && !self.outcomes.is_empty() {
+        if self.bugs.has(Defect::ForgetOutcomes) && !self.outcomes.is_empty() {
             let outcomes = Outcomes::new();
             return Register {
                 outcomes,
@@ -116,9 +116,9 @@ impl Register {
     }
 
     /// The state of a snapshot taken at an index.
-    pub fn read(index: Index, chunks: &[Bytes], plants: Plants) -> Register {
+    pub fn read(index: Index, chunks: &[Bytes], bugs: Bugs) -> Register {
         if chunks.is_empty() {
-            let mut empty = Register::new(plants);
+            let mut empty = Register::new(bugs);
             empty.pass(index);
             return empty;
         }
@@ -127,7 +127,7 @@ impl Register {
             index,
             counters: Table::read(COUNTERS, VERSION, &mut snapshot).expect("counters are there"),
             outcomes: Outcomes::read(&mut snapshot).expect("outcomes are there"),
-            plants,
+            bugs,
         };
         snapshot
             .finish(register.hash())

@@ -1,6 +1,7 @@
 //! Short, seeded runs of the simulator. `.ci/long` runs many more seeds.
 
 mod alone;
+mod bugs;
 mod cluster;
 mod controllers;
 mod feed;
@@ -8,7 +9,6 @@ mod floating;
 mod gossip;
 mod kv;
 mod lanes;
-mod plants;
 mod replicas;
 mod services;
 mod sites;

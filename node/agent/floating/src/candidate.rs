@@ -7,7 +7,7 @@ use std::sync::Arc;
 use prost::Message as _;
 use shoal_agent_shell::runtime::AgentHandle;
 use shoal_api::member::MemberStatus;
-use shoal_api::{Instant, NodeId, Plants};
+use shoal_api::{Bugs, Instant, NodeId};
 use shoal_gossip_shell::tags;
 use shoal_host::clock;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge};
@@ -60,7 +60,7 @@ impl<'a> Candidate<'a> {
                 Config {
                     node,
                     address,
-                    plants: Plants::NONE,
+                    bugs: Bugs::NONE,
                 },
             ),
             serving,

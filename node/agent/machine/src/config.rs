@@ -1,7 +1,7 @@
 //! The arguments of [`crate::Agent::new`].
 
 use shoal_api::local::Calendar;
-use shoal_api::{AgentInfo, FormatLevel, Generation, Plants};
+use shoal_api::{AgentInfo, Bugs, FormatLevel, Generation};
 
 use crate::checkpoint::{BootId, Record};
 
@@ -19,7 +19,7 @@ pub struct Config {
     /// The share of allocated but unused resources to offer as revocable. `None` disables oversubscription.
     pub lends: Option<Share>,
     /// The simulator's injected bugs; none in a real node.
-    pub plants: Plants,
+    pub bugs: Bugs,
     /// Evaluates the schedules of local jobs.
     pub calendar: Calendar,
 }
@@ -63,7 +63,7 @@ impl Config {
         shoal_site::Config {
             node: self.info.node,
             generation: self.generation,
-            plants: self.plants,
+            bugs: self.bugs,
         }
     }
 }

@@ -182,7 +182,7 @@ impl Oversubscription {
         };
         for (task, stored) in store.tasks.iter().filter(|(_, task)| !task.is_ended()) {
             let resources = &stored.spec().resources;
-            let held = Load::of(&resources.lasting());
+            let held = Load::of(&resources.non_revocable());
             let meter = self.meters.get(task);
             let known = meter.filter(|meter| meter.before.is_some());
             let peak = known.or(meter.filter(|meter| meter.inherited));

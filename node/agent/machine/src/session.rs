@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, FileError, FilePiece, FileRead, Hello, SessionRefusal};
 use shoal_api::site::{REMOTE_DIAL, REMOTE_SILENCE};
-use shoal_api::{AgentId, ClusterId, Dice, HostPort, Room, TaskKey, limits as words};
+use shoal_api::{AgentId, ClusterId, HostPort, Prng, Room, TaskKey, limits as words};
 
 use crate::config::Config;
 use crate::io::{ConnectionId, Io, Output, SessionChange, Timer};
@@ -42,7 +42,7 @@ pub(crate) struct Session {
     /// The file reads in progress, which may outlast their session. At most [`limits::READS`].
     reads: usize,
     /// For the jitter of the backoff.
-    rng: Dice,
+    rng: Prng,
 }
 
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ pub(crate) struct SentHello {
 }
 
 impl Session {
-    pub fn new(config: &Config, rng: Dice) -> Session {
+    pub fn new(config: &Config, rng: Prng) -> Session {
         Session {
             masters: Vec::new(),
             next: 0,

@@ -5,9 +5,9 @@ use std::ops::{Deref, Index};
 use std::sync::Arc;
 
 use shoal_api::local::LocalJob;
-use shoal_api::standing::{Finished, Offline, RestartPolicy};
+use shoal_api::policy::{Finished, Offline, RestartPolicy};
 use shoal_api::{
-    Fence, FrameworkId, LaunchIndex, Plant, Resources, TaskId, TaskKey, TaskState, Timestamp,
+    Bug, Fence, FrameworkId, LaunchIndex, Resources, TaskId, TaskKey, TaskState, Timestamp,
 };
 
 use crate::checkpoint::{BootId, Record, StoredState, StoredTask, Ticket};
@@ -49,7 +49,7 @@ impl Index<&TaskKey> for Store {
 impl Store {
     pub fn recovered(config: &Config, records: &[Record]) -> Store {
         let mut state = StoredState::replay(records);
-        if config.plants.has(Plant::ForgetTimes) {
+        if config.bugs.has(Bug::ForgetTimes) {
             state.forget_times();
         }
         Store {

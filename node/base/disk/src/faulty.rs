@@ -12,7 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 use crate::file::{Io, System};
 
@@ -60,7 +60,7 @@ struct Unsynced {
 
 #[derive(Debug)]
 struct State {
-    dice: Dice,
+    rng: Prng,
     supply: Supply,
     unsynced: Vec<Unsynced>,
 }
@@ -118,15 +118,15 @@ impl State {
     }
 
     fn chance(&mut self, of_thousand: u16) -> bool {
-        self.dice.chance(of_thousand)
+        self.rng.chance(of_thousand)
     }
 }
 
 impl Faulty {
     /// A disk with that much wrong.
-    pub fn new(dice: Dice, supply: Supply) -> Faulty {
+    pub fn new(rng: Prng, supply: Supply) -> Faulty {
         Faulty(Mutex::new(State {
-            dice,
+            rng,
             supply,
             unsynced: Vec::new(),
         }))
@@ -139,7 +139,7 @@ impl Faulty {
     /// The power has failed: what the files of a folder hold is decided.
     pub fn cut(&self, folder: &Path) {
         let mut state = self.state();
-        let State { dice, unsynced, .. } = &mut *state;
+        let State { rng, unsynced, .. } = &mut *state;
         let files: BTreeMap<u64, PathBuf> = std::fs::read_dir(folder)
             .expect("the folder can be listed")
             .map(|entry| entry.expect("the folder can be listed"))
@@ -163,11 +163,11 @@ impl Faulty {
                 continue;
             };
             let length = write.after.len() as u64;
-            let (from, to) = match dice.below(4) {
+            let (from, to) = match rng.below(4) {
                 0 => (0, 0),
                 1 => (0, length),
-                2 => (0, dice.below(length + 1)),
-                3.. => (dice.below(length + 1), length),
+                2 => (0, rng.below(length + 1)),
+                3.. => (rng.below(length + 1), length),
             };
             let kept = &write.after[from as usize..to as usize];
             put(&file, kept, write.offset + from);
@@ -194,7 +194,7 @@ impl Io for Faulty {
         let full = state.supply.full;
         let ends = state.spend().is_err();
         if ends || state.chance(full) {
-            let short = state.dice.below(bytes.len() as u64 + 1) as usize;
+            let short = state.rng.below(bytes.len() as u64 + 1) as usize;
             state.put(file, &bytes[..short], offset);
             return Err(if ends {
                 off()

@@ -10,7 +10,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Index, RaftId, Term};
+use shoal_api::{Index, Prng, RaftId, Term};
 use shoal_disk::faulty::{Faulty, Supply};
 use shoal_disk::{DamageError, Event, LogWriter, recover};
 use shoal_quorum::{
@@ -45,21 +45,21 @@ impl Model {
     }
 
     /// The next batch: a few entries, which may replace the last ones, or a snapshot from elsewhere.
-    fn batch(&mut self, dice: &mut Dice) -> Batch {
+    fn batch(&mut self, rng: &mut Prng) -> Batch {
         let start = self.last().snapshot.as_ref().map_or(0, |s| s.index.0);
         let mut first = self.last_index() + 1;
-        if dice.chance(250) && first > start + 1 {
+        if rng.chance(250) && first > start + 1 {
             self.term += 1;
-            first -= 1 + dice.below((first - start - 1).min(3));
+            first -= 1 + rng.below((first - start - 1).min(3));
         }
         let mut snapshot = None;
-        if dice.chance(80) {
+        if rng.chance(80) {
             first = self.last_index() + 5;
             snapshot = Some(self.snapshot(first - 1));
         }
-        let count = dice.below(4);
+        let count = rng.below(4);
         let entries = (first..first + count).map(|index| {
-            let length = 1 + dice.below(3_000) as usize;
+            let length = 1 + rng.below(3_000) as usize;
             let text = format!("{index} {}", self.term).repeat(length);
             LogEntry {
                 index: Index(index),
@@ -71,7 +71,7 @@ impl Model {
         let entries: Vec<LogEntry> = entries.collect();
         let hard_state = HardState {
             term: Term(self.term),
-            vote: Some(RaftId(1 + dice.below(3))),
+            vote: Some(RaftId(1 + rng.below(3))),
             commit: Index(start),
         };
         let mut next = self.last().clone();
@@ -145,7 +145,7 @@ fn live(
     folder: &Path,
     io: Arc<Faulty>,
     model: &mut Model,
-    dice: &mut Dice,
+    rng: &mut Prng,
     ending: Ending,
 ) -> Result<(), DamageError> {
     let (tell, told) = channel();
@@ -154,10 +154,10 @@ fn live(
     })?;
     model.find(&found.unwrap_or_default());
     let first = model.states.len();
-    for _ in 0..1 + dice.below(12) {
+    for _ in 0..1 + rng.below(12) {
         let ticket = Ticket(model.states.len() as u64);
-        writer.persist(ticket, model.batch(dice));
-        if dice.chance(400) && !await_ticket(&told, ticket, model) {
+        writer.persist(ticket, model.batch(rng));
+        if rng.chance(400) && !await_ticket(&told, ticket, model) {
             break;
         }
     }
@@ -199,14 +199,14 @@ fn await_ticket(told: &Receiver<Event>, ticket: Ticket, model: &mut Model) -> bo
 #[test]
 fn power_cuts_lose_nothing_that_was_acknowledged() {
     for seed in 0..16 {
-        let dice = Dice::new(seed);
-        let mut moves = dice.child("moves");
+        let rng = Prng::new(seed);
+        let mut moves = rng.child("moves");
         let folder = tempfile::tempdir().unwrap();
         let mut model = Model::new();
         for life in 0..6 {
             let left = 1 + moves.below(40);
             let supply = Supply::fails_after(left);
-            let io = Faulty::new(dice.child(&format!("life {life}")), supply);
+            let io = Faulty::new(rng.child(&format!("life {life}")), supply);
             let io = Arc::new(io);
             live(
                 folder.path(),
@@ -226,11 +226,11 @@ fn power_cuts_lose_nothing_that_was_acknowledged() {
 #[test]
 fn a_disk_that_is_full_now_and_then_keeps_everything() {
     for seed in 0..4 {
-        let dice = Dice::new(1_000 + seed);
-        let mut moves = dice.child("moves");
+        let rng = Prng::new(1_000 + seed);
+        let mut moves = rng.child("moves");
         let folder = tempfile::tempdir().unwrap();
         let mut model = Model::new();
-        let io = Arc::new(Faulty::new(dice.child("life"), Supply::FULL_AT_TIMES));
+        let io = Arc::new(Faulty::new(rng.child("life"), Supply::FULL_AT_TIMES));
         live(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
         assert_eq!(model.durable, model.states.len() - 1, "seed {seed}");
         let found = recover(folder.path()).unwrap().unwrap_or_default();
@@ -243,11 +243,11 @@ fn a_disk_that_is_full_now_and_then_keeps_everything() {
 fn rot_is_refused_and_never_read() {
     let mut refused = 0;
     for seed in 0..60 {
-        let dice = Dice::new(2_000 + seed);
-        let mut moves = dice.child("moves");
+        let rng = Prng::new(2_000 + seed);
+        let mut moves = rng.child("moves");
         let folder = tempfile::tempdir().unwrap();
         let mut model = Model::new();
-        let io = Arc::new(Faulty::new(dice.child("life"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(rng.child("life"), Supply::GOOD));
         live(folder.path(), io, &mut model, &mut moves, Ending::Patient).unwrap();
         let mut paths: Vec<PathBuf> = std::fs::read_dir(folder.path())
             .unwrap()

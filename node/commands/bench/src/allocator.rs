@@ -8,7 +8,7 @@ use std::time::{Duration, Instant as Clock};
 use bytes::Bytes;
 use shoal_api::call::Subscribe;
 use shoal_api::{
-    AgentId, Dice, FrameworkInfo, Incarnation, Index, Instant, NodeId, Plants, RequestId, Role,
+    AgentId, Bugs, FrameworkInfo, Incarnation, Index, Instant, NodeId, Prng, RequestId, Role,
     StreamId, Timestamp,
 };
 use shoal_host::failure::Failure;
@@ -82,7 +82,7 @@ struct Cycles {
 
 fn whole_cycles(flags: &AllocatorFlags, agents: u32) -> Result<Cycles, Failure> {
     let offers = ledger(flags, agents)?;
-    let fresh = Allocator::new(Dice::new(1), &offers);
+    let fresh = Allocator::new(Prng::new(1), &offers);
     let (mut cycles, mut looks) = (Vec::new(), Vec::new());
     for round in 0..flags.rounds {
         let started = Clock::now();
@@ -112,7 +112,7 @@ fn whole_cycles(flags: &AllocatorFlags, agents: u32) -> Result<Cycles, Failure> 
 /// How long it takes, in microseconds, to offer an agent that was given back, while all others are offered.
 fn changes(flags: &AllocatorFlags) -> Result<Vec<f64>, Failure> {
     let mut offers = ledger(flags, flags.agents)?;
-    let mut allocator = Allocator::new(Dice::new(1), &offers);
+    let mut allocator = Allocator::new(Prng::new(1), &offers);
     let mut times = Vec::new();
     offer_all(&mut offers, &mut allocator)?;
     for _ in 0..flags.rounds * 50 {
@@ -206,7 +206,7 @@ pub(super) fn apply(
         header: &header,
         incarnation: Incarnation(1),
         origin: ORIGIN,
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let command = OffersCommand::decode(&command.encode()).map_err(failed)?;
     let mut effects = Vec::new();

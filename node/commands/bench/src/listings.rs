@@ -7,7 +7,7 @@ use bytes::Bytes;
 use shoal_api::call::{AgentName, Call};
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Epoch, FrameworkId, HostPort, Plants, RaftId, Role, Source, StatusUpdate, StreamId,
+    AgentId, Bugs, Epoch, FrameworkId, HostPort, RaftId, Role, Source, StatusUpdate, StreamId,
     TaskKey, TaskState, Term, Timestamp, UpdateId,
 };
 use shoal_auth::authorize::Sight;
@@ -125,7 +125,7 @@ fn timed(
 
 /// A ledger of agents whose tasks run.
 fn populated(flags: &ListingsFlags) -> Result<State, Failure> {
-    let mut state = State::new(Plants::NONE);
+    let mut state = State::new(Bugs::NONE);
     let offers = &mut state.offers;
     let agents = connected(offers, flags.agents)?;
     fill(offers, &agents, flags.tasks)?;

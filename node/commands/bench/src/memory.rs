@@ -1,6 +1,6 @@
 //! What agents and tasks take of a master's memory: its ledger and its allocator, without connections.
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 use shoal_host::failure::Failure;
 use shoal_offers::Offers;
 use shoal_offers::allocator::Allocator;
@@ -19,7 +19,7 @@ pub(super) fn run(flags: &MemoryFlags) -> Result<Measured, Failure> {
     let mut offers = Offers::new();
     let before = own_memory()?;
     let agents = connected(&mut offers, flags.agents)?;
-    let allocator = Allocator::new(Dice::new(1), &offers);
+    let allocator = Allocator::new(Prng::new(1), &offers);
     let idle = own_memory()?;
     fill(&mut offers, &agents, flags.tasks)?;
     let busy = own_memory()?;

@@ -96,8 +96,7 @@ mod tests {
 
     #[test]
     fn a_calendar_that_is_ahead_shortens_no_grace_period() {
-        let (mut state, mut collector) =
-            (State::new(shoal_api::Plants::NONE), Collector::default());
+        let (mut state, mut collector) = (State::new(shoal_api::Bugs::NONE), Collector::default());
         let mut writes = Transaction::new(&state.records);
         writes.put("1", &image("/assets", "a"));
         writes.put("2", &image("web:1", "b"));

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shoal_api::{Index, Plants};
+use shoal_api::{Bugs, Index};
 use shoal_master::{Refused, State};
 
 use super::*;
@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// An empty ledger, as the leader of `term` reads it.
 pub(crate) fn view(term: u64) -> View {
     View {
-        state: Arc::new(State::new(Plants::NONE)),
+        state: Arc::new(State::new(Bugs::NONE)),
         index: Index(1),
         time: Instant::ZERO,
         age: Duration::ZERO,

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shoal_api::holding::{DiskSelector, KeptVolume, PathRule};
+use shoal_api::reservation::{DiskSelector, KeptVolume, PathRule};
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::{Amount, DiskKind};
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::{Map, Value, json};
-use shoal_api::holding::{Accepts, Holding};
 use shoal_api::pod::{Container, Pod};
+use shoal_api::reservation::{Accepts, Holding};
 use shoal_api::service::{
     Backoff, Constraint, ServicePort, TaskTemplate, Unreachable, Upgrade, Victim,
 };
@@ -333,7 +333,7 @@ fn is_nothing(value: &Value) -> bool {
 #[cfg(test)]
 mod tests {
     use shoal_api::Amount;
-    use shoal_api::holding::KeptVolume;
+    use shoal_api::reservation::KeptVolume;
     use shoal_api::service::{ProbePort, ServiceProbe};
     use shoal_api::task::Demand;
 

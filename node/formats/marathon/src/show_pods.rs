@@ -220,7 +220,7 @@ fn endpoint(
 ) -> Option<Value> {
     let (port, own) = (spec.ports.get(at)?, placed.ports.get(at)?);
     let mut shown = json!({ "name": port.name.as_deref() });
-    if port.is_of_machine() {
+    if port.has_host_port() {
         shown["allocatedHostPort"] = json!(own);
     }
     let health = known.and_then(|known| known.health.as_ref());

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shoal_api::policy::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_api::service::{ServiceKind, Share};
-use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 
 use crate::app::Reader;
 use crate::policy::{seconds, share};

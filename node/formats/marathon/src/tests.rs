@@ -1,8 +1,8 @@
 //! Tests of what the key `site` implies for an app.
 
 use shoal_api::ServiceSpec;
+use shoal_api::policy::Offline;
 use shoal_api::service::Unreachable;
-use shoal_api::standing::Offline;
 use shoal_builtin::extension::site;
 use std::time::Duration;
 

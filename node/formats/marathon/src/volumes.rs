@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 use shoal_api::Role;
-use shoal_api::holding::{Accepts, Holding};
 use shoal_api::isolation::{Mount, Mounted};
+use shoal_api::reservation::{Accepts, Holding};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{ServiceKind, Unreachable, Upgrade};
 use shoal_api::task::Demand;

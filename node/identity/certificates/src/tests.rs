@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use http::{HeaderMap, StatusCode};
 use serde_json::{Value, json};
-use shoal_api::{Index, Instant, Plants, ServiceId, ServiceSpec, Term};
+use shoal_api::{Bugs, Index, Instant, ServiceId, ServiceSpec, Term};
 use shoal_client::secrets::SecretValue;
 use shoal_controllers::certificates::{Certificates, Effect};
 use shoal_controllers::{Input, Machine, Output};
@@ -93,7 +93,7 @@ impl Cluster {
     fn lead(&mut self, now: i64, times: &[Duration]) -> usize {
         self.settings.is_enabled = true;
         self.write(|it, writes| writes.put(Settings::NAME, &it.settings));
-        let mut state = State::new(Plants::NONE);
+        let mut state = State::new(Bugs::NONE);
         state.records = self.records.clone();
         let mut machine = Machine::new(Certificates::new(Issuer {
             key: Some(self.key.clone()),

@@ -5,7 +5,7 @@ use std::io;
 use std::time::Duration;
 
 use prost::Message;
-use shoal_api::{Dice, HostPort};
+use shoal_api::{HostPort, Prng};
 use shoal_auth::purpose::Purpose;
 pub use shoal_feed::Backoff;
 use tokio::sync::watch;
@@ -69,11 +69,11 @@ impl Masters {
 
 /// A backoff whose jitter differs from that of other nodes.
 pub fn backoff(first: Duration, longest: Duration) -> Backoff {
-    Backoff::new(first, longest, dice())
+    Backoff::new(first, longest, rng())
 }
 
-pub(crate) fn dice() -> Dice {
-    Dice::new(shoal_host::entropy::bits() as u64)
+pub(crate) fn rng() -> Prng {
+    Prng::new(shoal_host::entropy::bits() as u64)
 }
 
 /// Opens lasting connections to the masters in turn, with a growing pause.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 use shoal_chaos::TaskName;
 use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget, TOO_FEW_TARGETS};
 
@@ -109,7 +109,7 @@ fn candidates(
             spec.target,
         )));
     }
-    Dice::new(spec.seed.unwrap_or_default().into()).shuffle(&mut candidates);
+    Prng::new(spec.seed.unwrap_or_default().into()).shuffle(&mut candidates);
     Ok((candidates, wanted))
 }
 

@@ -1,7 +1,7 @@
 //! Selection, the blast radius and the health of a service, on made-up fleets.
 
 use shoal_api::id::Origin;
-use shoal_api::{AgentId, Dice, HostPort};
+use shoal_api::{AgentId, HostPort, Prng};
 use shoal_chaos::TaskName;
 use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget};
 
@@ -199,14 +199,14 @@ fn the_only_instance_may_be_hit_but_never_the_only_master() {
 fn no_sequence_of_admitted_faults_exceeds_the_limit() {
     let mut admitted = 0;
     for seed in 0..2_000 {
-        let mut dice = Dice::new(seed);
-        let agents = 3 + dice.below(20) as usize;
+        let mut rng = Prng::new(seed);
+        let agents = 3 + rng.below(20) as usize;
         let (fleet, mut active) = (fleet(agents), Hits::default());
         for _ in 0..10 {
-            let target = FaultTarget::ALL[dice.below(FaultTarget::ALL.len() as u64) as usize];
+            let target = FaultTarget::ALL[rng.below(FaultTarget::ALL.len() as u64) as usize];
             let spec = FaultSpec {
-                count: Some(1 + dice.below(3) as u32),
-                seed: Some(dice.next_u64() as u32),
+                count: Some(1 + rng.below(3) as u32),
+                seed: Some(rng.next_u64() as u32),
                 ..FaultSpec::new(FaultAction::Pause, target)
             };
             admitted += usize::from(admit(&fleet, &mut active, &spec).is_ok());

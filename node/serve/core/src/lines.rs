@@ -223,7 +223,7 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
     use std::time::Duration;
 
-    use shoal_api::{Instant, Plants, Term};
+    use shoal_api::{Bugs, Instant, Term};
     use shoal_master::State;
     use shoal_quorum::Membership;
 
@@ -231,7 +231,7 @@ mod tests {
 
     fn view(index: u64) -> View {
         View {
-            state: Arc::new(State::new(Plants::NONE)),
+            state: Arc::new(State::new(Bugs::NONE)),
             index: Index(index),
             time: Instant::ZERO,
             age: Duration::ZERO,

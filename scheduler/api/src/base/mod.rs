@@ -1,12 +1,12 @@
 //! Ids, clocks, format levels and other primitives.
 
-pub mod dice;
+pub mod bug;
 pub mod id;
 pub mod level;
 pub(crate) mod list;
 pub mod memo;
-pub mod plant;
 pub mod ring;
+pub mod rng;
 pub mod signal;
 pub mod size;
 pub mod time;

@@ -32,7 +32,7 @@ impl Machine {
 
     /// The canonical form, for comparisons.
     #[must_use]
-    pub fn folded(&self) -> Machine {
+    pub fn canonical(&self) -> Machine {
         let ip = self
             .ip
             .parse::<IpAddr>()
@@ -97,8 +97,8 @@ mod tests {
         let by_address = Machine::of(&HostPort::new("10.0.0.1", 5051));
         assert_eq!(by_address, machine("10.0.0.1", "10.0.0.1"));
         assert_eq!(Machine::of(&HostPort::new("Web", 1)), machine("Web", ""));
-        assert_eq!(machine("Web", "").folded(), machine("web", ""));
-        assert_eq!(machine("", "::0:1").folded(), machine("", "::1"));
+        assert_eq!(machine("Web", "").canonical(), machine("web", ""));
+        assert_eq!(machine("", "::0:1").canonical(), machine("", "::1"));
         assert_eq!(
             by_address.to_string(),
             r#"{"hostname":"10.0.0.1","ip":"10.0.0.1"}"#

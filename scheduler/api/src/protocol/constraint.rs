@@ -26,7 +26,7 @@ pub struct RoleConstraints {
 
 impl RoleConstraints {
     /// Whether every agent matches.
-    pub fn takes_all(&self) -> bool {
+    pub fn matches_all(&self) -> bool {
         self.groups.iter().any(|group| group.all.is_empty())
     }
 }

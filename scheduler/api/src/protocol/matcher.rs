@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn each_predicate_looks_at_what_is_there_and_what_is_not() {
+    fn predicates_handle_text_scalar_and_missing_attributes() {
         use Predicate as P;
         let text = |text: &str| Arc::from(text);
         // Columns: a matching string, another string, a scalar, a missing attribute.

@@ -99,7 +99,7 @@ impl Resource {
     }
 
     /// Whether allocating it consumes it. Only shared volumes are not consumed.
-    pub fn is_used_up(&self) -> bool {
+    pub fn is_consumable(&self) -> bool {
         !self.terms.as_ref().is_some_and(|terms| terms.shared)
     }
 
@@ -243,7 +243,7 @@ impl Resources {
 
     /// The non-revocable part.
     #[must_use]
-    pub fn lasting(&self) -> Resources {
+    pub fn non_revocable(&self) -> Resources {
         self.filter(|r| !r.is_revocable())
     }
 
@@ -285,10 +285,10 @@ impl Resources {
 
     /// The consumable part, [as configured](Resources::as_configured).
     pub fn taken(&self) -> Cow<'_, Resources> {
-        if self.0.iter().all(Resource::is_used_up) {
+        if self.0.iter().all(Resource::is_consumable) {
             return self.as_configured();
         }
-        let used_up = self.filter(Resource::is_used_up);
+        let used_up = self.filter(Resource::is_consumable);
         Cow::Owned(used_up.as_configured().into_owned())
     }
 
@@ -352,12 +352,12 @@ impl Resources {
     /// # Errors
     /// [`ResourceError::NotContained`]; `self` is then unchanged.
     pub fn subtract(&mut self, other: &Resources) -> Result<(), ResourceError> {
-        if self == other && other.iter().all(Resource::is_used_up) {
+        if self == other && other.iter().all(Resource::is_consumable) {
             *self = Resources::new();
             return Ok(());
         }
         self.check_contains(other)?;
-        for resource in other.iter().filter(|r| r.is_used_up()) {
+        for resource in other.iter().filter(|r| r.is_consumable()) {
             self.take_one(resource);
         }
         Ok(())
@@ -419,7 +419,7 @@ impl Resources {
         if !resource.is_whole() {
             return value_add(&resource.name, &mut have.value, &resource.value);
         }
-        if !resource.is_used_up() && have.value == resource.value {
+        if !resource.is_consumable() && have.value == resource.value {
             return Ok(());
         }
         Err(ResourceError::Invalid {

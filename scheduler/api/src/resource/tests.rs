@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::base::dice::Dice;
 use crate::base::id::Role;
+use crate::base::rng::Prng;
 use crate::resource::terms::{
     Disk, DiskKind, DiskSource, Reservation, ReservationKind, Terms, Volume, is_below,
 };
@@ -13,7 +13,7 @@ fn role(text: &str) -> Role {
     Role::new(text).expect("a role")
 }
 
-fn reservations(dice: &mut Dice) -> Vec<Reservation> {
+fn reservations(rng: &mut Prng) -> Vec<Reservation> {
     let stack = [
         Reservation::fixed(role("web")),
         Reservation {
@@ -21,11 +21,11 @@ fn reservations(dice: &mut Dice) -> Vec<Reservation> {
             ..Reservation::fixed(role("web/front"))
         },
     ];
-    stack[..dice.below(3) as usize].to_vec()
+    stack[..rng.below(3) as usize].to_vec()
 }
 
-fn disk(dice: &mut Dice) -> Option<Disk> {
-    let kind = match dice.below(4) {
+fn disk(rng: &mut Prng) -> Option<Disk> {
+    let kind = match rng.below(4) {
         0 => return None,
         1 => DiskKind::Path,
         2 => DiskKind::Mount,
@@ -39,53 +39,53 @@ fn disk(dice: &mut Dice) -> Option<Disk> {
         profile: None,
         vendor: None,
     };
-    let volume = dice.chance(500).then(|| Volume {
-        id: Arc::from(format!("v{}", dice.below(3))),
+    let volume = rng.chance(500).then(|| Volume {
+        id: Arc::from(format!("v{}", rng.below(3))),
         principal: None,
         container_path: Arc::from("data"),
         created: 1,
     });
     Some(Disk {
-        source: dice.chance(500).then_some(source),
+        source: rng.chance(500).then_some(source),
         volume,
     })
 }
 
-fn random_resource(dice: &mut Dice) -> Resource {
+fn random_resource(rng: &mut Prng) -> Resource {
     let mut terms = Terms {
-        reservations: reservations(dice),
+        reservations: reservations(rng),
         ..Terms::default()
     };
-    match dice.below(6) {
+    match rng.below(6) {
         0 | 1 => {
-            let amount = Amount(dice.below(5_000) as i64);
-            let name = if dice.chance(500) { "cpus" } else { "mem" };
-            terms.revocable = terms.reservations.is_empty() && dice.chance(200);
+            let amount = Amount(rng.below(5_000) as i64);
+            let name = if rng.chance(500) { "cpus" } else { "mem" };
+            terms.revocable = terms.reservations.is_empty() && rng.chance(200);
             Resource::on(Arc::from(name), Value::Scalar(amount), terms)
         }
         2 | 3 => {
-            terms.disk = disk(dice).filter(|disk| *disk != Disk::default());
-            terms.shared = terms.volume().is_some() && dice.chance(300);
-            let amount = Amount(1_000 * (1 + dice.below(3) as i64));
+            terms.disk = disk(rng).filter(|disk| *disk != Disk::default());
+            terms.shared = terms.volume().is_some() && rng.chance(300);
+            let amount = Amount(1_000 * (1 + rng.below(3) as i64));
             Resource::on(Arc::from("disk"), Value::Scalar(amount), terms)
         }
         4 => {
-            let begin = dice.below(40);
-            let end = begin + dice.below(10);
+            let begin = rng.below(40);
+            let end = begin + rng.below(10);
             let value = Value::Ranges(vec![Range { begin, end }]);
             Resource::on(Arc::from("ports"), value, terms)
         }
         _ => {
-            let word = Arc::from(format!("w{}", dice.below(5)));
+            let word = Arc::from(format!("w{}", rng.below(5)));
             Resource::on(Arc::from("words"), Value::Set(vec![word]), terms)
         }
     }
 }
 
-fn random_resources(dice: &mut Dice) -> Resources {
+fn random_resources(rng: &mut Prng) -> Resources {
     let mut sum = Resources::new();
-    for _ in 0..dice.below(8) {
-        let next = Resources::from_list([random_resource(dice)]).expect("each of them is valid");
+    for _ in 0..rng.below(8) {
+        let next = Resources::from_list([random_resource(rng)]).expect("each of them is valid");
         // An overlap or a duplicate is refused, and changes nothing.
         let before = sum.clone();
         if sum.add(&next).is_err() {
@@ -97,15 +97,15 @@ fn random_resources(dice: &mut Dice) -> Resources {
 
 /// All but shared volumes.
 fn consumable(resources: &Resources) -> Resources {
-    resources.filter(Resource::is_used_up)
+    resources.filter(Resource::is_consumable)
 }
 
 #[test]
 fn addition_commutes_and_subtraction_inverts_it() {
-    let mut dice = Dice::new(41);
+    let mut rng = Prng::new(41);
     let mut sums = 0;
     for _ in 0..4_000 {
-        let (a, b) = (random_resources(&mut dice), random_resources(&mut dice));
+        let (a, b) = (random_resources(&mut rng), random_resources(&mut rng));
         let (mut ab, mut ba) = (a.clone(), b.clone());
         let (first, second) = (ab.add(&b), ba.add(&a));
         assert_eq!(first.is_ok(), second.is_ok(), "{a} and {b}");
@@ -129,9 +129,9 @@ fn addition_commutes_and_subtraction_inverts_it() {
 
 #[test]
 fn subtraction_fails_unless_contained() {
-    let mut dice = Dice::new(42);
+    let mut rng = Prng::new(42);
     for _ in 0..4_000 {
-        let (a, b) = (random_resources(&mut dice), random_resources(&mut dice));
+        let (a, b) = (random_resources(&mut rng), random_resources(&mut rng));
         let mut left = a.clone();
         assert_eq!(left.subtract(&b).is_ok(), a.contains(&b));
         if !a.contains(&b) {

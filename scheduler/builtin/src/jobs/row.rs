@@ -167,7 +167,7 @@ impl RunRow {
     }
 
     /// Whether it blocks other runs of its job. An unreachable run does not.
-    pub fn is_in_the_way(&self) -> bool {
+    pub fn is_blocking(&self) -> bool {
         self.stage != Stage::Behind && self.task_state() != Some(TaskState::Unreachable)
     }
 

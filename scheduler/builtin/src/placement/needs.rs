@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::holding::{Accepts, Holding};
 use shoal_api::job::JobSpec;
 use shoal_api::named::{self, NamedMount};
 use shoal_api::network::Outside;
+use shoal_api::reservation::{Accepts, Holding};
 use shoal_api::service::Constraint;
 use shoal_api::task::Demand;
 use shoal_api::{

@@ -2,7 +2,7 @@
 
 use std::ops::Deref;
 
-use shoal_api::{AgentId, AgentInfo, FormatLevel, Instant, Plants, Timestamp};
+use shoal_api::{AgentId, AgentInfo, Bugs, FormatLevel, Instant, Timestamp};
 
 use crate::fleet::Fleet;
 
@@ -16,7 +16,7 @@ pub struct Moment {
     /// The format level of the ledger, which selects the apply rules.
     pub level: FormatLevel,
     /// The injected bug, if this is a simulation that has one.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 impl Moment {
@@ -26,7 +26,7 @@ impl Moment {
             time,
             wall,
             level: FormatLevel::NEWEST,
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use shoal_api::check::Found;
 use shoal_api::network::Joined;
-use shoal_api::standing::Attempts;
+use shoal_api::policy::Attempts;
 use shoal_api::{
     AgentId, InstanceId, Instant, Origin, ServiceId, ServiceSpec, TaskState, Timestamp,
 };

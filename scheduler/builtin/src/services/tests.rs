@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::check::Findings;
-use shoal_api::holding::Holding;
 use shoal_api::offer::Offer;
 use shoal_api::operation::Change;
+use shoal_api::policy::Restarts;
+use shoal_api::reservation::Holding;
 use shoal_api::service::{
     Backoff, Constraint, Field, ProbePort, Rule, ServiceHealth, ServiceKind, ServicePort,
     ServiceProbe, Share, TaskTemplate, Trial, Unreachable, Upgrade, Verdict, Victim,
 };
-use shoal_api::standing::Restarts;
 use shoal_api::{
     AgentId, AgentInfo, Command, FormatLevel, FrameworkId, HostPort, Name, NodeId, OfferId, Origin,
     Resources, Role, ServiceSpec, TaskState, Terms,

@@ -12,7 +12,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::{Dice, Instant, NodeId};
+use shoal_api::{Instant, NodeId, Prng};
 
 pub use self::port::{Batch, Input, Output, Refusal, TaskResult};
 
@@ -47,7 +47,7 @@ impl Placer {
     pub fn new(now: Instant, seed: u64) -> Placer {
         Placer {
             now,
-            sampler: Sampler::new(Dice::new(seed)),
+            sampler: Sampler::new(Prng::new(seed)),
             links: Links::default(),
             check_links: now,
             batches: BTreeMap::new(),

@@ -1,7 +1,7 @@
 //! Chooses the agents to probe: at random, or along the hash ring for a key.
 
 use shoal_api::ring::Ring;
-use shoal_api::{Dice, NodeId};
+use shoal_api::{NodeId, Prng};
 
 /// How suitable an agent is for a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub(super) enum Fitness {
 
 #[derive(Debug)]
 pub(super) struct Sampler {
-    dice: Dice,
+    rng: Prng,
     workers: Vec<NodeId>,
     /// Built when a key first needs it.
     ring: Option<Ring>,
@@ -23,9 +23,9 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub fn new(dice: Dice) -> Sampler {
+    pub fn new(rng: Prng) -> Sampler {
         Sampler {
-            dice,
+            rng,
             workers: Vec::new(),
             ring: None,
             recent: None,
@@ -63,7 +63,7 @@ impl Sampler {
         }
         // A Fisher-Yates shuffle that stops when enough agents are found.
         let shuffled = (0..workers.len()).map(|at| {
-            let offset = self.dice.below((workers.len() - at) as u64);
+            let offset = self.rng.below((workers.len() - at) as u64);
             workers.swap(at, at + usize::try_from(offset).expect("it is an index"));
             workers[at]
         });

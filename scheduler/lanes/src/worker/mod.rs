@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
-use shoal_api::{Dice, Instant, Plant, Plants, TaskKey};
+use shoal_api::{Bug, Bugs, Instant, Prng, TaskKey};
 
 pub use self::port::{Input, LaneView, Order, Output};
 pub use self::task::is_lane_task;
@@ -70,8 +70,8 @@ pub enum Readiness {
 #[derive(Debug)]
 pub struct Worker {
     now: Instant,
-    dice: Dice,
-    plants: Plants,
+    rng: Prng,
+    bugs: Bugs,
     readiness: Readiness,
     pins: BTreeMap<TaskKey, Pin>,
     streams: BTreeMap<StreamId, Stream>,
@@ -85,12 +85,12 @@ pub struct Worker {
 }
 
 impl Worker {
-    /// A paused worker without pins. `dice` must differ between two starts of an agent.
-    pub fn new(now: Instant, dice: Dice, plants: Plants) -> Worker {
+    /// A paused worker without pins. `rng` must differ between two starts of an agent.
+    pub fn new(now: Instant, rng: Prng, bugs: Bugs) -> Worker {
         Worker {
             now,
-            dice,
-            plants,
+            rng,
+            bugs,
             readiness: Readiness::Paused,
             pins: BTreeMap::new(),
             streams: BTreeMap::new(),
@@ -234,7 +234,7 @@ impl Worker {
     }
 
     fn release_if_unused(&mut self, key: &TaskKey) {
-        let is_early = self.plants.has(Plant::PinFreedBeforeTasks);
+        let is_early = self.bugs.has(Bug::PinFreedBeforeTasks);
         let is_unused = |pin: &Pin| pin.phase == Phase::Retired && (pin.busy == 0 || is_early);
         if self.pins.get(key).is_some_and(is_unused) {
             self.pins.remove(key);
@@ -360,7 +360,7 @@ impl Worker {
                     break;
                 };
                 let (ticket, holds_until) =
-                    (self.dice.next_u64(), Some(self.now + limits::SLOT_HOLD));
+                    (self.rng.next_u64(), Some(self.now + limits::SLOT_HOLD));
                 pin.tickets.insert(
                     ticket,
                     Ticket {
@@ -389,7 +389,7 @@ impl Worker {
     }
 
     fn bind(&mut self, stream: StreamId, scope: Scope, pin: &TaskKey, bind: &Bind) {
-        let (attempt, random) = (bind.attempt, self.dice.next_u64());
+        let (attempt, random) = (bind.attempt, self.rng.next_u64());
         let id = (scope, attempt);
         let is_possible = self.can_start() && !self.attempts.contains_key(&id);
         let pin = self.redeem(stream, pin, bind.ticket);
@@ -410,7 +410,7 @@ impl Worker {
     }
 
     fn query(&mut self, stream: StreamId, scope: Scope, Query { ticket, attempt }: Query) {
-        if !self.plants.has(Plant::TicketOutlivesStream) {
+        if !self.bugs.has(Bug::TicketOutlivesStream) {
             for pin in self.pins.values_mut() {
                 pin.tickets.remove(&ticket);
             }

@@ -69,7 +69,7 @@ fn attempt(batch: u128) -> Attempt {
 
 /// A worker with one slot. Streams 0 and 1 are alice's, and stream 2 is bob's.
 fn worker() -> Worker {
-    let mut worker = Worker::new(Instant::ZERO, Dice::new(1), Plants::NONE);
+    let mut worker = Worker::new(Instant::ZERO, Prng::new(1), Bugs::NONE);
     worker.add_pin(pin(1, None));
     worker.wake(Instant::ZERO, Readiness::Ready);
     for (stream, caller) in (0..).map(StreamId).zip(["alice", "alice", "bob"]) {

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use shoal_api::call::{FrameworkUpdate, ReconcileTask, Subscribe};
 use shoal_api::notice::Notice;
-use shoal_api::{Dice, FrameworkId, StreamId, TaskId};
+use shoal_api::{FrameworkId, Prng, StreamId, TaskId};
 use shoal_offers::DisconnectCause::{HolderDied, StreamClosed};
 use shoal_offers::{DisconnectCause, OffersCommand};
 
@@ -65,7 +65,7 @@ impl Frameworks {
     pub(crate) fn subscribe(
         &mut self,
         replica: &mut Replica,
-        rng: &mut Dice,
+        rng: &mut Prng,
         conn: Conn,
         framework: FrameworkUpdate,
     ) {

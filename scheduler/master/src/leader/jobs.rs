@@ -92,7 +92,7 @@ impl JobDispatcher {
         let mut runs = replica.state.jobs.runs_of(job);
         spec.overlap == Overlap::Skip
             && replica.now.since(self.since) < timeout
-            && runs.any(|(_, run)| matches!(run.stage, Stage::Placed { .. }) && run.is_in_the_way())
+            && runs.any(|(_, run)| matches!(run.stage, Stage::Placed { .. }) && run.is_blocking())
     }
 
     /// Proposes each due time of a job once per term. Apply ignores duplicates.

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shoal_api::{AgentId, Instant, NodeId, Plant};
+use shoal_api::{AgentId, Bug, Instant, NodeId};
 use shoal_offers::{DisconnectCause, OffersCommand, Presence};
 
 use super::TICK;
@@ -85,8 +85,7 @@ impl Leases {
             && away * OUTAGE_DIVISOR > replica.state.offers.agents().count();
         self.paused_since = many.then(|| self.paused_since.unwrap_or(replica.now));
         let pause = self.paused_since.map(|since| replica.now.since(since));
-        if pause.is_some_and(|it| it < PAUSE_MAX) || replica.config.plants.has(Plant::LeasesForever)
-        {
+        if pause.is_some_and(|it| it < PAUSE_MAX) || replica.config.bugs.has(Bug::LeasesForever) {
             return;
         }
         let tuning = &replica.config.tuning;

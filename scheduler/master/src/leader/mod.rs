@@ -19,7 +19,7 @@ mod services;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use shoal_api::{AgentId, Dice, FormatLevel, FrameworkId, Instant, RequestId};
+use shoal_api::{AgentId, FormatLevel, FrameworkId, Instant, Prng, RequestId};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_kv::Action;
 use shoal_offers::{AgentOrder, DrainState, Effect, OffersCommand, RemovalCause};
@@ -58,7 +58,7 @@ pub(crate) struct Leader {
     edge: EdgeSupervisor,
     scans: Scans,
     /// The allocator's RNG, until [`Leader::take_over`] has started it.
-    rng: Option<Dice>,
+    rng: Option<Prng>,
     /// Frameworks whose removal is in flight.
     removing: BTreeSet<FrameworkId>,
     /// Drained agents that are being marked gone.
@@ -76,7 +76,7 @@ pub(crate) struct Leader {
 }
 
 impl Leader {
-    pub(crate) fn new(now: Instant, rng: Dice) -> Leader {
+    pub(crate) fn new(now: Instant, rng: Prng) -> Leader {
         Leader {
             scheduler: Scheduler::new(),
             rng: Some(rng),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_api::call::Filters;
-use shoal_api::{Index, NodeId, Plant};
+use shoal_api::{Bug, Index, NodeId};
 use shoal_builtin::{RunsCommand, ServicesCommand};
 use shoal_ledger::{Admission, Header, StateHash};
 use shoal_offers::{AgentOrder, Context, DisconnectCause, OffersCommand, Refusal};
@@ -130,7 +130,7 @@ impl Applier<'_> {
             header: self.header,
             incarnation: self.state.incarnation(),
             origin: self.state.origin(),
-            plants: self.state.plants,
+            bugs: self.state.bugs,
         };
         let effects = &mut self.applied.effects;
         let result = self.state.offers.apply(&context, command, effects);
@@ -323,7 +323,7 @@ impl State {
         };
         let is_new = match self.outcomes.admit(header) {
             Admission::Apply => Some(true),
-            Admission::Repeat(bytes) if !self.plants.has(Plant::ApplyRetries) => {
+            Admission::Repeat(bytes) if !self.bugs.has(Bug::ApplyRetries) => {
                 applied.outcome = postcard::from_bytes(&bytes).ok();
                 applied.encoded = bytes;
                 None

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use shoal_api::{
-    FormatLevel, Generation, Incarnation, Index, Instant, NodeId, Plants, RaftId, RequestId,
+    Bugs, FormatLevel, Generation, Incarnation, Index, Instant, NodeId, RaftId, RequestId,
     Timestamp,
 };
 use shoal_ledger::{Command, DecodeError, Entry, Header, SnapshotError};
@@ -112,12 +112,12 @@ pub struct Replayed {
 /// [`ReplayError`] says what cannot be read; a damaged or newer disk is never read in part.
 pub fn replay(recovered: &Recovered, id: RaftId) -> Result<Replayed, ReplayError> {
     let survey = recovered.survey(id)?;
-    let mut state = State::new(Plants::NONE);
+    let mut state = State::new(Bugs::NONE);
     let mut from = Index(0);
     if let Some(snapshot) = &recovered.snapshot {
         from = snapshot.index;
         if !snapshot.chunks.is_empty() {
-            let read = State::read(&snapshot.chunks, Plants::NONE);
+            let read = State::read(&snapshot.chunks, Bugs::NONE);
             state = read.map_err(|error| ReplayError::Snapshot { index: from, error })?;
         }
     }

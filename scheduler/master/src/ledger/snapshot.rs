@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shoal_api::{Plant, Plants};
+use shoal_api::{Bug, Bugs};
 use shoal_builtin::services::level2;
 use shoal_builtin::{Jobs, Runs, Services};
 use shoal_kv::Kv;
@@ -69,13 +69,13 @@ impl State {
     }
 
     fn write_with(&self, writer: Writer) -> Arc<[Bytes]> {
-        if self.plants.has(Plant::ForgetOutcomes) && !self.outcomes.is_empty() {
+        if self.bugs.has(Bug::ForgetOutcomes) && !self.outcomes.is_empty() {
             let mut bare = self.clone();
             bare.outcomes = Outcomes::new();
             return bare.write_with(writer);
         }
         let mut writer = writer.at_level(self.level());
-        if self.plants.has(Plant::ShareSection) {
+        if self.bugs.has(Bug::ShareSection) {
             writer.alias(level2::DARK, level2::SHARED);
         }
         self.write_tables(&mut writer);
@@ -99,8 +99,8 @@ impl State {
     ///
     /// # Errors
     /// [`SnapshotError`] names the damaged section.
-    pub fn read(chunks: &[Bytes], plants: Plants) -> Result<State, SnapshotError> {
-        State::read_tables(Snapshot::open(chunks)?, plants)
+    pub fn read(chunks: &[Bytes], bugs: Bugs) -> Result<State, SnapshotError> {
+        State::read_tables(Snapshot::open(chunks)?, bugs)
     }
 
     /// Checks that every row of a snapshot decodes and that the rows have the recorded hash, which it returns.
@@ -110,11 +110,11 @@ impl State {
     /// [`SnapshotError`] names the damaged section.
     pub fn verify(chunks: &[Bytes]) -> Result<StateHash, SnapshotError> {
         let snapshot = Snapshot::open(chunks)?.discarding_rows();
-        Ok(State::read_tables(snapshot, Plants::NONE)?.hash())
+        Ok(State::read_tables(snapshot, Bugs::NONE)?.hash())
     }
 
-    fn read_tables(mut snapshot: Snapshot, plants: Plants) -> Result<State, SnapshotError> {
-        let mut state = State::new(plants);
+    fn read_tables(mut snapshot: Snapshot, bugs: Bugs) -> Result<State, SnapshotError> {
+        let mut state = State::new(bugs);
         // First, so that a snapshot of a newer level is not reported as damaged.
         state.format = Format::read(&mut snapshot)?;
         if level2::shares_section(state.level()) {

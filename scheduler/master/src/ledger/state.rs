@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use shoal_api::job::JobRefusal;
 use shoal_api::service::Deployed;
 use shoal_api::{
-    AgentId, Epoch, FormatLevel, FrameworkId, Incarnation, Index, NodeId, Origin, Plants,
-    RequestId, RunId, RunRefusal, ServiceRefusal, StreamId,
+    AgentId, Bugs, Epoch, FormatLevel, FrameworkId, Incarnation, Index, NodeId, Origin, RequestId,
+    RunId, RunRefusal, ServiceRefusal, StreamId,
 };
 use shoal_builtin::{Jobs, JobsCommand, Runs, RunsCommand, Services, ServicesCommand};
 use shoal_kv::Kv;
@@ -193,7 +193,7 @@ pub struct State {
     pub kv: Kv,
     pub(crate) format: Format,
     pub(crate) outcomes: Outcomes,
-    pub(crate) plants: Plants,
+    pub(crate) bugs: Bugs,
     /// The buffer for encoding an outcome.
     scratch: Vec<u8>,
     /// The allocation that the next outcomes share.
@@ -209,9 +209,9 @@ const SHARED_BYTES: usize = 1_024;
 
 impl State {
     /// An empty state.
-    pub fn new(plants: Plants) -> State {
+    pub fn new(bugs: Bugs) -> State {
         State {
-            plants,
+            bugs,
             ..State::default()
         }
     }

@@ -1,7 +1,7 @@
 //! Handles Raft's outputs: applies entries and snapshots, and routes outcomes and effects to the master's parts.
 
 use bytes::Bytes;
-use shoal_api::{FormatLevel, Index, Plant, RequestId, Term};
+use shoal_api::{Bug, FormatLevel, Index, RequestId, Term};
 use shoal_ledger::{DecodeError, Entry, ModuleNumber};
 use shoal_offers::Effect;
 use shoal_quorum::{Applied, Output as Raft, RaftRole, Status};
@@ -199,7 +199,7 @@ impl Master {
         let replica = &mut self.replica;
         match waiter {
             Waiter::Ask(ask) => {
-                if !replica.config.plants.has(Plant::AcknowledgeEarly) {
+                if !replica.config.bugs.has(Bug::AcknowledgeEarly) {
                     replica.answer(ask, answer_of(outcome));
                 }
             }
@@ -294,7 +294,7 @@ impl Master {
 
     /// Installs a snapshot, and completes the pending commands whose outcomes it contains.
     fn restore(&mut self, index: Index, chunks: &[Bytes]) {
-        match State::read(chunks, self.replica.config.plants) {
+        match State::read(chunks, self.replica.config.bugs) {
             Ok(state) => {
                 let before = std::mem::replace(&mut self.replica.state, state).level();
                 self.report_level(before);

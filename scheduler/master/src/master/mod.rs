@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::{AgentMessage, SessionRefusal};
-use shoal_api::{Dice, Index, Instant, NodeId, RaftId, Role};
+use shoal_api::{Index, Instant, NodeId, Prng, RaftId, Role};
 use shoal_offers::{Lent, OffersCommand};
 use shoal_quorum::{Input as RaftInput, Quorum, RaftRole, Recovered, StartError};
 
@@ -63,7 +63,7 @@ pub struct Master {
     reads: Reads,
     kv: KvRequests,
     leader: Option<Box<Leader>>,
-    rng: Dice,
+    rng: Prng,
     /// The next check of timeouts.
     housekeeping: Instant,
     /// The deadline of the leadership transfer during a shutdown.
@@ -76,7 +76,7 @@ impl Master {
     /// # Errors
     /// [`StartError`] if Raft cannot start from the log or the configuration.
     pub fn new(config: Config, now: Instant, recovered: Recovered) -> Result<Master, StartError> {
-        let rng = Dice::new(config.seed);
+        let rng = Prng::new(config.seed);
         let mut raft = shoal_quorum::Config::new(
             config.raft,
             config.generation,

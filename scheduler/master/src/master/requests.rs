@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::call::{Call, FrameworkCall, ReconcileTask};
 use shoal_api::executor::Dismissal;
 use shoal_api::session::FileRead;
-use shoal_api::{AgentId, FormatLevel, FrameworkId, Plant, StreamId, TaskId, TaskKey, Term};
+use shoal_api::{AgentId, Bug, FormatLevel, FrameworkId, StreamId, TaskId, TaskKey, Term};
 use shoal_builtin::RunsCommand;
 use shoal_kv::Action;
 use shoal_offers::{MaintenanceCommand, OffersCommand, Refusal, RemovalCause};
@@ -235,7 +235,7 @@ impl Master {
         stream: StreamId,
         tasks: Vec<ReconcileTask>,
     ) {
-        if self.replica.config.plants.has(Plant::ReconcileStale) {
+        if self.replica.config.bugs.has(Bug::ReconcileStale) {
             self.reconcile_after_read(ask, framework, stream, tasks);
         } else {
             self.after_read(AfterRead::Reconcile(ask, framework, stream, tasks));

@@ -1,7 +1,7 @@
 //! The gates that no command or message of a released level can reach through the public interface.
 
 use shoal_api::{
-    ClusterId, FormatLevel, Generation, HostPort, Instant, Name, NodeId, Plants, Protocol, RaftId,
+    Bugs, ClusterId, FormatLevel, Generation, HostPort, Instant, Name, NodeId, Protocol, RaftId,
 };
 
 use super::*;
@@ -24,7 +24,7 @@ fn a_command_above_the_level_is_refused_with_the_next_step() {
         domain: None,
         seed: 1,
         tuning: Tuning::default(),
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let founded = shoal_quorum::found(&[RaftId(1)]);
     let mut master = Master::new(config, Instant::ZERO, founded).unwrap();

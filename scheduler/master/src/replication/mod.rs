@@ -63,8 +63,8 @@ impl Replica {
             membership: quorum.status().membership.clone(),
         };
         Replica {
-            proposals: Proposals::new(config.node, config.generation, config.plants),
-            state: State::new(config.plants),
+            proposals: Proposals::new(config.node, config.generation, config.bugs),
+            state: State::new(config.bugs),
             config,
             now,
             wall: Timestamp::default(),

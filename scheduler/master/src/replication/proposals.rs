@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Generation, Instant, NodeId, Plant, Plants, RequestId};
+use shoal_api::{Bug, Bugs, Generation, Instant, NodeId, RequestId};
 use shoal_ledger::ModuleNumber;
 
 use crate::input::{Ask, Conn};
@@ -72,18 +72,18 @@ pub struct Proposals {
     counter: u64,
     outstanding: BTreeMap<u64, Outstanding>,
     unsent: Vec<u64>,
-    plants: Plants,
+    bugs: Bugs,
 }
 
 impl Proposals {
-    pub fn new(node: NodeId, generation: Generation, plants: Plants) -> Proposals {
+    pub fn new(node: NodeId, generation: Generation, bugs: Bugs) -> Proposals {
         Proposals {
             node,
             generation,
             counter: 0,
             outstanding: BTreeMap::new(),
             unsent: Vec::new(),
-            plants,
+            bugs,
         }
     }
 
@@ -222,7 +222,7 @@ impl Proposals {
                 taken.push(outstanding.forwarded.clone());
             }
         }
-        if self.plants.has(Plant::ForgetRequestIds) {
+        if self.bugs.has(Bug::ForgetRequestIds) {
             for forwarded in &mut taken {
                 self.counter += 1;
                 forwarded.request.counter = self.counter;

@@ -1,7 +1,7 @@
 //! Admits commands to this master's pending proposals.
 
 use bytes::Bytes;
-use shoal_api::{Instant, Plant, RequestId};
+use shoal_api::{Bug, Instant, RequestId};
 use shoal_ledger::ModuleNumber;
 
 use super::Replica;
@@ -86,7 +86,7 @@ impl Replica {
             return Err(Refused::TooLarge);
         }
         if let Waiter::Ask(ask) = &waiter
-            && self.config.plants.has(Plant::AcknowledgeEarly)
+            && self.config.bugs.has(Bug::AcknowledgeEarly)
         {
             self.answer(*ask, Answer::Done);
         }

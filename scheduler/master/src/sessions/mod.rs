@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
-use shoal_api::{AgentId, Epoch, Fence, FormatLevel, Plant, Room, Source, StatusUpdate, TaskKey};
+use shoal_api::{AgentId, Bug, Epoch, Fence, FormatLevel, Room, Source, StatusUpdate, TaskKey};
 use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
 use self::connections::{Connections, Due, KnownTasks, Phase};
@@ -306,7 +306,7 @@ impl SessionManager {
             return;
         };
         let over = session_epoch(replica, agent) != Some(epoch);
-        if over && !replica.config.plants.has(Plant::IgnoreSessions) {
+        if over && !replica.config.bugs.has(Bug::IgnoreSessions) {
             self.close_connection(replica, conn);
         }
     }
@@ -422,7 +422,7 @@ fn refusal_until_finalized(state: &State, hello: &Hello) -> Option<SessionRefusa
 fn session_epoch(replica: &Replica, agent: AgentId) -> Option<Epoch> {
     let row = replica.state.offers.agent(agent)?;
     let ours = row.presence.master() == Some(replica.config.node);
-    (ours || replica.config.plants.has(Plant::IgnoreSessions)).then_some(row.epoch)
+    (ours || replica.config.bugs.has(Bug::IgnoreSessions)).then_some(row.epoch)
 }
 
 pub(crate) fn submit_close(

@@ -1,6 +1,6 @@
 //! Migrating drains and rebalancing, with agents whose tasks start when a test says so and stop at once.
 
-use shoal_api::holding::KeptVolume;
+use shoal_api::reservation::KeptVolume;
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
@@ -205,7 +205,7 @@ fn old_instances_stop_only_when_their_replacements_are_healthy() {
     fleet.drain(0, 600, false);
     fleet.run(60);
     assert_eq!(fleet.healthy(), [3, 0]);
-    let restored = State::read(&fleet.state().write(), Plants::NONE).unwrap();
+    let restored = State::read(&fleet.state().write(), Bugs::NONE).unwrap();
     assert_eq!(restored.migrating_drains().count(), 1);
     fleet.tasks_start = true;
     fleet.run(5);

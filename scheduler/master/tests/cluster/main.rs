@@ -64,7 +64,7 @@ fn config(id: u64) -> Config {
         domain: None,
         seed: id,
         tuning: Tuning::default(),
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Placement of services: the commits that it takes, the bytes that it logs, and its share beside a framework.
 
+use shoal_api::policy::Priority;
 use shoal_api::service::{ServiceKind, Share};
-use shoal_api::standing::Priority;
 use shoal_api::task::Assignment;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};

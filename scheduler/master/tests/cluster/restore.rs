@@ -1,8 +1,8 @@
 //! Services after a restore from a backup, with agents that kept running.
 
 use shoal_api::check::{Findings, Pace};
-use shoal_api::holding::KeptVolume;
 use shoal_api::pod::{Container, Pod};
+use shoal_api::reservation::KeptVolume;
 use shoal_api::service::{ServiceHealth, ServiceKind, ServicePort, ServiceProbe};
 use shoal_api::session::TaskReport;
 use shoal_api::task::Assignment;

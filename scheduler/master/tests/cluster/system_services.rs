@@ -1,8 +1,8 @@
 //! System services, which have one instance on every agent.
 
-use shoal_api::holding::Holding;
+use shoal_api::policy::Restarts;
+use shoal_api::reservation::Holding;
 use shoal_api::service::{Backoff, ServiceKind, TaskTemplate, Trial, Unreachable, Upgrade, Victim};
-use shoal_api::standing::Restarts;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
 

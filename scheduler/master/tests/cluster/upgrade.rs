@@ -236,7 +236,7 @@ fn finalizing_raises_every_replica_and_can_be_repeated() {
 
     let state = cluster.masters[&RaftId(1)].state();
     assert!(has_level_section(state));
-    let read = State::read(&state.write(), Plants::NONE).unwrap();
+    let read = State::read(&state.write(), Bugs::NONE).unwrap();
     assert_eq!((read.level(), read.hash()), (NEWEST, state.hash()));
     assert_eq!(header_versions(&cluster.forward(tick())), [NEWEST.0]);
 }
@@ -370,7 +370,7 @@ fn a_snapshot_of_a_newer_level_needs_a_newer_build() {
     };
     writer.begin(section, FormatLevel::NEWEST.0 + 1);
     let chunks = writer.finish(shoal_ledger::StateHash::EMPTY);
-    let error = State::read(&chunks, Plants::NONE).unwrap_err();
+    let error = State::read(&chunks, Bugs::NONE).unwrap_err();
     assert!(matches!(error, SnapshotError::Newer { .. }), "{error}");
 
     let mut log = shoal_quorum::found(&[RaftId(1)]);

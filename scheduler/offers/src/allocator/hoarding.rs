@@ -111,7 +111,7 @@ impl Allocator {
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::{Dice, Origin, Role};
+    use shoal_api::{Origin, Prng, Role};
 
     use super::super::quota_tests::quota;
     use super::super::tests::{Fake, pass, role, seconds, takers};
@@ -148,7 +148,7 @@ mod tests {
                 fake.add_agent(number, resources);
             }
             fake.add_framework("idle", idle);
-            let mut allocator = Allocator::new(Dice::new(1), &fake);
+            let mut allocator = Allocator::new(Prng::new(1), &fake);
             let plan = pass(&mut allocator, seconds(0), &mut fake);
             assert_eq!(plan.offers.len(), 2);
             let busy = fake.add_framework("busy", &[busy]);

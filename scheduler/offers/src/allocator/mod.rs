@@ -31,7 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{AgentId, Dice, FrameworkId, Instant, Plant, Plants, Resources, Role};
+use shoal_api::{AgentId, Bug, Bugs, FrameworkId, Instant, Prng, Resources, Role};
 
 use agents::{Agent, Agents, PendingOffer, is_offerable, is_remote};
 use bitset::Bitset;
@@ -81,7 +81,7 @@ enum Exclusion {
 /// - a client without a subscription, allocation or pending offer has no slot.
 #[derive(Clone, Debug)]
 pub struct Allocator {
-    dice: Dice,
+    rng: Prng,
     agents: Agents,
     frameworks: BTreeMap<FrameworkId, BTreeSet<Role>>,
     sorter: Sorter,
@@ -105,14 +105,14 @@ pub struct Allocator {
     eligible: Bitset,
     /// The leader's region, if configured.
     region: Option<Arc<str>>,
-    plants: Plants,
+    bugs: Bugs,
 }
 
 impl Allocator {
     /// Reads the whole ledger, and touches all agents.
-    pub fn new(dice: Dice, view: &impl View) -> Allocator {
+    pub fn new(rng: Prng, view: &impl View) -> Allocator {
         let mut allocator = Allocator {
-            dice,
+            rng,
             agents: Agents::default(),
             frameworks: BTreeMap::new(),
             sorter: Sorter::default(),
@@ -133,7 +133,7 @@ impl Allocator {
             reservations_dirty: true,
             eligible: Bitset::default(),
             region: None,
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         };
         allocator.refresh(view);
         allocator
@@ -141,8 +141,8 @@ impl Allocator {
 
     /// Enables injected bugs, for the simulator.
     #[must_use]
-    pub fn with_plants(self, plants: Plants) -> Allocator {
-        Allocator { plants, ..self }
+    pub fn with_bugs(self, bugs: Bugs) -> Allocator {
+        Allocator { bugs, ..self }
     }
 
     /// Sets the leader's region. Agents in other regions are offered only to REGION_AWARE frameworks. An agent is local
@@ -301,7 +301,7 @@ impl Allocator {
             .map(|slot| self.has_offerable(slot, &mut plan.report).then_some(slot))
             .collect();
         self.touched.clear();
-        self.dice.shuffle(&mut visits);
+        self.rng.shuffle(&mut visits);
         for slot in visits.into_iter().flatten() {
             if plan.offers.len() == OFFERS_PER_PLAN {
                 self.touched.insert(slot);
@@ -634,7 +634,7 @@ impl Allocator {
             self.quotas.set_used(slot, &role, unreserved);
             self.capabilities
                 .set(slot, id, connected.map(|seen| seen.info));
-            if !subscribed && !self.plants.has(Plant::FiltersOutliveFramework) {
+            if !subscribed && !self.bugs.has(Bug::FiltersOutliveFramework) {
                 self.filters.forget_client(slot);
             }
             let constraints = view.constraints(id).iter().find(|own| own.role == role);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use shoal_api::{Amount, Amounts, Dice, Instant, Role};
+use shoal_api::{Amount, Amounts, Instant, Prng, Role};
 
 use super::limits::HELD_INTERVAL;
 use super::tests::{Fake, framework_id, parse, pass, role, seconds};
@@ -56,7 +56,7 @@ fn a_limit_cuts_the_last_offer_and_the_rest_goes_to_others() {
     fake.add_agent(1, "cpus:4;mem:100;ports:[1-10]");
     fake.add_framework("a", &["limited/below"]);
     quota(&mut fake, "limited", "", "cpus:1.5");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let offers = settle(&mut allocator, seconds(0), &mut fake);
     assert_eq!(offers.len(), 1);
     assert_eq!(offers[0].resources, parse("cpus:1.5;mem:100;ports:[1-10]"));
@@ -72,7 +72,7 @@ fn a_zero_limit_does_not_affect_other_resources() {
     fake.add_agent(1, "cpus:4;mem:100");
     fake.add_framework("a", &["limited"]);
     quota(&mut fake, "limited", "", "cpus:0;mem:10");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     assert_eq!(
         (plan.offers.len(), plan.report.held),
@@ -94,7 +94,7 @@ fn headroom_is_withheld_for_an_unmet_guarantee() {
     }
     fake.add_framework("greedy", &["greedy"]);
     quota(&mut fake, "guaranteed", "cpus:4", "");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let offers = settle(&mut allocator, seconds(0), &mut fake);
     assert_eq!(cpus(&offers, "greedy"), 6_000);
     fake.add_framework("late", &["guaranteed"]);
@@ -118,7 +118,7 @@ fn an_unmet_guarantee_outranks_a_smaller_share() {
         .used
         .insert(role("owed"), held);
     quota(&mut fake, "owed", "cpus:5", "");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let offers = settle(&mut allocator, seconds(0), &mut fake);
     assert_eq!(
         (cpus(&offers, "owed"), cpus(&offers, "greedy")),
@@ -133,7 +133,7 @@ fn agents_withheld_by_a_quota_are_revisited() {
     fake.add_agent(2, "cpus:2;mem:100");
     let id = fake.add_framework("a", &["limited"]);
     quota(&mut fake, "limited", "", "cpus:2;mem:100");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let first = settle(&mut allocator, seconds(0), &mut fake);
     assert_eq!(cpus(&first, "a"), 2_000);
     assert_eq!(allocator.next_deadline(), Some(seconds(0) + HELD_INTERVAL));
@@ -163,7 +163,7 @@ fn reservations_count_toward_a_limit_until_it_is_removed() {
     quota(&mut fake, "limited", "", "cpus:3");
     let view = fake.quotas.get_mut(&role("limited")).unwrap();
     view.reserved = amounts("cpus:2");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let offers = settle(&mut allocator, seconds(0), &mut fake);
     assert_eq!(cpus(&offers, "a"), 1_000);
     fake.quotas.clear();
@@ -178,7 +178,7 @@ fn a_quota_change_alone_requests_a_pass() {
     fake.add_agent(1, "cpus:4;mem:100");
     fake.add_framework("a", &["limited"]);
     quota(&mut fake, "limited", "", "cpus:0;mem:0");
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     assert!(settle(&mut allocator, seconds(0), &mut fake).is_empty());
     assert!(!allocator.is_wanted());
     fake.quotas.clear();
@@ -251,7 +251,7 @@ proptest! {
             }
         }
         fake.add_framework("plain", &["plain"]);
-        let mut allocator = Allocator::new(Dice::new(cluster.seed), &fake);
+        let mut allocator = Allocator::new(Prng::new(cluster.seed), &fake);
         let mut out: Vec<NewOffer> = Vec::new();
         for (round, back) in cluster.back.iter().enumerate() {
             out.extend(settle(&mut allocator, seconds(round as u64 * 2), &mut fake));
@@ -300,7 +300,7 @@ proptest! {
         fake.add_framework("one", &["limited"]);
         fake.add_framework("two", &["limited"]);
         quota(&mut fake, "limited", "", "cpus:1");
-        let mut allocator = Allocator::new(Dice::new(seed), &fake);
+        let mut allocator = Allocator::new(Prng::new(seed), &fake);
         let mut served = [0, 0];
         for round in 0..6 {
             let offers = settle(&mut allocator, seconds(round * 2), &mut fake);

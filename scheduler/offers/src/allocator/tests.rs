@@ -10,9 +10,9 @@ use shoal_api::constraint::{
     AttributeConstraint, ConstraintGroup, Predicate, RoleConstraints, Selector,
 };
 use shoal_api::{
-    AgentId, AgentInfo, Amounts, Attribute, AttributeValue, Capability, Dice, FaultDomain,
-    FrameworkId, FrameworkInfo, HostPort, Instant, Name, NodeId, Origin, Reservation,
-    ReservationKind, Resources, Role, Terms, Weight,
+    AgentId, AgentInfo, Amounts, Attribute, AttributeValue, Capability, FaultDomain, FrameworkId,
+    FrameworkInfo, HostPort, Instant, Name, NodeId, Origin, Prng, Reservation, ReservationKind,
+    Resources, Role, Terms, Weight,
 };
 
 use super::{AgentView, Allocator, FrameworkView, NewOffer, Plan, QuotaView, Used, View};
@@ -247,7 +247,7 @@ fn a_confined_agent_is_offered_only_to_frameworks_that_place_by_site() {
             value: shoal_api::AttributeValue::Text("true".into()),
         }];
         fake.add_framework(name, &["*"]);
-        let mut allocator = Allocator::new(Dice::new(1), &fake);
+        let mut allocator = Allocator::new(Prng::new(1), &fake);
         let plan = pass(&mut allocator, seconds(0), &mut fake);
         assert_eq!(plan.agents().count(), offers, "{name}");
     }
@@ -269,7 +269,7 @@ fn remote_agents_need_the_region_aware_capability() {
     }
     let here = fake.add_framework("here", &["*"]);
     let west = Some(Arc::from("west"));
-    let mut allocator = Allocator::new(Dice::new(1), &fake).in_region(west);
+    let mut allocator = Allocator::new(Prng::new(1), &fake).in_region(west);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     let mut offered: Vec<AgentId> = plan.agents().collect();
     offered.sort_unstable();
@@ -290,7 +290,7 @@ fn remote_agents_need_the_region_aware_capability() {
     // A leader without a region treats every agent as local.
     fake.give_back(&plan.offers[0]);
     fake.frameworks.remove(&everywhere);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(2), &mut fake);
     assert_eq!(takers(&plan), ["here"]);
 }
@@ -311,7 +311,7 @@ fn offer_constraints_exclude_agents() {
     put_on_rack(&mut fake, agents[0], "r1");
     let picky = fake.add_framework("picky", &["*"]);
     fake.constraints.insert(picky.clone(), on_rack("r1"));
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     assert_eq!(plan.agents().collect::<Vec<_>>(), [agents[0]]);
     // First the agent's attributes change, then the framework's constraints.
@@ -355,7 +355,7 @@ fn one_offer_takes_the_whole_remainder_and_nothing_is_planned_twice() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus:4;mem:100");
     fake.add_framework("a", &["*"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = allocator.allocate(seconds(0), &fake);
     assert_eq!(plan.offers.len(), 1);
     assert_eq!(plan.offers[0].resources, parse("cpus:4;mem:100"));
@@ -376,7 +376,7 @@ fn a_decline_filter_ends_on_expiry_revive_or_more_resources() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:4;mem:100");
     let id = fake.add_framework("a", &["*"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let decline = |allocator: &mut Allocator, fake: &mut Fake, now, seconds| {
         let plan = pass(allocator, now, fake);
         assert_eq!(plan.offers.len(), 1);
@@ -409,7 +409,7 @@ fn gpu_capability_suppression_and_minimums_are_respected() {
     fake.add_agent(1, "cpus:4;mem:100;gpus:1");
     fake.add_agent(2, "cpus:0.009;mem:31;disk:1000");
     let id = fake.add_framework("a", &["x", "y"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     assert_eq!(
         (
@@ -439,7 +439,7 @@ fn weights_divide_between_roles_and_frameworks_share_within() {
     fake.add_framework("one", &["small"]);
     fake.add_framework("two", &["small"]);
     fake.weights.insert(role("big"), weight(3.0));
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     let count = |name| takers(&plan).iter().filter(|taker| **taker == name).count();
     assert_eq!((count("heavy"), count("one"), count("two")), (300, 50, 50));
@@ -457,7 +457,7 @@ fn excluded_resources_do_not_affect_shares() {
         framework.used.insert(Role::any(), parse(used));
     }
     for (excluded, first) in [("ports", "more"), ("slots", "few")] {
-        let allocator = Allocator::new(Dice::new(1), &fake);
+        let allocator = Allocator::new(Prng::new(1), &fake);
         let mut allocator = allocator.without_shares_of(&[Arc::from(excluded)]);
         let plan = allocator.allocate(seconds(0), &fake);
         assert_eq!(takers(&plan), [first], "without {excluded}");
@@ -482,7 +482,7 @@ fn child_roles_divide_the_share_of_their_parent() {
     fake.add_framework("left", &["b/left"]);
     fake.add_framework("right", &["b/right"]);
     fake.add_framework("near", &["b-c"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let names = ["alone", "own", "left", "right", "near"];
     let mut even = allocator.clone();
     let plan = even.allocate(seconds(0), &fake);
@@ -528,7 +528,7 @@ fn allocated_resources_count_toward_a_share() {
         .unwrap()
         .used
         .insert(role("a"), held);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     assert_eq!(
         counts(&plan, &["has", "has not"]),
@@ -542,7 +542,7 @@ fn reserved_resources_count_toward_a_share() {
     fake.add_agent(100, "cpus(a):10;mem(a):1000");
     fake.add_framework("has", &["a"]);
     fake.add_framework("has not", &["b"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     assert_eq!(
         takers(&pass(&mut allocator, seconds(0), &mut fake)),
         ["has"]
@@ -560,7 +560,7 @@ fn a_leaf_role_shares_with_a_new_child() {
     fake.add_agent(100, "cpus:1;mem:100");
     fake.add_framework("own", &["a"]);
     fake.add_framework("other", &["b"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     pass(&mut allocator, seconds(0), &mut fake);
     let below = fake.add_framework("below", &["a/x"]);
     allocator.framework_changed(&below);
@@ -581,7 +581,7 @@ fn ties_go_to_fewer_allocations_then_to_the_name() {
     let agent = fake.add_agent(1, "cpus:1;mem:100");
     fake.add_framework("b", &["*"]);
     fake.add_framework("a", &["*"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     for expected in ["a", "b", "a", "b"] {
         let plan = pass(&mut allocator, seconds(0), &mut fake);
         assert_eq!(takers(&plan), [expected]);
@@ -596,7 +596,7 @@ fn removed_agents_and_frameworks_free_their_slots() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:1;mem:100");
     let id = fake.add_framework("a", &["*"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = allocator.allocate(seconds(0), &fake);
     assert_eq!(plan.offers.len(), 1);
     fake.frameworks.remove(&id);
@@ -696,7 +696,7 @@ fn world() -> (Fake, Vec<FrameworkId>) {
 /// Plays the steps; returns all plans.
 fn play(seed: u64, steps: &[Step]) -> Vec<Plan> {
     let (mut fake, ids) = world();
-    let mut allocator = Allocator::new(Dice::new(seed), &fake);
+    let mut allocator = Allocator::new(Prng::new(seed), &fake);
     let mut refusals = Refusals::default();
     let (mut live, mut plans, mut now) = (Vec::new(), Vec::new(), Instant::ZERO);
     for step in steps {
@@ -818,7 +818,7 @@ proptest! {
     #[test]
     fn eventually_all_that_is_free_is_offered(seed in any::<u64>(), steps in steps()) {
         let (mut fake, ids) = world();
-        let mut allocator = Allocator::new(Dice::new(seed), &fake);
+        let mut allocator = Allocator::new(Prng::new(seed), &fake);
         let (mut live, mut now) = (Vec::new(), Instant::ZERO);
         for step in &steps {
             live.extend(pass(&mut allocator, now, &mut fake).offers);
@@ -846,7 +846,7 @@ proptest! {
         for number in 0..frameworks {
             fake.add_framework(&format!("f{number}"), &["*"]);
         }
-        let mut allocator = Allocator::new(Dice::new(seed), &fake);
+        let mut allocator = Allocator::new(Prng::new(seed), &fake);
         let plan = pass(&mut allocator, Instant::ZERO, &mut fake);
         prop_assert_eq!(plan.offers.len() as u64, agents);
         let mut counts = vec![0; frameworks];
@@ -920,7 +920,7 @@ fn reservations_go_only_to_their_role_and_its_descendants() {
     let mut fake = Fake::default();
     fake.add_agent(1, "cpus(web):2;mem(web):64;cpus(db):1;mem(db):32");
     fake.add_framework("other", &["webs"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     assert!(rounds(&mut allocator, &mut fake).is_empty());
     let below = fake.add_framework("below", &["web/front"]);
     allocator.framework_changed(&below);
@@ -934,7 +934,7 @@ fn resources_that_one_client_cannot_use_go_to_the_next() {
     fake.add_agent(1, "cpus:1;mem:32;cpus(web):2;mem(web):64");
     fake.add_framework("a", &["*"]);
     fake.add_framework("b", &["web"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let mut all = rounds(&mut allocator, &mut fake);
     all.sort_unstable();
     let web = "cpus(reservations: [(STATIC,web)]):2; mem(reservations: [(STATIC,web)]):64";
@@ -947,7 +947,7 @@ fn a_declined_part_is_filtered_as_it_was_offered() {
     let mut fake = Fake::default();
     let agent = fake.add_agent(1, "cpus:1;mem:32;cpus(web):2;mem(web):64");
     let a = fake.add_framework("a", &["*"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     let plan = pass(&mut allocator, seconds(0), &mut fake);
     let offer = plan.offers[0].clone();
     fake.give_back(&offer);
@@ -977,12 +977,12 @@ fn shared_resources_need_the_capability() {
         .unwrap();
     fake.agents.get_mut(&agent).unwrap().free = free.clone();
     let id = fake.add_framework("a", &["web"]);
-    let plan = Allocator::new(Dice::new(1), &fake).allocate(seconds(0), &fake);
+    let plan = Allocator::new(Prng::new(1), &fake).allocate(seconds(0), &fake);
     assert_eq!(plan.offers[0].resources, parse("cpus:1;mem:64"));
     let framework = fake.frameworks.get_mut(&id).unwrap();
     let capabilities = &mut framework.info.capabilities;
     capabilities.insert(Capability::SharedResources);
-    let plan = Allocator::new(Dice::new(1), &fake).allocate(seconds(0), &fake);
+    let plan = Allocator::new(Prng::new(1), &fake).allocate(seconds(0), &fake);
     assert_eq!(plan.offers[0].resources, free);
 }
 
@@ -1003,7 +1003,7 @@ fn refined_reservations_need_the_capability() {
     let refined = parse("cpus:2;mem:64").on_terms(|_| stack(role("web/front")));
     fake.agents.get_mut(&agent).unwrap().free = refined.unwrap();
     fake.add_framework("a", &["web/front"]);
-    let mut allocator = Allocator::new(Dice::new(1), &fake);
+    let mut allocator = Allocator::new(Prng::new(1), &fake);
     assert!(
         pass(&mut allocator, seconds(0), &mut fake)
             .offers

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::call::Filters;
 use shoal_api::notice::Notice;
 use shoal_api::offer::{Offer, Offered};
-use shoal_api::{AgentId, AgentInfo, FrameworkId, OfferId, Plant, Resources, Role, StreamId};
+use shoal_api::{AgentId, AgentInfo, Bug, FrameworkId, OfferId, Resources, Role, StreamId};
 
 use crate::allocator::NewOffer;
 use crate::limits;
@@ -67,7 +67,7 @@ impl Offers {
                 resources: new.resources,
             };
             made += 1;
-            if context.plants.has(Plant::OfferWithoutReserving) {
+            if context.bugs.has(Bug::OfferWithoutReserving) {
                 self.agents.release(offer.agent, &offer.resources);
             }
             self.allocations
@@ -125,7 +125,7 @@ impl Offers {
         self.check_stream(framework, stream)?;
         for id in offers.iter().take(limits::OFFERS_PER_CALL) {
             if let Some(offer) = self.offers.owned(framework, id) {
-                if context.plants.has(Plant::DeclineTwice) {
+                if context.bugs.has(Bug::DeclineTwice) {
                     self.agents.release(offer.agent, &offer.resources);
                 }
                 self.decline_one(*id, filters, effects);

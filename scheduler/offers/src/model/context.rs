@@ -1,6 +1,6 @@
 //! The inputs to a command besides its body.
 
-use shoal_api::{Incarnation, Index, Instant, Origin, Plants, Timestamp};
+use shoal_api::{Bugs, Incarnation, Index, Instant, Origin, Timestamp};
 use shoal_ledger::Header;
 
 /// A command's position in the ledger, and the inputs that make applying it deterministic.
@@ -16,7 +16,7 @@ pub struct Context<'a> {
     /// The prefix of assigned ids. Each incarnation has its own.
     pub origin: Origin,
     /// Injected bugs, for the simulator.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 impl Context<'_> {

@@ -109,7 +109,7 @@ impl Agents {
     }
 
     pub(crate) fn on_machine(&self, machine: &Machine) -> impl Iterator<Item = AgentId> {
-        let machine = machine.folded();
+        let machine = machine.canonical();
 
         let from = (machine.clone(), MIN_AGENT);
         let agents = self.index.machines.range(from..);
@@ -218,7 +218,7 @@ impl Agents {
     pub(crate) fn move_down(&mut self, from: &Machine, to: &Machine) {
         let down = self.down.iter().filter(|(_, row)| row.machine == *from);
         for agent in down.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.down.update(&agent, |row| row.machine = to.folded());
+            self.down.update(&agent, |row| row.machine = to.canonical());
         }
     }
 
@@ -351,7 +351,7 @@ impl Agents {
         let same_incarnation = hello.fence.incarnation == context.incarnation;
         let fenced = same_incarnation.then_some(hello.fence.epoch);
         // An agent that lost its disk during maintenance has neither its id nor its fence.
-        let machine = hello.info.machine().folded();
+        let machine = hello.info.machine().canonical();
         let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
         let same_machine = self.down.iter().filter(|(_, row)| {
             (row.machine == machine || (by_node && row.node == hello.info.node))
@@ -388,7 +388,7 @@ impl Index {
     fn add(&mut self, id: AgentId, row: &AgentRow) {
         self.nodes.insert(row.info.node, id);
         self.names.insert((row.info.name.clone(), id), ());
-        let machine = row.info.machine().folded();
+        let machine = row.info.machine().canonical();
         self.machines.insert((machine, id), ());
         self.add_reserved(row);
     }
@@ -398,7 +398,7 @@ impl Index {
             self.nodes.remove(&row.info.node);
         }
         self.names.remove(&(row.info.name.clone(), id));
-        let machine = row.info.machine().folded();
+        let machine = row.info.machine().canonical();
         self.machines.remove(&(machine, id));
         self.subtract_reserved(row);
     }

@@ -119,7 +119,7 @@ impl Offers {
             let empty =
                 row.mode == MachineMode::Draining || self.agents_at(machine).next().is_none();
             ensure(
-                empty && row.machine.folded() == *machine,
+                empty && row.machine.canonical() == *machine,
                 "no agent is on a machine that is down",
                 || machine.to_string(),
             )?;

@@ -411,7 +411,7 @@ impl Offers {
             return None;
         }
         let row = self.agents.get(&agent)?;
-        self.machines.get(&row.info.machine().folded())
+        self.machines.get(&row.info.machine().canonical())
     }
 
     /// The agents on a machine, in order of id.

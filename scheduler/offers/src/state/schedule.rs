@@ -41,7 +41,7 @@ impl Schedule {
 
     /// The windows in schedule order, omitting `machines`.
     pub(crate) fn windows_without(&self, machines: &[Machine]) -> Vec<Window> {
-        let without: BTreeSet<Machine> = machines.iter().map(Machine::folded).collect();
+        let without: BTreeSet<Machine> = machines.iter().map(Machine::canonical).collect();
         let rows = self.rows.iter();
         let mut rows: Vec<&MachineRow> = rows
             .filter(|(key, _)| !without.contains(key))
@@ -96,7 +96,7 @@ impl Schedule {
             }
             for (machine, place) in window.machines.iter().zip(0..) {
                 check_machine(machine)?;
-                let key = machine.folded();
+                let key = machine.canonical();
                 let before = self.rows.get(&key);
                 let row = MachineRow {
                     machine: machine.clone(),
@@ -118,7 +118,9 @@ impl Schedule {
 
     pub(crate) fn check_scheduled(&self, machines: &[Machine]) -> Result<(), Refusal> {
         check_list(machines)?;
-        let unknown = machines.iter().find(|it| !self.rows.contains(&it.folded()));
+        let unknown = machines
+            .iter()
+            .find(|it| !self.rows.contains(&it.canonical()));
         unknown.map_or(Ok(()), |machine| invalid(not_scheduled(machine)))
     }
 
@@ -130,7 +132,7 @@ impl Schedule {
         agents: &Agents,
     ) -> Result<(), Refusal> {
         check_list(machines)?;
-        let mode_of = |machine: &Machine| self.rows.get(&machine.folded()).map(|row| row.mode);
+        let mode_of = |machine: &Machine| self.rows.get(&machine.canonical()).map(|row| row.mode);
         let Some(machine) = machines.iter().find(|it| mode_of(it) != Some(mode)) else {
             return Ok(());
         };
@@ -158,7 +160,7 @@ impl Schedule {
     ) -> Result<(), Refusal> {
         self.check_mode(machines, MachineMode::Down, agents)?;
         for machine in machines {
-            self.rows.remove(&machine.folded());
+            self.rows.remove(&machine.canonical());
         }
         Ok(())
     }
@@ -169,7 +171,7 @@ impl Schedule {
             return false;
         };
         row.machine = to.clone();
-        self.rows.insert(to.folded(), row);
+        self.rows.insert(to.canonical(), row);
         true
     }
 }
@@ -194,7 +196,7 @@ fn check_list(machines: &[Machine]) -> Result<(), Refusal> {
     let mut seen = BTreeSet::new();
     for machine in machines {
         check_machine(machine)?;
-        if !seen.insert(machine.folded()) {
+        if !seen.insert(machine.canonical()) {
             return invalid(twice(machine));
         }
     }

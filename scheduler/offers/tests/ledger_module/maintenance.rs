@@ -8,7 +8,7 @@ use shoal_api::call::{AgentName, Filters, InverseAnswer};
 use shoal_api::notice::{Notice, TaskStatus};
 use shoal_api::session::SessionRefusal;
 use shoal_api::{
-    AgentId, Capability, Dice, FrameworkId, Instant, Machine, NodeId, OfferId, Role, StreamId,
+    AgentId, Capability, FrameworkId, Instant, Machine, NodeId, OfferId, Prng, Role, StreamId,
     TaskState, Timestamp, Unavailability, Window,
 };
 use shoal_ledger::{Module, Snapshot, Writer};
@@ -43,11 +43,11 @@ pub fn ordered(order: MaintenanceOrder) -> OffersCommand {
 }
 
 /// A random maintenance request for the machines `10.0.0.1` and `10.0.0.2`.
-pub fn random(dice: &mut Dice) -> MaintenanceOrder {
+pub fn random(rng: &mut Prng) -> MaintenanceOrder {
     let ips = ["10.0.0.1", "10.0.0.2"];
-    let ip = ips[dice.below(2) as usize];
-    let start = dice.below(3) as i64;
-    match dice.below(6) {
+    let ip = ips[rng.below(2) as usize];
+    let start = rng.below(3) as i64;
+    match rng.below(6) {
         0 => MaintenanceOrder::Schedule(vec![window(start, &ips)]),
         1 => MaintenanceOrder::Schedule(vec![window(start, &[ip])]),
         2 => MaintenanceOrder::Plan(window(start, &[ip])),

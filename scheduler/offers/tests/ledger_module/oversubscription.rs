@@ -7,7 +7,7 @@ use crate::world;
 use shoal_api::call::{AgentName, Filters, Launch};
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Amount, Dice, Epoch, Generation, NodeId, OfferId, Resources, StreamId, TaskKey,
+    AgentId, Amount, Epoch, Generation, NodeId, OfferId, Prng, Resources, StreamId, TaskKey,
     TaskState, Terms,
 };
 use shoal_ledger::Module;
@@ -34,9 +34,9 @@ pub fn launch(agent: AgentId, id: &str, resources: &str) -> Launch {
 }
 
 /// A random estimate of oversubscribed resources.
-pub fn random(dice: &mut Dice, agent: AgentId, epoch: Epoch) -> OffersCommand {
-    let mut resources = Resources::scalar_of("cpus", Amount(dice.below(8) as i64 * 300));
-    let mem = Resources::scalar_of("mem", Amount(dice.below(3) as i64 * 64_000));
+pub fn random(rng: &mut Prng, agent: AgentId, epoch: Epoch) -> OffersCommand {
+    let mut resources = Resources::scalar_of("cpus", Amount(rng.below(8) as i64 * 300));
+    let mem = Resources::scalar_of("mem", Amount(rng.below(3) as i64 * 64_000));
     resources.add(&mem).expect("they have two names");
     OffersCommand::Lends(Lent {
         agent,

@@ -11,7 +11,7 @@ use shoal_api::notice::Notice;
 use shoal_api::operation::{Change, Operation, Step};
 use shoal_api::session::SessionRefusal;
 use shoal_api::{
-    AgentId, Capability, Dice, FrameworkId, Generation, Instant, NodeId, OfferId, Resources, Role,
+    AgentId, Capability, FrameworkId, Generation, Instant, NodeId, OfferId, Prng, Resources, Role,
     StreamId, TaskKey, TaskState, UpdateId,
 };
 use shoal_ledger::{Module, Snapshot, Writer};
@@ -34,7 +34,7 @@ const STATES: [TaskState; 7] = [
 
 /// A world with a seeded RNG, and the history that the properties need.
 struct Run {
-    dice: Dice,
+    rng: Prng,
     world: World,
     streams: u128,
     /// Terminal updates that a framework acknowledged.
@@ -53,7 +53,7 @@ impl Run {
             own.host = format!("10.0.0.{}", 1 + node / 3);
         }
         Run {
-            dice: Dice::new(seed),
+            rng: Prng::new(seed),
             world,
             streams: 0,
             ended: BTreeMap::new(),
@@ -65,12 +65,12 @@ impl Run {
         if from.is_empty() {
             return None;
         }
-        let at = self.dice.below(from.len() as u64) as usize;
+        let at = self.rng.below(from.len() as u64) as usize;
         Some(from[at].clone())
     }
 
     fn agent(&mut self) -> &'static str {
-        AGENTS[self.dice.below(AGENTS.len() as u64) as usize]
+        AGENTS[self.rng.below(AGENTS.len() as u64) as usize]
     }
 
     fn framework(&mut self) -> Option<(FrameworkId, StreamId)> {
@@ -141,7 +141,7 @@ impl Run {
     }
 
     fn step(&mut self) {
-        match self.dice.below(100) {
+        match self.rng.below(100) {
             0..=7 => self.open(),
             8..=9 => self.close(),
             10 => self.lend(),
@@ -159,22 +159,22 @@ impl Run {
             63..=80 => self.report(),
             81..=96 => self.acknowledge(),
             97..=98 => self.crash(),
-            99 if self.dice.chance(250) => self.order(),
-            99 if self.dice.chance(400) => {
-                let order = maintenance::random(&mut self.dice);
+            99 if self.rng.chance(250) => self.order(),
+            99 if self.rng.chance(400) => {
+                let order = maintenance::random(&mut self.rng);
                 // A request that is invalid in this state is refused.
                 let _ = self.apply(maintenance::ordered(order));
                 self.ask_inverse();
             }
             99.. => {
-                let seconds = self.dice.below(40);
+                let seconds = self.rng.below(40);
                 self.world.wait(Duration::from_secs(seconds));
             }
         }
     }
 
     fn open(&mut self) {
-        let (name, master) = (self.agent(), NodeId(u128::from(self.dice.below(3))));
+        let (name, master) = (self.agent(), NodeId(u128::from(self.rng.below(3))));
         let (result, effects) = self.world.open(name, master);
         self.see(&effects);
         let down = Err(shoal_offers::Refusal::Session(SessionRefusal::MachineDown));
@@ -191,7 +191,7 @@ impl Run {
         let Some((agent, epoch)) = self.session() else {
             return;
         };
-        let restarting = self.dice.chance(500).then_some(Duration::from_secs(600));
+        let restarting = self.rng.chance(500).then_some(Duration::from_secs(600));
         let command = OffersCommand::SessionClosed {
             agent,
             epoch,
@@ -206,7 +206,7 @@ impl Run {
 
     fn lend(&mut self) {
         if let Some((agent, epoch)) = self.session() {
-            let command = oversubscription::random(&mut self.dice, agent, epoch);
+            let command = oversubscription::random(&mut self.rng, agent, epoch);
             let _ = self.apply(command);
         }
     }
@@ -221,7 +221,7 @@ impl Run {
     /// started task before the ledger has an update for it.
     fn crash(&mut self) {
         let name = self.agent();
-        let lose = self.dice.chance(300);
+        let lose = self.rng.chance(300);
         let agent = self.world.agents.get_mut(name).unwrap();
         agent.connected = false;
         agent.generation = Generation(agent.generation.0 + 1);
@@ -247,23 +247,23 @@ impl Run {
                     .map(|(id, _)| id.clone()),
             )
             .collect();
-        let id = if self.dice.chance(600) || known.len() > 12 {
+        let id = if self.rng.chance(600) || known.len() > 12 {
             self.pick(&known)
         } else {
             None
         };
         self.streams += 1;
-        let capabilities = if self.dice.chance(500) {
+        let capabilities = if self.rng.chance(500) {
             vec![Capability::PartitionAware, Capability::MultiRole]
         } else {
             vec![Capability::MultiRole, Capability::TaskKillingState]
         };
-        let roles: &[&str] = if self.dice.chance(500) {
+        let roles: &[&str] = if self.rng.chance(500) {
             &["x", "y"]
         } else {
             &["x"]
         };
-        let timeout = Duration::from_secs(self.dice.below(60));
+        let timeout = Duration::from_secs(self.rng.below(60));
         let subscribe = world::subscription(id, "f", roles, &capabilities, timeout, self.streams);
         let _ = self.apply(OffersCommand::Subscribed {
             subscribe: Box::new(subscribe),
@@ -275,7 +275,7 @@ impl Run {
         let Some((framework, stream)) = self.framework() else {
             return;
         };
-        let cause = if self.dice.chance(500) {
+        let cause = if self.rng.chance(500) {
             DisconnectCause::HolderDied
         } else {
             DisconnectCause::StreamClosed
@@ -313,10 +313,10 @@ impl Run {
                 return;
             };
             let mut resources = row.free.clone();
-            if self.dice.chance(300) {
+            if self.rng.chance(300) {
                 resources = Resources::parse("cpus:1;mem:512").unwrap();
             }
-            let role = Role::new(if self.dice.chance(800) { "x" } else { "y" }).unwrap();
+            let role = Role::new(if self.rng.chance(800) { "x" } else { "y" }).unwrap();
             offers.push(NewOffer {
                 framework,
                 role,
@@ -342,17 +342,17 @@ impl Run {
             return;
         };
         let mut offers = vec![Ok(first)];
-        if self.dice.chance(300) {
+        if self.rng.chance(300) {
             offers.extend(self.pick(&own).map(|(id, _)| Ok(id)));
         }
-        let launches = (0..self.dice.below(4))
+        let launches = (0..self.rng.below(4))
             .map(|_| {
-                let id = format!("t{}", self.dice.below(25));
-                if self.dice.chance(200) {
+                let id = format!("t{}", self.rng.below(25));
+                if self.rng.chance(200) {
                     return oversubscription::launch(agent, &id, "cpus:0.4");
                 }
-                let resources = if self.dice.chance(300) {
-                    let port = 31_000 + self.dice.below(10);
+                let resources = if self.rng.chance(300) {
+                    let port = 31_000 + self.rng.below(10);
                     format!("cpus:0.5;ports:[{port}-{port}]")
                 } else {
                     "cpus:0.3;mem:64".to_owned()
@@ -373,10 +373,10 @@ impl Run {
 
     /// A random disk operation. Reservations have the same sizes as volumes.
     fn change_disk(&mut self, role: &str) -> Change {
-        let size = format!("disk:{}", 4 * (1 + self.dice.below(2)));
-        let id = format!("v{}", self.dice.below(3));
-        let volume = volumes::volume_of(&size, role, &id, self.dice.chance(300));
-        match self.dice.below(5) {
+        let size = format!("disk:{}", 4 * (1 + self.rng.below(2)));
+        let id = format!("v{}", self.rng.below(3));
+        let volume = volumes::volume_of(&size, role, &id, self.rng.chance(300));
+        match self.rng.below(5) {
             0 => Change::Destroy(volume),
             1 => Change::Grow {
                 volume,
@@ -388,12 +388,12 @@ impl Run {
     }
 
     fn change(&mut self, role: &str) -> Change {
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             return self.change_disk(role);
         }
-        let amount = self.dice.below(900) + 100;
+        let amount = self.rng.below(900) + 100;
         let resources = operations::reserved(&format!("cpus:0.{amount}"), role);
-        if self.dice.chance(600) {
+        if self.rng.chance(600) {
             Change::Reserve(resources)
         } else {
             Change::Unreserve(resources)
@@ -414,14 +414,14 @@ impl Run {
         let row = self.world.offers.framework(&offer.framework).unwrap();
         let (stream, _) = row.stream().expect("only connected frameworks have offers");
         let mut steps = Vec::new();
-        for _ in 0..self.dice.below(5) {
-            if self.dice.chance(300) {
-                let id = format!("t{}", self.dice.below(25));
+        for _ in 0..self.rng.below(5) {
+            if self.rng.chance(300) {
+                let id = format!("t{}", self.rng.below(25));
                 let mut spec = (*world::spec(&id, "cpus:0.2")).clone();
                 let role = offer.role.as_str();
                 spec.resources = operations::reserved("cpus:0.2", role);
-                if self.dice.chance(400) {
-                    let shared = self.dice.chance(500);
+                if self.rng.chance(400) {
+                    let shared = self.rng.chance(500);
                     let volume = volumes::volume_of("disk:4", role, "v0", shared);
                     spec.resources.add(&volume).expect("it has no disk yet");
                 }
@@ -431,7 +431,7 @@ impl Run {
                 })));
                 continue;
             }
-            let id = self.dice.below(6);
+            let id = self.rng.below(6);
             steps.push(Step::Operation(Operation {
                 id: (id > 0).then(|| Arc::from(format!("o{id}"))),
                 change: Ok(self.change(offer.role.as_str())),
@@ -492,14 +492,14 @@ impl Run {
         let Some((agent, _)) = self.session() else {
             return;
         };
-        let order = match self.dice.below(10) {
+        let order = match self.rng.below(10) {
             0 => AgentOrder::Drain {
                 agent,
-                grace: self.dice.chance(500).then_some(Duration::from_secs(1)),
-                mark_gone: self.dice.chance(300),
+                grace: self.rng.chance(500).then_some(Duration::from_secs(1)),
+                mark_gone: self.rng.chance(300),
             },
             1 => AgentOrder::Deactivate { agent },
-            2 if self.dice.chance(300) => AgentOrder::Gone { agent },
+            2 if self.rng.chance(300) => AgentOrder::Gone { agent },
             2..=7 => AgentOrder::Reactivate { agent },
             _ => AgentOrder::GoneDrained { agent },
         };
@@ -563,7 +563,7 @@ impl Run {
         let stream = self.world.offers.framework(&framework).unwrap().stream();
         let (stream, _) = stream.expect("only connected frameworks have offers");
         let offers = vec![offer];
-        let command = if self.dice.chance(500) {
+        let command = if self.rng.chance(500) {
             OffersCommand::Declined {
                 framework,
                 stream,
@@ -584,7 +584,7 @@ impl Run {
             return;
         };
         let roles: BTreeSet<Role> = [Role::new("x").unwrap()].into();
-        let command = if self.dice.chance(500) {
+        let command = if self.rng.chance(500) {
             OffersCommand::Suppressed {
                 framework,
                 stream,
@@ -604,7 +604,7 @@ impl Run {
         let Some((framework, stream)) = self.framework() else {
             return;
         };
-        let task = format!("t{}", self.dice.below(25));
+        let task = format!("t{}", self.rng.below(25));
         self.apply(OffersCommand::Kill {
             framework,
             stream: Some(stream),
@@ -624,7 +624,7 @@ impl Run {
             .map(|(key, known)| (key.clone(), known.kill_requested))
             .collect();
         if let Some((key, kill_requested)) = self.pick(&tasks) {
-            let state = if kill_requested && self.dice.chance(700) {
+            let state = if kill_requested && self.rng.chance(700) {
                 TaskState::Killed
             } else {
                 self.pick(&STATES).unwrap()

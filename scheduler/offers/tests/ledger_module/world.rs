@@ -12,9 +12,9 @@ use shoal_api::notice::Notice;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::{Assignment, Command, Exit};
 use shoal_api::{
-    AgentId, AgentInfo, Capability, Epoch, Fence, FrameworkId, FrameworkInfo, Generation, HostPort,
-    Incarnation, Index, Instant, Name, NodeId, Origin, Plants, RequestId, Resources, Role, Source,
-    StatusUpdate, StreamId, TaskId, TaskKey, TaskSpec, TaskState, Timestamp, UpdateId,
+    AgentId, AgentInfo, Bugs, Capability, Epoch, Fence, FrameworkId, FrameworkInfo, Generation,
+    HostPort, Incarnation, Index, Instant, Name, NodeId, Origin, RequestId, Resources, Role,
+    Source, StatusUpdate, StreamId, TaskId, TaskKey, TaskSpec, TaskState, Timestamp, UpdateId,
 };
 use shoal_ledger::{Header, Module};
 use shoal_offers::{Context, Desired, Effect, Offers, OffersCommand, Outcome, Refusal};
@@ -79,7 +79,7 @@ impl Position {
             header: &self.header,
             incarnation: Incarnation(self.incarnation),
             origin: Origin(ORIGIN.0 + u128::from(self.incarnation)),
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         }
     }
 }

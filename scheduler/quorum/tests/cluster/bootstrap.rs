@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{ClusterId, Dice, Instant, RaftId};
+use shoal_api::{ClusterId, Instant, Prng, RaftId};
 use shoal_quorum::bootstrap::{
     Bootstrap, BootstrapError, BootstrapInput, BootstrapMessage, BootstrapOutput, Candidate,
     Promise, Waiting, cluster_of,
@@ -24,7 +24,7 @@ struct Founder {
 #[derive(Debug)]
 struct World {
     now: Instant,
-    dice: Dice,
+    rng: Prng,
     lost: u16,
     founders: BTreeMap<RaftId, (u8, Founder)>,
     flights: Vec<(RaftId, RaftId, BootstrapMessage)>,
@@ -34,7 +34,7 @@ impl World {
     fn new(seed: u64, expects: &[(u64, u8)]) -> World {
         let mut world = World {
             now: Instant::ZERO,
-            dice: Dice::new(seed),
+            rng: Prng::new(seed),
             lost: 0,
             founders: BTreeMap::new(),
             flights: Vec::new(),
@@ -125,7 +125,7 @@ impl World {
             self.gossip();
         }
         for (from, to, message) in std::mem::take(&mut self.flights) {
-            if !self.dice.chance(self.lost) && self.founders.contains_key(&to) {
+            if !self.rng.chance(self.lost) && self.founders.contains_key(&to) {
                 self.step(to, BootstrapInput::Receive { from, message });
             }
         }
@@ -247,18 +247,18 @@ fn there_is_one_quorum_or_none() {
         world.lost = 300;
         let ids = [1, 2, 3].map(RaftId);
         for _ in 0..60 {
-            let id = ids[world.dice.below(3) as usize];
-            if world.dice.chance(150) && world.founders[&id].1.ended.is_none() {
+            let id = ids[world.rng.below(3) as usize];
+            if world.rng.chance(150) && world.founders[&id].1.ended.is_none() {
                 let founder = &mut world.founders.get_mut(&id).unwrap().1;
                 founder.machine = None;
-                if world.dice.chance(500)
+                if world.rng.chance(500)
                     && let Some(promise) = founder.writing.take()
                 {
                     founder.disk = Some(promise);
                 }
                 world.start(id);
             }
-            let gossip = world.dice.chance(200);
+            let gossip = world.rng.chance(200);
             world.round(gossip);
         }
         world.lost = 0;

@@ -135,7 +135,7 @@ fn one_seed_gives_one_trace() {
         cluster.weather = FOUL;
         cluster.snapshot_after = 40;
         for round in 0..60_u64 {
-            let at = cluster.dice.below(3) as usize;
+            let at = cluster.rng.below(3) as usize;
             match round % 6 {
                 0 if cluster.runs(at) => cluster.crash(at, round % 4 == 0),
                 1 => cluster.isolate(at),

@@ -126,9 +126,9 @@ fn storm(seed: u64, size: u64) -> (u64, u64) {
     let count = cluster.replicas.len();
     let mut reads = 0;
     for round in 0..120_u64 {
-        let at = cluster.dice.below(size) as usize;
-        let noticed = cluster.dice.chance(500);
-        match cluster.dice.below(8) {
+        let at = cluster.rng.below(size) as usize;
+        let noticed = cluster.rng.chance(500);
+        match cluster.rng.below(8) {
             0 if cluster.runs(at) => cluster.crash(at, noticed),
             1 => cluster.isolate(at),
             2 => cluster.cut.clear(),
@@ -137,10 +137,10 @@ fn storm(seed: u64, size: u64) -> (u64, u64) {
             _ => {}
         }
         for at in 0..count {
-            if !cluster.runs(at) && cluster.dice.chance(300) {
+            if !cluster.runs(at) && cluster.rng.chance(300) {
                 cluster.start(at);
             }
-            for i in 0..cluster.dice.below(8) {
+            for i in 0..cluster.rng.below(8) {
                 cluster.propose(at, &format!("{round}-{at}-{i}"));
             }
             reads += 1;
@@ -148,7 +148,7 @@ fn storm(seed: u64, size: u64) -> (u64, u64) {
                 cluster.read(at, reads);
             }
         }
-        let pause = Duration::from_millis(cluster.dice.below(400));
+        let pause = Duration::from_millis(cluster.rng.below(400));
         cluster.run(pause);
     }
     for at in 0..count {

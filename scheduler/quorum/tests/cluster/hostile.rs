@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Instant, RaftId};
+use shoal_api::{Generation, Instant, Prng, RaftId};
 use shoal_quorum::{Config, Input, MembershipChange, Message, Output, Quorum, Recovered, found};
 
 use crate::net::Cluster;
@@ -26,18 +26,18 @@ fn tape(seed: u64) -> Vec<(RaftId, RaftId, Bytes)> {
     cluster.tape.take().expect("it was wanted")
 }
 
-fn damaged(bytes: &Bytes, dice: &mut Dice) -> Bytes {
+fn damaged(bytes: &Bytes, rng: &mut Prng) -> Bytes {
     let mut bytes = bytes.to_vec();
-    for _ in 0..dice.below(4) {
-        let at = dice.below(bytes.len() as u64) as usize;
-        bytes[at] = match dice.below(3) {
-            0 => bytes[at] ^ (1 << dice.below(8)),
+    for _ in 0..rng.below(4) {
+        let at = rng.below(bytes.len() as u64) as usize;
+        bytes[at] = match rng.below(3) {
+            0 => bytes[at] ^ (1 << rng.below(8)),
             1 => 0xff,
-            _ => dice.next_u64() as u8,
+            _ => rng.next_u64() as u8,
         };
     }
-    if dice.chance(50) {
-        bytes.truncate(dice.below(bytes.len() as u64) as usize);
+    if rng.chance(50) {
+        bytes.truncate(rng.below(bytes.len() as u64) as usize);
     }
     Bytes::from(bytes)
 }
@@ -47,8 +47,8 @@ fn damaged_messages_end_no_process() {
     let tapes = [tape(1), tape(2)];
     let mut refused = 0;
     for seed in 0..300 {
-        let mut dice = Dice::new(seed);
-        let id = RaftId(1 + dice.below(4));
+        let mut rng = Prng::new(seed);
+        let id = RaftId(1 + rng.below(4));
         let founders = [1, 2, 3].map(RaftId);
         let start = if founders.contains(&id) {
             found(&founders)
@@ -58,12 +58,12 @@ fn damaged_messages_end_no_process() {
         let mut now = Instant::ZERO;
         let config = Config::new(id, Generation(1), seed);
         let mut quorum = Quorum::new(config, now, start).expect("it starts");
-        let tape = &tapes[dice.below(2) as usize];
+        let tape = &tapes[rng.below(2) as usize];
         let mut at = 0;
         for _ in 0..400 {
             // Mostly along the tape, so that what comes is nearly right.
-            at = if dice.chance(100) {
-                dice.below(tape.len() as u64) as usize
+            at = if rng.chance(100) {
+                rng.below(tape.len() as u64) as usize
             } else {
                 at + 1
             };
@@ -71,8 +71,8 @@ fn damaged_messages_end_no_process() {
                 continue;
             };
             if *to == id {
-                let bytes = if dice.chance(300) {
-                    damaged(bytes, &mut dice)
+                let bytes = if rng.chance(300) {
+                    damaged(bytes, &mut rng)
                 } else {
                     bytes.clone()
                 };
@@ -86,8 +86,8 @@ fn damaged_messages_end_no_process() {
                     );
                 }
             }
-            now = now + Duration::from_millis(dice.below(30));
-            if dice.chance(500) {
+            now = now + Duration::from_millis(rng.below(30));
+            if rng.chance(500) {
                 quorum.step(now, Input::Wake);
             }
             while let Some(output) = quorum.poll_output() {

@@ -201,7 +201,7 @@ fn replacements_in_a_storm_keep_agreement() {
                 .into_iter()
                 .filter(|id| *id != cluster.replicas[leader].id)
                 .collect();
-            let old = others[cluster.dice.below(others.len() as u64) as usize];
+            let old = others[cluster.rng.below(others.len() as u64) as usize];
             let at = cluster.place(old).unwrap();
             cluster.crash(at, true);
             let newcomer = cluster.add(new, Recovered::default());
@@ -221,7 +221,7 @@ fn replacements_in_a_storm_keep_agreement() {
             let new = RaftId(new);
             insist(&mut cluster, MembershipChange::Replace { old, new });
             let leader = cluster.elect();
-            if cluster.dice.chance(500) {
+            if cluster.rng.chance(500) {
                 cluster.crash(leader, true);
                 cluster.run(Duration::from_millis(400));
                 cluster.start(leader);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Index, Instant, RaftId, Term};
+use shoal_api::{Index, Instant, Prng, RaftId, Term};
 use shoal_quorum::{
     Applied, Input, Membership, Message, Output, RaftRole, ReadId, Recovered, found,
 };
@@ -41,7 +41,7 @@ struct Fact {
 #[derive(Debug)]
 pub struct Cluster {
     pub now: Instant,
-    pub dice: Dice,
+    pub rng: Prng,
     pub weather: Weather,
     pub snapshot_after: usize,
     pub replicas: Vec<Replica>,
@@ -70,7 +70,7 @@ impl Cluster {
         let ids: Vec<RaftId> = (1..=size).map(RaftId).collect();
         let mut cluster = Cluster {
             now: Instant::ZERO,
-            dice: Dice::new(seed).child("cluster"),
+            rng: Prng::new(seed).child("cluster"),
             weather: FAIR,
             snapshot_after: 100_000,
             replicas: Vec::new(),
@@ -111,7 +111,7 @@ impl Cluster {
 
     /// Kills a replica; the others notice their broken streams, or not.
     pub fn crash(&mut self, at: usize, noticed: bool) {
-        self.replicas[at].crash(&mut self.dice);
+        self.replicas[at].crash(&mut self.rng);
         let peer = self.replicas[at].id;
         for other in 0..self.replicas.len() {
             if noticed && other != at && self.runs(other) {
@@ -177,15 +177,15 @@ impl Cluster {
             Output::Send { to, message } => self.send(at, to, message),
             Output::Persist { ticket, batch } => {
                 let write = Write::Persist(ticket, batch);
-                self.replicas[at].queue(now, &mut self.dice, write);
+                self.replicas[at].queue(now, &mut self.rng, write);
             }
             Output::SaveSnapshot(snapshot) => {
                 let write = Write::Save(snapshot);
-                self.replicas[at].queue(now, &mut self.dice, write);
+                self.replicas[at].queue(now, &mut self.rng, write);
             }
             Output::Compact { through } => {
                 let write = Write::Compact(through);
-                self.replicas[at].queue(now, &mut self.dice, write);
+                self.replicas[at].queue(now, &mut self.rng, write);
             }
             Output::Apply { index, term, kind } => self.applied(at, index, term, kind),
             Output::Restore { index, chunks, .. } => {
@@ -259,13 +259,13 @@ impl Cluster {
         let Some(to) = self.place(to) else {
             return;
         };
-        let copies = 1 + u64::from(self.dice.chance(self.weather.doubled));
+        let copies = 1 + u64::from(self.rng.chance(self.weather.doubled));
         for _ in 0..copies {
-            if self.dice.chance(self.weather.lost) {
+            if self.rng.chance(self.weather.lost) {
                 continue;
             }
-            let mut delay = Duration::from_micros(100 + self.dice.below(900));
-            if self.dice.chance(self.weather.slow) {
+            let mut delay = Duration::from_micros(100 + self.rng.below(900));
+            if self.rng.chance(self.weather.slow) {
                 delay *= 200;
             }
             // A stream keeps the order; foul weather stands for streams that break and come back.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shoal_api::{Dice, Generation, Index, Instant, RaftId};
+use shoal_api::{Generation, Index, Instant, Prng, RaftId};
 use shoal_quorum::{Batch, Config, Input, LogEntry, Quorum, Recovered, Snapshot, Ticket};
 
 /// What survives a crash.
@@ -130,9 +130,9 @@ impl Replica {
     }
 
     /// Loses everything that was not durable; the write under way may or may not have made it.
-    pub fn crash(&mut self, dice: &mut Dice) {
+    pub fn crash(&mut self, rng: &mut Prng) {
         self.quorum = None;
-        if dice.chance(300)
+        if rng.chance(300)
             && let Some((_, Write::Persist(_, batch))) = self.writes.pop_front()
         {
             self.disk.write(batch);
@@ -141,11 +141,11 @@ impl Replica {
     }
 
     /// Queues a write behind those before it.
-    pub fn queue(&mut self, now: Instant, dice: &mut Dice, write: Write) {
-        let latency = Duration::from_micros(50 + dice.below(3_000));
+    pub fn queue(&mut self, now: Instant, rng: &mut Prng, write: Write) {
+        let latency = Duration::from_micros(50 + rng.below(3_000));
         let after = self.writes.back().map_or(now, |(at, _)| *at);
         // Writes that wait together are synced together.
-        let at = if dice.chance(500) {
+        let at = if rng.chance(500) {
             after.max(now)
         } else {
             after.max(now) + latency

@@ -94,7 +94,7 @@ fn a_crash_amid_an_install_is_survived() {
         let change = MembershipChange::AddLearner { id: RaftId(9) };
         cluster.step(leader, Input::Change(change));
         for _ in 0..20 {
-            let pause = Duration::from_micros(cluster.dice.below(9_000));
+            let pause = Duration::from_micros(cluster.rng.below(9_000));
             cluster.run(pause);
             cluster.crash(newcomer, true);
             cluster.start(newcomer);

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use shoal_api::{Instant, NodeId, Plant, Plants};
+use shoal_api::{Bug, Bugs, Instant, NodeId};
 
 pub use self::message::{Kind, Message, Rank};
 use crate::limits::{
@@ -45,7 +45,7 @@ pub struct Config {
     /// The floating address.
     pub address: Ipv4Addr,
     /// Injected bugs, for the simulator.
-    pub plants: Plants,
+    pub bugs: Bugs,
 }
 
 /// How well an agent could serve the address.
@@ -215,7 +215,7 @@ impl Election {
                     .followers
                     .retain(|_, it| now.since(it.heard) < FLOATING_TIMEOUT);
                 let has_expired = now.since(tenure.renewed) >= FLOATING_LIFETIME;
-                if has_expired && !self.config.plants.has(Plant::RenewExpiredAddress) {
+                if has_expired && !self.config.bugs.has(Bug::RenewExpiredAddress) {
                     self.outputs.push_back(Output::Remove);
                     self.back_off(now);
                 }

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use shoal_api::{Instant, NodeId, Plant};
+use shoal_api::{Bug, Instant, NodeId};
 
 use crate::{Config, Plan, limits};
 use claim::Claim;
@@ -128,7 +128,7 @@ impl Leases {
     pub fn new(now: Instant, config: Config, stored: Option<&BTreeMap<String, Bytes>>) -> Leases {
         let services = stored.into_iter().flatten().map(|(service, bytes)| {
             let mut voter = Voter::recover(now, bytes);
-            if config.plants.has(Plant::ForgetPromises) {
+            if config.bugs.has(Bug::ForgetPromises) {
                 voter.expire(Instant::NEVER);
             }
             (
@@ -466,7 +466,7 @@ impl Lease {
             return;
         };
         // The promise began after the request was sent, however long either message took.
-        let margin = match member.config.plants.has(Plant::IgnoreClockDrift) {
+        let margin = match member.config.bugs.has(Bug::IgnoreClockDrift) {
             true => Duration::ZERO,
             false => duration / limits::LEASE_DRIFT_DIVISOR + limits::LEASE_MARGIN,
         };

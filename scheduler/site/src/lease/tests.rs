@@ -1,7 +1,7 @@
 //! Members that all want one lease, under the faults that the simulated sites lack: differing memberships, lost
 //! checkpoints, and long delays.
 
-use shoal_api::{Dice, Generation, Plants};
+use shoal_api::{Bugs, Generation, Prng};
 
 use super::*;
 use crate::plan;
@@ -21,7 +21,7 @@ struct Node {
 
 struct Lan {
     now: Instant,
-    dice: Dice,
+    rng: Prng,
     nodes: Vec<Node>,
     /// The chance, per mille, that a datagram arrives in a tick.
     speed: u16,
@@ -62,7 +62,7 @@ impl Lan {
             let config = Config {
                 node: NodeId(id),
                 generation: Generation(1),
-                plants: Plants::NONE,
+                bugs: Bugs::NONE,
             };
             let plan = if id < 3 {
                 plan_of(0..3)
@@ -80,7 +80,7 @@ impl Lan {
         };
         Lan {
             now: Instant::ZERO,
-            dice: Dice::new(seed),
+            rng: Prng::new(seed),
             nodes: (0..7).map(node).collect(),
             speed: 1_000,
             datagrams: Vec::new(),
@@ -115,7 +115,7 @@ impl Lan {
             self.now = self.now + TICK;
             (0..self.nodes.len()).for_each(|at| self.tick(at));
             for (from, to, bytes) in std::mem::take(&mut self.datagrams) {
-                if !self.dice.chance(self.speed) {
+                if !self.rng.chance(self.speed) {
                     self.datagrams.push((from, to, bytes));
                 } else if self.nodes[from].side == self.nodes[to].side {
                     let message = Message::parse(bytes).unwrap();
@@ -240,20 +240,20 @@ fn random_faults_and_membership_changes_leave_one_holder() {
     let plans = [0..3, 0..4, 1..4, 1..7].map(plan_of);
     for seed in 0..4 {
         let mut lan = Lan::contended();
-        lan.dice = Dice::new(seed);
+        lan.rng = Prng::new(seed);
         for step in 0..80 {
-            let at = lan.dice.below(7) as usize;
-            match lan.dice.below(6) {
+            let at = lan.rng.below(7) as usize;
+            match lan.rng.below(6) {
                 0 => lan
                     .nodes
                     .iter_mut()
-                    .for_each(|it| it.side = lan.dice.below(2)),
+                    .for_each(|it| it.side = lan.rng.below(2)),
                 1 => lan.nodes.iter_mut().for_each(|it| it.side = 0),
                 2 => lan.restart(at),
                 3 => lan.speed = [100, 700, 1_000][at % 3],
                 4 => lan.nodes[at].want = None,
                 5.. => {
-                    for node in lan.nodes.iter_mut().filter(|_| lan.dice.chance(700)) {
+                    for node in lan.nodes.iter_mut().filter(|_| lan.rng.chance(700)) {
                         node.plan = Arc::clone(&plans[step / 20]);
                         node.want.get_or_insert_with(want);
                     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use prost::Message;
-use shoal_api::{Dice, Instant, NodeId};
+use shoal_api::{Instant, NodeId, Prng};
 
 use super::message::Request;
 use crate::limits;
@@ -191,7 +191,7 @@ impl Voter {
         let halves = self
             .members()
             .flat_map(|NodeId(id)| [(id >> 64) as u64, id as u64]);
-        halves.fold(0, |digest, half| Dice::new(digest ^ half).next_u64())
+        halves.fold(0, |digest, half| Prng::new(digest ^ half).next_u64())
     }
 
     /// Whether the selected nodes are a majority of every membership.

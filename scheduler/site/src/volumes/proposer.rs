@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::site_volumes::{Loss, VolumeGeneration, VolumeGroup};
-use shoal_api::{Dice, Instant, NodeId, named};
+use shoal_api::{Instant, NodeId, Prng, named};
 
 use super::register::Register;
 use super::{MountState, Output, Scene};
@@ -258,8 +258,8 @@ impl Proposal {
             .iter()
             .flat_map(|it| accepted(scene, register, it).chain([it]));
         let epoch = known.map(|it| it.epoch).max()?.checked_add(1)?;
-        let nonce = Dice::new(node.0 as u64).next_u64()
-            ^ Dice::new(scene.config.generation.0)
+        let nonce = Prng::new(node.0 as u64).next_u64()
+            ^ Prng::new(scene.config.generation.0)
                 .child("nonce")
                 .next_u64()
             ^ scene.now.as_nanos();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message;
 use shoal_api::site_volumes::{Rank, VolumeGeneration, VolumeGroup};
-use shoal_api::{NodeId, Plant};
+use shoal_api::{Bug, NodeId};
 
 use super::{MountState, Output, Scene, VolumeNote};
 
@@ -139,7 +139,7 @@ impl Register {
         for list in [current, accepted, used] {
             list.retain(|it| is_planned(it).unwrap_or_else(|| is_mounted(it)));
         }
-        let is_deaf = scene.config.plants.has(Plant::IgnoreNeighbourGenerations);
+        let is_deaf = scene.config.bugs.has(Bug::IgnoreNeighbourGenerations);
         let notes = scene.neighbours.values().flat_map(|it| &it.note.volumes);
         let heard = notes
             .flat_map(|it| &it.current)

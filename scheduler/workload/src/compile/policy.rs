@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
+use shoal_api::policy::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_api::scaling::{Measure, Scaling};
 use shoal_api::service::{Backoff, ServiceKind, Share, Trial, Unreachable, Upgrade, Verdict};
-use shoal_api::standing::{Attempts, Finished, Offline, Priority, Restarts};
 use shoal_builtin::limits::{SITE_GIVE_UP_AFTER, SITE_REPLACE_AFTER};
 
 use super::key::Key;

@@ -218,7 +218,7 @@ mod tests {
             .ports
             .iter()
             .zip(&spec.ports);
-        let ports = Vec::from_iter(ports.map(|(own, port)| (own.1, port.is_of_machine())));
+        let ports = Vec::from_iter(ports.map(|(own, port)| (own.1, port.has_host_port())));
         assert_eq!(ports, [(8081, false), (8080, false), (80, true)]);
     }
 

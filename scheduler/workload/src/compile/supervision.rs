@@ -1,8 +1,8 @@
 //! Adds the rules for continuous readiness, the image's health check and sidecars to a compiled service.
 
 use shoal_api::ServiceSpec;
+use shoal_api::policy::Finished;
 use shoal_api::service::ServiceKind;
-use shoal_api::standing::Finished;
 use shoal_api::supervision::{ContinuousReadiness, HealthOverrides, Rule};
 use shoal_api::task::Demand;
 

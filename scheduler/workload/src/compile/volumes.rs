@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::Amount;
-use shoal_api::holding::{Accepts, DiskSelector, Holding, KeptVolume, PathRule};
 use shoal_api::isolation::{Mount, Mounted};
+use shoal_api::reservation::{Accepts, DiskSelector, Holding, KeptVolume, PathRule};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::task::Demand;
 use shoal_api::task::SharedFolder;

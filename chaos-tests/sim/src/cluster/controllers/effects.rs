@@ -17,14 +17,14 @@ use shoal_publishing::conflict;
 use super::SECOND;
 use super::records::Store;
 use super::shell::{Simulated, Tasks};
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::services::change;
 use crate::network::Host;
-use crate::plant::Plant;
 
 /// The node's check of published ports. Simulated nodes listen only on their HTTP port.
 #[derive(Debug)]
-pub(super) struct Ports(pub Option<Plant>);
+pub(super) struct Ports(pub Option<Bug>);
 
 impl PortCheck for Ports {
     fn conflict(&self, state: &State, changes: &[ServiceChange]) -> Option<String> {
@@ -33,7 +33,7 @@ impl PortCheck for Ports {
             own_ports: vec![row.info.http.port],
         });
         let services = state.services.services().map(|(id, row)| (id, &*row.spec));
-        let is_blind = self.0 == Some(Plant::RolloutIgnoresPorts);
+        let is_blind = self.0 == Some(Bug::RolloutIgnoresPorts);
         let cluster = conflict::Cluster {
             services: services.filter(|_| !is_blind).collect(),
             agents: agents.collect(),
@@ -46,8 +46,8 @@ impl PortCheck for Ports {
 }
 
 /// Makes a change on behalf of a controller, if this bug is injected.
-fn misbehave(world: &mut Cluster, plant: Plant, path: &str, wanted: Wanted) {
-    if world.plant == Some(plant)
+fn misbehave(world: &mut Cluster, bug: Bug, path: &str, wanted: Wanted) {
+    if world.bug == Some(bug)
         && let Ok(id) = ServiceId::new(path)
     {
         let command = change(&id, world.newest.1.services.service(&id), wanted);
@@ -69,7 +69,7 @@ impl Simulated for Rollouts<Ports> {
                 world.count_effect("failed sites");
                 misbehave(
                     world,
-                    Plant::RolloutRemovesFailedSites,
+                    Bug::RolloutRemovesFailedSites,
                     &format!("{rollout}/{site}"),
                     Wanted::Nothing,
                 );
@@ -140,7 +140,7 @@ impl Simulated for Promotions<AllAlive> {
 impl Simulated for SecretRestarts {
     fn perform(world: &mut Cluster, service: String, _: &mut Tasks<Self::Report>) {
         world.count_effect("secret restarts");
-        misbehave(world, Plant::SecretRestartsTwice, &service, Wanted::Restart);
+        misbehave(world, Bug::SecretRestartsTwice, &service, Wanted::Restart);
     }
 }
 

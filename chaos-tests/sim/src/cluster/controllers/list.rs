@@ -36,13 +36,13 @@ impl Cluster {
             Kind::Prefetches => drive(host, Prefetches::default()),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),
-            Kind::Rollouts => drive(host, Rollouts::new(Ports(self.plant))),
+            Kind::Rollouts => drive(host, Rollouts::new(Ports(self.bug))),
             Kind::Serversets => drive(host, serversets::controller()),
             Kind::Snapshots => drive(host, Snapshots::default()),
             Kind::Transfers => drive(host, Transfers::default()),
             Kind::Upgrades => drive(
                 host,
-                super::upgrades::controller(self.plant, self.upgrade_groups()),
+                super::upgrades::controller(self.bug, self.upgrade_groups()),
             ),
         }
     }

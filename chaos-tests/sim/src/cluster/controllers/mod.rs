@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{Attribute, AttributeValue, Dice, FormatLevel, Instant};
+use shoal_api::{Attribute, AttributeValue, FormatLevel, Instant, Prng};
 use shoal_builtin::services::SecretFallback;
 use shoal_controllers::restarts::Pending;
 use shoal_controllers::rollouts::record::Rollout;
@@ -28,10 +28,10 @@ use super::services::Phase;
 use super::transfers::{Restores, next_command};
 use super::whole::{Feature, Features};
 use super::{AGENTS, Cluster, Driver, Event, MASTERS, Packet};
+use crate::bug::Bug;
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, Watch};
 use crate::network::{Death, Host, Weather, between};
-use crate::plant::Plant;
 use operator::Operator;
 use records::{Keys, ROLLOUTS};
 use shell::Shells;
@@ -45,7 +45,7 @@ const CONVERGES_WITHIN: Duration = Duration::from_secs(300);
 /// The workload.
 #[derive(Debug)]
 pub(super) struct Controllers {
-    dice: Dice,
+    rng: Prng,
     operator: Operator,
     passes: passes::Passes,
     upgrades: upgrades::Models,
@@ -53,10 +53,10 @@ pub(super) struct Controllers {
 
 impl Controllers {
     /// The workload of these features, for sites that are numbered from 0.
-    pub(super) fn new(dice: Dice, features: Features, sites: usize) -> Controllers {
+    pub(super) fn new(rng: Prng, features: Features, sites: usize) -> Controllers {
         Controllers {
-            operator: Operator::new(dice.child("operator"), features, sites),
-            dice,
+            operator: Operator::new(rng.child("operator"), features, sites),
+            rng,
             passes: passes::Passes::default(),
             upgrades: BTreeMap::new(),
         }
@@ -68,11 +68,11 @@ impl Controllers {
 }
 
 /// Adds changes of the leader, dark sites and jumps of the masters' calendars.
-fn add_faults(dice: &mut Dice, end: Instant, plan: &mut Vec<Planned>) {
-    let mut at = Instant::ZERO + between(dice, 5 * SECOND, 10 * SECOND);
+fn add_faults(rng: &mut Prng, end: Instant, plan: &mut Vec<Planned>) {
+    let mut at = Instant::ZERO + between(rng, 5 * SECOND, 10 * SECOND);
     while at < end {
-        let host = Host(dice.below(MASTERS as u64) as usize);
-        let (fault, longest) = match dice.below(5) {
+        let host = Host(rng.below(MASTERS as u64) as usize);
+        let (fault, longest) = match rng.below(5) {
             0 | 1 => (Fault::Depose, 4),
             2 => (Fault::Pause { host }, 12),
             3 => (
@@ -84,36 +84,36 @@ fn add_faults(dice: &mut Dice, end: Instant, plan: &mut Vec<Planned>) {
                 4,
             ),
             4.. => {
-                let group = vec![Host(MASTERS + dice.below(AGENTS as u64) as usize)];
+                let group = vec![Host(MASTERS + rng.below(AGENTS as u64) as usize)];
                 let rest = (0..MASTERS).map(Host).collect();
                 (Fault::Split { group, rest }, 40)
             }
         };
-        let lasts = between(dice, SECOND, longest * SECOND).min(end.since(at));
+        let lasts = between(rng, SECOND, longest * SECOND).min(end.since(at));
         plan.push(Planned { at, lasts, fault });
-        let host = Host(dice.below(MASTERS as u64) as usize);
+        let host = Host(rng.below(MASTERS as u64) as usize);
         let fault = Fault::Clock {
             host,
-            ahead: any(dice, [-5, 5]) * 1_000_000_000,
+            ahead: any(rng, [-5, 5]) * 1_000_000_000,
         };
         plan.push(Planned {
             at: at - 2 * SECOND,
             lasts: SECOND,
             fault,
         });
-        at = at + between(dice, SECOND, 10 * SECOND);
+        at = at + between(rng, SECOND, 10 * SECOND);
     }
 }
 
 impl Cluster {
     /// A cluster with controllers, and with faults for the duration `faulty`.
-    pub fn of_controllers(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let (mut dice, mut plan) = (
-            Dice::new(seed).child("controllers"),
+    pub fn of_controllers(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let (mut rng, mut plan) = (
+            Prng::new(seed).child("controllers"),
             Cluster::plan(seed, faulty),
         );
-        add_faults(&mut dice, Instant::ZERO + faulty, &mut plan);
-        let mut world = Cluster::assemble(seed, plan, plant, AGENTS);
+        add_faults(&mut rng, Instant::ZERO + faulty, &mut plan);
+        let mut world = Cluster::assemble(seed, plan, bug, AGENTS);
         for (number, agent) in world.agents.iter_mut().enumerate() {
             agent.info.attributes.push(Attribute {
                 name: Arc::from(shoal_api::site::ATTRIBUTE),
@@ -123,7 +123,7 @@ impl Cluster {
             agent.lends = None;
         }
         let features = Features::of([Feature::Secrets, Feature::Volumes, Feature::Binaries]);
-        world.controllers = Some(Controllers::new(dice, features, AGENTS));
+        world.controllers = Some(Controllers::new(rng, features, AGENTS));
         world.shells = Some(Shells::new(seed, faulty));
         world.watch = Watch::of_controllers();
         world.begin();
@@ -166,21 +166,21 @@ impl Cluster {
         self.write_volumes();
         self.run_upgrades();
         if let Some(own) = &mut self.controllers
-            && own.dice.chance(50)
+            && own.rng.chance(50)
             && own.operator.features.has(Feature::Volumes)
             && self.newest.1.level() >= FormatLevel(3)
             && let Some(command) =
-                next_command(&mut own.dice, &self.newest.1, own.operator.phase, restores)
+                next_command(&mut own.rng, &self.newest.1, own.operator.phase, restores)
         {
-            let to = Host(own.dice.below(MASTERS as u64) as usize);
+            let to = Host(own.rng.below(MASTERS as u64) as usize);
             let request = Box::new(shoal_master::Request::ChangeServices(command));
             self.send_datagram(DESK, to, Packet::Order(Order::Drains(request)));
         }
         if let Some(own) = &mut self.controllers
-            && own.dice.chance(100)
+            && own.rng.chance(100)
             && let Some(request) = own.operator.next_request(&self.newest.1)
         {
-            let to = Host(own.dice.below(MASTERS as u64) as usize);
+            let to = Host(own.rng.below(MASTERS as u64) as usize);
             self.send_datagram(DESK, to, Packet::Order(Order::Drains(Box::new(request))));
         }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use shoal_api::task::Demand;
-use shoal_api::{Dice, FormatLevel};
+use shoal_api::{FormatLevel, Prng};
 use shoal_builtin::Services;
 use shoal_builtin::services::Wanted;
 use shoal_controllers::restarts;
@@ -21,7 +21,7 @@ const FAILS: &str = " 1 0";
 
 #[derive(Debug)]
 pub(super) struct Operator {
-    dice: Dice,
+    rng: Prng,
     pub(super) phase: Phase,
     pub(super) features: Features,
     /// The number of sites.
@@ -33,9 +33,9 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(dice: Dice, features: Features, sites: usize) -> Operator {
+    pub(super) fn new(rng: Prng, features: Features, sites: usize) -> Operator {
         Operator {
-            dice,
+            rng,
             features,
             sites,
             phase: Phase::Operating,
@@ -71,7 +71,7 @@ impl Operator {
         Some(Request::ChangeRecords(
             match (
                 has_secrets && self.phase == Phase::Operating,
-                self.dice.below(20),
+                self.rng.below(20),
             ) {
                 (true, 0) => Keys::change(records, |keys| keys.last_stage = keys.stage + 3),
                 (true, 1) => Keys::change(records, |keys| keys.generation += 1),
@@ -90,14 +90,14 @@ impl Operator {
         if self.sites == 0 || state.level() < FormatLevel(3) {
             return None;
         }
-        let site = any(&mut self.dice, ["shop-0", "shop-1"]);
+        let site = any(&mut self.rng, ["shop-0", "shop-1"]);
         let mut settings = site_settings::of(&state.records, site);
         settings.update_window = match (
             self.phase == Phase::Operating,
             settings.update_window.is_empty(),
         ) {
-            (true, true) if self.dice.chance(20) => "03:33-03:34".to_owned(),
-            (is_operating, false) if !is_operating || self.dice.chance(60) => String::new(),
+            (true, true) if self.rng.chance(20) => "03:33-03:34".to_owned(),
+            (is_operating, false) if !is_operating || self.rng.chance(60) => String::new(),
             (_, _) => return None,
         };
         let mut transaction = Transaction::new(&state.records);
@@ -131,13 +131,13 @@ impl Operator {
         if self.sites == 0 {
             return None;
         }
-        let (name, kind) = any(&mut self.dice, ROLLOUTS);
+        let (name, kind) = any(&mut self.rng, ROLLOUTS);
         let mut rollout: Rollout = state.records.get(name).unwrap_or_default();
         let is_absent = rollout.target.number == 0 || rollout.is_removing;
         let is_broken = [FAILS, &format!(":{WEB_PORT}")]
             .iter()
             .any(|it| rollout.target.definition.contains(it));
-        match (self.phase, self.dice.below(24)) {
+        match (self.phase, self.rng.below(24)) {
             (Phase::Removing, _) if is_absent => return None,
             (Phase::Converging, _) if is_absent || is_broken => {
                 rollout.define(self.definition(name, kind))
@@ -158,21 +158,21 @@ impl Operator {
     fn definition(&mut self, name: &str, kind: Kind) -> String {
         let sites = json!({
             "match": "shop-*",
-            "canaries": any::<&[&str], 2>(&mut self.dice, [&[], &["shop-1"]]),
-            "wave": any(&mut self.dice, [1, 2, 3]),
-            "max_failures": self.dice.below(2),
+            "canaries": any::<&[&str], 2>(&mut self.rng, [&[], &["shop-1"]]),
+            "wave": any(&mut self.rng, [1, 2, 3]),
+            "max_failures": self.rng.below(2),
         });
         let mut keys =
             json!({ "command": self.script(), "image": "shop:1", "cpus": 0.01, "sites": sites });
         keys["memory"] = json!("32MiB");
         if kind == Kind::Service {
-            let is_taken = self.phase == Phase::Operating && self.dice.chance(150);
+            let is_taken = self.phase == Phase::Operating && self.rng.chance(150);
             keys["ports"] =
                 json!({ "http": { "publish": if is_taken { WEB_PORT } else { 8080 } } });
         }
         if kind == Kind::Job {
             keys["schedule"] = json!("0 0 29 2 *");
-        } else if self.phase == Phase::Operating && self.dice.chance(200) {
+        } else if self.phase == Phase::Operating && self.rng.chance(200) {
             keys["command"] = json!(format!("{}{FAILS}", self.defined));
         }
         json!({ "kind": kind, "name": name, "definition": keys }).to_string()

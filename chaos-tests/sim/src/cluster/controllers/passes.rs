@@ -7,12 +7,12 @@ use shoal_api::{AgentId, Instant, Terms};
 use shoal_controllers::transfers::{Pass, Report};
 
 use super::SECOND;
+use crate::bug::Bug;
 use crate::cluster::services::Phase;
 use crate::cluster::transfers::DATABASES;
 use crate::cluster::{Cluster, MASTERS};
 use crate::invariants::{Access, Fact};
 use crate::network::{Host, between};
-use crate::plant::Plant;
 
 /// The passes of all masters.
 #[derive(Debug, Default)]
@@ -91,7 +91,7 @@ impl Cluster {
             && *fence < pass.attempt
         {
             *fence = pass.attempt;
-            let reads = !pass.is_final || self.plant != Some(Plant::FinalPassCopiesNothing);
+            let reads = !pass.is_final || self.bug != Some(Bug::FinalPassCopiesNothing);
             for source in pass
                 .volumes
                 .iter()
@@ -102,7 +102,7 @@ impl Cluster {
             }
         }
         let own = self.controllers();
-        let ends = now + between(&mut own.dice, SECOND / 10, 2 * SECOND);
+        let ends = now + between(&mut own.rng, SECOND / 10, 2 * SECOND);
         own.passes.running.push(Running {
             pass,
             master,

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant, Term};
+use shoal_api::{Instant, Prng, Term};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::Wanted;
 use shoal_controllers::{Controller, Input, Kind, Machine, Output};
 use shoal_master::{Answer, Ask, Refused, Request, View};
 
 use super::{SECOND, TICK};
+use crate::bug::Bug;
 use crate::cluster::{Cluster, Driver, Event, MASTERS};
 use crate::network::{Host, between};
-use crate::plant::Plant;
 
 /// A controller with a model of its effects.
 pub(in crate::cluster) trait Simulated: Controller + 'static {
@@ -24,7 +24,7 @@ pub(in crate::cluster) trait Simulated: Controller + 'static {
     fn requested(_world: &mut Cluster, _host: Host, _request: &Request) {}
 
     /// Falsifies an answer, if the bug is one of this controller.
-    fn inject(_world: &mut Cluster, _bug: Plant, _answer: &mut Answer) {}
+    fn inject(_world: &mut Cluster, _bug: Bug, _answer: &mut Answer) {}
 
     /// The reports that arrive other than from [`Tasks`].
     fn reports(_world: &mut Cluster, _host: Host) -> Vec<Self::Report> {
@@ -50,7 +50,7 @@ impl<R> Tasks<R> {
         longest: Duration,
         finish: impl FnOnce(&mut Cluster) -> R + 'static,
     ) {
-        let end = world.queue.now() + between(&mut world.shells().dice, longest / 10, longest);
+        let end = world.queue.now() + between(&mut world.shells().rng, longest / 10, longest);
         self.running.push((end, Box::new(finish)));
     }
 }
@@ -58,7 +58,7 @@ impl<R> Tasks<R> {
 /// The controllers of all masters.
 #[derive(Debug)]
 pub(in crate::cluster) struct Shells {
-    pub dice: Dice,
+    pub rng: Prng,
     /// When the faults end.
     calm: Instant,
     /// By master. Absent while it is being stepped.
@@ -75,7 +75,7 @@ impl Shells {
     /// Shells that inject faults for the duration `faulty`.
     pub fn new(seed: u64, faulty: Duration) -> Shells {
         Shells {
-            dice: Dice::new(seed).child("shells"),
+            rng: Prng::new(seed).child("shells"),
             calm: Instant::ZERO + faulty,
             masters: Default::default(),
             answers: BTreeMap::new(),
@@ -134,7 +134,7 @@ impl<C: Simulated> Running for Driven<C> {
             world.hosts.clock(host, time),
             world.hosts.calendar(host, time),
         );
-        if world.plant == Some(Plant::ControllersUseCalendar) {
+        if world.bug == Some(Bug::ControllersUseCalendar) {
             now = Instant::from_nanos(calendar.as_nanos().cast_unsigned());
         }
         let due = Vec::from_iter(self.tasks.running.extract_if(.., |it| it.0 <= time));
@@ -146,8 +146,7 @@ impl<C: Simulated> Running for Driven<C> {
             return;
         };
         let (status, revision) = (master.leadership(), master.state().records.revision());
-        let is_missed =
-            world.plant == Some(Plant::ControllersMissFailover) && status.term > Term(2);
+        let is_missed = world.bug == Some(Bug::ControllersMissFailover) && status.term > Term(2);
         let term = (status.leading && !is_missed).then_some(status.term);
         if std::mem::replace(&mut self.tasks.term, term) != term {
             self.tasks.running.clear();
@@ -155,7 +154,7 @@ impl<C: Simulated> Running for Driven<C> {
         }
         if let Some((ask, timeout)) = self.asked {
             if let Some(mut answer) = world.take_answer(ask, timeout) {
-                if let Some(bug) = world.plant {
+                if let Some(bug) = world.bug {
                     C::inject(world, bug, &mut answer);
                 }
                 self.asked = None;
@@ -233,7 +232,7 @@ impl Cluster {
 
     /// Whether to inject a fault of this probability. Never after the faults have ended.
     pub(in crate::cluster) fn injects(&mut self, per_mille: u16) -> bool {
-        self.queue.now() < self.shells().calm && self.shells().dice.chance(per_mille)
+        self.queue.now() < self.shells().calm && self.shells().rng.chance(per_mille)
     }
 
     /// The answer to a request, once it has arrived or timed out.
@@ -245,7 +244,7 @@ impl Cluster {
         let answer = answer
             .filter(|_| !self.injects(50))
             .unwrap_or(Answer::Refused(Refused::Unanswered));
-        let is_ignored = self.plant == Some(Plant::ControllersIgnoreConflicts)
+        let is_ignored = self.bug == Some(Bug::ControllersIgnoreConflicts)
             && matches!(answer, Answer::Refused(Refused::Conflict));
         Some(if is_ignored { Answer::Done } else { answer })
     }
@@ -258,7 +257,7 @@ impl Cluster {
             Request::ChangeServices(ServicesCommand::Change { changes, .. }) if changes[0].wanted == Wanted::Restart
         );
         let is_refused = self.injects(100);
-        let answer = match is_restart && self.plant == Some(Plant::RefusedRestartCountsAsDone) {
+        let answer = match is_restart && self.bug == Some(Bug::RefusedRestartCountsAsDone) {
             true => Answer::Done,
             false => Answer::Refused(Refused::Busy),
         };

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{AgentInfo, Dice, Instant, NodeId, Timestamp};
+use shoal_api::{AgentInfo, Instant, NodeId, Prng, Timestamp};
 use shoal_controllers::upgrades::fleet::{Node, Role};
 use shoal_controllers::upgrades::local::{Local, Verdict};
 use shoal_controllers::upgrades::record::{Binary, NodeRecord, Order, Release, Upgrade};
@@ -13,12 +13,12 @@ use shoal_ledger::records::Transaction;
 use shoal_master::{Request, State, View};
 
 use super::SECOND;
+use crate::bug::Bug;
 use crate::cluster::operator::{self, DESK};
 use crate::cluster::services::Phase;
 use crate::cluster::whole::Feature;
 use crate::cluster::{Cluster, MASTERS, Packet};
 use crate::network::{Host, between};
-use crate::plant::Plant;
 
 /// The digest of a binary that fails on agents.
 const BROKEN: &str = "broken";
@@ -69,15 +69,15 @@ fn paired(view: &View, calendar: Timestamp) -> Vec<Node> {
     Node::all(view, calendar).into_iter().map(pair).collect()
 }
 
-pub(super) fn controller(plant: Option<Plant>, groups: Groups) -> Upgrades {
-    if plant == Some(Plant::UpgradeIgnoresSites) {
+pub(super) fn controller(bug: Option<Bug>, groups: Groups) -> Upgrades {
+    if bug == Some(Bug::UpgradeIgnoresSites) {
         Upgrades(|view, calendar| {
             let all = Node::all(view, calendar).into_iter();
             all.map(|it| Node { site: None, ..it }).collect()
         })
     } else if groups == Groups::Sites {
         Upgrades(Node::all)
-    } else if plant == Some(Plant::UpgradeIgnoresMasters) {
+    } else if bug == Some(Bug::UpgradeIgnoresMasters) {
         Upgrades(|view, calendar| {
             paired(view, calendar)
                 .into_iter()
@@ -93,17 +93,17 @@ pub(super) fn controller(plant: Option<Plant>, groups: Groups) -> Upgrades {
 }
 
 /// The operator's next change.
-fn steer(dice: &mut Dice, state: &State, phase: Phase, canary: String) -> Option<Upgrade> {
+fn steer(rng: &mut Prng, state: &State, phase: Phase, canary: String) -> Option<Upgrade> {
     let is_operating = phase == Phase::Operating;
     if let Some(active) = Upgrade::of(state).filter(Upgrade::is_active) {
         let cancelled = Some("cancelled".to_owned());
-        return (is_operating && dice.chance(20)).then_some(Upgrade {
+        return (is_operating && rng.chance(20)).then_some(Upgrade {
             cancelled,
             ..active
         });
     }
     let id = (state.incarnation().0 << 32) + state.records.revision();
-    let digest = if is_operating && dice.chance(300) {
+    let digest = if is_operating && rng.chance(300) {
         BROKEN.to_owned()
     } else {
         id.to_string()
@@ -118,8 +118,8 @@ fn steer(dice: &mut Dice, state: &State, phase: Phase, canary: String) -> Option
             ..Release::default()
         },
         incarnation: state.incarnation().0,
-        canaries: Vec::from_iter(dice.chance(500).then_some(canary)),
-        wave_size: 1 + dice.below(3) as u32,
+        canaries: Vec::from_iter(rng.chance(500).then_some(canary)),
+        wave_size: 1 + rng.below(3) as u32,
         ..Upgrade::default()
     })
 }
@@ -156,14 +156,14 @@ impl Cluster {
     }
 
     pub(super) fn run_upgrades(&mut self) {
-        if !self.upgrades_binaries() || !self.controllers().dice.chance(200) {
+        if !self.upgrades_binaries() || !self.controllers().rng.chance(200) {
             return;
         }
         let canary = self.upgrade_groups().of(&self.agents[2].info);
         let (now, nodes, state) = (self.queue.now(), self.upgraded_nodes(), &self.newest.1);
         let own = self.controllers.as_mut().expect("this world has them");
-        let (dice, phase, mut writes) = (
-            &mut own.dice,
+        let (rng, phase, mut writes) = (
+            &mut own.rng,
             own.operator.phase,
             Transaction::new(&state.records),
         );
@@ -175,7 +175,7 @@ impl Cluster {
                 .agent_of(node)
                 .is_none_or(|it| state.has_session(it));
             if let Some((began, _)) = trial.take_if(|it| it.1 <= now) {
-                if began != life || !is_connected || (phase == Phase::Operating && dice.chance(100))
+                if began != life || !is_connected || (phase == Phase::Operating && rng.chance(100))
                 {
                     local.recover();
                 } else if host.is_some()
@@ -192,22 +192,22 @@ impl Cluster {
             if trial.is_none() && is_connected {
                 let order = Order::of(state, node, Timestamp::from_nanos(0));
                 local.obey(&order);
-                local.report.is_ready |= order.may_download && dice.chance(500);
+                local.report.is_ready |= order.may_download && rng.chance(500);
                 *trial = local
                     .trial
                     .as_ref()
-                    .map(|_| (life, now + between(dice, SECOND / 2, 2 * SECOND)));
+                    .map(|_| (life, now + between(rng, SECOND / 2, 2 * SECOND)));
                 NodeRecord::store(&state.records, &mut writes, node, &local.report);
             }
         }
-        if dice.chance(250)
-            && let Some(upgrade) = steer(dice, state, phase, canary)
+        if rng.chance(250)
+            && let Some(upgrade) = steer(rng, state, phase, canary)
         {
             writes.put(Upgrade::NAME, &upgrade);
         }
         if !writes.is_empty() {
             let (to, request) = (
-                Host(dice.below(MASTERS as u64) as usize),
+                Host(rng.below(MASTERS as u64) as usize),
                 Box::new(Request::ChangeRecords(writes)),
             );
             self.send_datagram(DESK, to, Packet::Order(operator::Order::Drains(request)));

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::BytesMut;
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 use shoal_kv::{Acl, Caller, Mode};
 use shoal_master::Conn;
 use shoal_zookeeper::request::{Connect, Request, opcode};
@@ -36,7 +36,7 @@ pub(super) struct Client {
     pub conn: Conn,
     pub acquired: u64,
     number: usize,
-    dice: Dice,
+    rng: Prng,
     /// `None` before the handshake is sent.
     heard: Option<Instant>,
     is_connected: bool,
@@ -51,13 +51,13 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub fn new(number: usize, dice: Dice) -> Client {
+    pub fn new(number: usize, rng: Prng) -> Client {
         Client {
             master: number % MASTERS,
             conn: Conn((number as u64) << 32),
             acquired: 0,
             number,
-            dice,
+            rng,
             heard: None,
             is_connected: false,
             session: (0, Vec::new()),
@@ -77,7 +77,7 @@ impl Client {
     /// As real clients do, it leaves a master that is down, or silent for two thirds of the timeout.
     pub fn check_silence(&mut self, now: Instant) {
         let is_silent = |heard| now >= heard + TIMEOUT * 2 / 3;
-        if self.heard.map_or(self.dice.chance(100), is_silent) {
+        if self.heard.map_or(self.rng.chance(100), is_silent) {
             self.disconnect();
         }
     }
@@ -85,7 +85,7 @@ impl Client {
     fn disconnect(&mut self) {
         (self.heard, self.is_connected, self.holds_until) = (None, false, None);
         self.expected.clear();
-        self.master = self.dice.below(MASTERS as u64) as usize;
+        self.master = self.rng.below(MASTERS as u64) as usize;
         self.conn.0 += 1;
     }
 
@@ -127,7 +127,7 @@ impl Client {
         Ok(
             match self.expected.pop_front().expect("a reply has a request") {
                 Expected::Lock if code == 0 && frame.stat()?.owner == self.session.0 => {
-                    self.holds_until = Some(now + Duration::from_millis(self.dice.below(15_000)));
+                    self.holds_until = Some(now + Duration::from_millis(self.rng.below(15_000)));
                     self.acquired += 1;
                     None
                 }
@@ -168,7 +168,7 @@ impl Client {
         }
         if self.is_connected && self.expected.is_empty() && now >= self.next_round {
             self.next_round =
-                now + Duration::from_millis(self.dice.below(TIMEOUT.as_millis() as u64 / 3));
+                now + Duration::from_millis(self.rng.below(TIMEOUT.as_millis() as u64 / 3));
             match self.number % 2 {
                 0 => self.contend(now),
                 _ => self.write(newest),
@@ -193,7 +193,7 @@ impl Client {
     }
 
     fn write(&mut self, newest: i32) {
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             self.request(opcode::SYNC, Expected::Anything, |it| _ = it.string(SHARED));
             return self.request(opcode::EXISTS, Expected::Shared(newest), |it| {
                 _ = it.string(SHARED).bool(false)

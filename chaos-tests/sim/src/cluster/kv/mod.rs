@@ -14,9 +14,9 @@ use shoal_master::{Ask, Input, KvRequest};
 use shoal_zookeeper::{self as zookeeper, Server};
 
 use super::{CALM, Cluster, Driver, Event, MASTERS};
+use crate::bug::Bug;
 use crate::invariants::{Fact, Watch};
 use crate::network::{Host, Weather};
-use crate::plant::Plant;
 use client::Client;
 
 /// How often clients and servers run.
@@ -52,8 +52,8 @@ impl Coordination {
 
 impl Cluster {
     /// A cluster that only ZooKeeper clients use.
-    pub fn of_kv(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let mut world = Cluster::assemble(seed, Cluster::plan(seed, faulty), plant, super::AGENTS);
+    pub fn of_kv(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let mut world = Cluster::assemble(seed, Cluster::plan(seed, faulty), bug, super::AGENTS);
         world.add_kv_clients();
         world.watch = Watch::of_kv();
         world.begin();
@@ -62,7 +62,7 @@ impl Cluster {
 
     pub(super) fn add_kv_clients(&mut self) {
         let clients = (0..CLIENTS)
-            .map(|number| Client::new(number, self.dice.child(&format!("client {number}"))));
+            .map(|number| Client::new(number, self.rng.child(&format!("client {number}"))));
         self.kv = Some(Coordination {
             ports: Default::default(),
             clients: clients.collect(),
@@ -111,7 +111,7 @@ impl Cluster {
     }
 
     pub(super) fn kv_answered(&mut self, host: Host, ask: Ask, mut outcome: Option<Outcome>) {
-        if self.plant == Some(Plant::KvAnswerBeforeChange) {
+        if self.bug == Some(Bug::KvAnswerBeforeChange) {
             outcome
                 .iter_mut()
                 .filter(|it| !it.verdicts.is_empty())
@@ -180,8 +180,8 @@ impl Cluster {
             let zookeeper::Output::Ask(ask, request) = output else {
                 continue;
             };
-            match (self.plant, request) {
-                (Some(Plant::KvRenewLocally), KvRequest::Touch(sessions)) => {
+            match (self.bug, request) {
+                (Some(Bug::KvRenewLocally), KvRequest::Touch(sessions)) => {
                     self.kv_answered(
                         host,
                         ask,
@@ -191,7 +191,7 @@ impl Cluster {
                         }),
                     );
                 }
-                (Some(Plant::KvSyncLocally), KvRequest::Sync) => {
+                (Some(Bug::KvSyncLocally), KvRequest::Sync) => {
                     self.kv_answered(host, ask, Some(Outcome::default()))
                 }
                 (_, request) => self.step_master(host, Input::Kv { ask, request }),

@@ -9,20 +9,20 @@ use serde_json::json;
 use shoal_agent::{Input, Manual};
 use shoal_api::task::Assignment;
 use shoal_api::trash::{Disposal, VolumeKey};
-use shoal_api::{AgentId, Dice, Instant, ServiceId, Terms};
+use shoal_api::{AgentId, Instant, Prng, ServiceId, Terms};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::Wanted;
 use shoal_builtin::services::transfers::{self, Start, Transfer};
 use shoal_master::{Ask, Request, State};
 
 use super::{FIRST, Phase, SECOND, Sites};
+use crate::bug::Bug;
 use crate::cluster::builtin::any;
 use crate::cluster::services::change;
 use crate::cluster::{Cluster, MASTERS};
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Access, Fact, Watch};
 use crate::network::{Death, Host, between};
-use crate::plant::Plant;
 
 const DATABASES: [&str; 3] = ["/failover", "/named", "/sized"];
 /// How long a database may be down while all members run and hear each other, with or without masters.
@@ -30,7 +30,7 @@ const RECOVERS_WITHIN: Duration = Duration::from_secs(90);
 
 #[derive(Debug)]
 pub(super) struct Databases {
-    dice: Dice,
+    rng: Prng,
     /// When the uplink fails, the latest first.
     cuts: Vec<Instant>,
     /// When each database last ran, or had an excuse.
@@ -43,7 +43,7 @@ fn database_of(task: &Assignment) -> Option<&'static str> {
     DATABASES.into_iter().find(|it| *it == own.service.as_str())
 }
 
-fn definition(path: &str, state: &State, dice: &mut Dice) -> Wanted {
+fn definition(path: &str, state: &State, rng: &mut Prng) -> Wanted {
     let mut keys = json!({
         "command": "1000000000 0 0", "cpus": 0.01, "memory": "32MiB", "site": "shop-0", "takeover_after": "15s",
         "volumes": [{ "path": "data", "source": format!("{}-data", &path[1..]) }],
@@ -51,11 +51,11 @@ fn definition(path: &str, state: &State, dice: &mut Dice) -> Wanted {
         "backoff": { "max_delay": "10s" },
     });
     if path == DATABASES[0] {
-        keys["standby"] = json!(1 + dice.below(2));
+        keys["standby"] = json!(1 + rng.below(2));
     }
     if path == DATABASES[2] {
         keys["volumes"] = json!([{ "path": "data", "size": "1MiB" }]);
-    } else if dice.chance(500) {
+    } else if rng.chance(500) {
         keys["sidecars"] =
             json!({ "log": { "command": "1000000000 0 0", "cpus": 0.01, "memory": "32MiB" } });
     }
@@ -65,12 +65,12 @@ fn definition(path: &str, state: &State, dice: &mut Dice) -> Wanted {
 }
 
 /// Members lose their power in turn, often for about as long as a failover takes.
-fn power_cuts(dice: &mut Dice, hosts: &[Host], end: Instant) -> Vec<Planned> {
-    let (mut at, mut plan) = (FIRST + between(dice, SECOND, 30 * SECOND), Vec::new());
+fn power_cuts(rng: &mut Prng, hosts: &[Host], end: Instant) -> Vec<Planned> {
+    let (mut at, mut plan) = (FIRST + between(rng, SECOND, 30 * SECOND), Vec::new());
     while at < end {
         let (host, lasts) = (
             hosts[plan.len() % hosts.len()],
-            between(dice, 12 * SECOND, 45 * SECOND),
+            between(rng, 12 * SECOND, 45 * SECOND),
         );
         let fault = Fault::Crash {
             host,
@@ -78,7 +78,7 @@ fn power_cuts(dice: &mut Dice, hosts: &[Host], end: Instant) -> Vec<Planned> {
             wipe: false,
         };
         plan.push(Planned { at, lasts, fault });
-        at = at + between(dice, 16 * SECOND, 50 * SECOND);
+        at = at + between(rng, 16 * SECOND, 50 * SECOND);
     }
     plan
 }
@@ -92,11 +92,11 @@ impl Databases {
         phase: Phase,
         now: Instant,
     ) -> Option<ServicesCommand> {
-        let (id, dice) = (ServiceId::new(path).ok()?, &mut self.dice);
+        let (id, rng) = (ServiceId::new(path).ok()?, &mut self.rng);
         let row = match (state.services.service(&id), phase) {
             (row, Phase::Removing) => return Some(change(&id, Some(row?), Wanted::Nothing)),
             (None, Phase::Operating | Phase::Watching) => {
-                return Some(change(&id, None, definition(path, state, dice)));
+                return Some(change(&id, None, definition(path, state, rng)));
             }
             (Some(row), Phase::Operating | Phase::Watching) => row,
         };
@@ -104,14 +104,14 @@ impl Databases {
         let is_cut_near = self.cuts.last().is_some_and(|it| *it < now + 4 * SECOND);
         if phase != Phase::Operating
             || now < FIRST
-            || !dice.chance(if is_cut_near { 500 } else { 10 })
+            || !rng.chance(if is_cut_near { 500 } else { 10 })
         {
             return None;
         }
         let subject = shoal_controllers::volumes::subjects(state, path).pop()?;
         let agents = Vec::from_iter(state.offers.agents().map(|(id, _)| id));
-        let to = agents[dice.below(agents.len() as u64) as usize];
-        Some(match dice.below(6) {
+        let to = agents[rng.below(agents.len() as u64) as usize];
+        Some(match rng.below(6) {
             0 => transfers::set_snapshotted(&subject, true),
             1 => change(&id, Some(row), Wanted::Restart),
             2.. => transfers::start(Start::of_move(subject, to)),
@@ -121,32 +121,32 @@ impl Databases {
 
 impl Cluster {
     /// A cluster whose first site has the databases, with faults that begin within `faulty`.
-    pub fn of_site_data(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let mut dice = Dice::new(seed).child("site data");
-        let size = any(&mut dice, [3, 3, 3, 4, 5]);
-        let mut sites = Sites::new(dice.child("operator"), &[size]);
+    pub fn of_site_data(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let mut rng = Prng::new(seed).child("site data");
+        let size = any(&mut rng, [3, 3, 3, 4, 5]);
+        let mut sites = Sites::new(rng.child("operator"), &[size]);
         (sites.phase, sites.has_lanes, sites.all[0].period) =
             (Phase::Operating, false, 45 * SECOND);
-        sites.all[0].add_service(&mut dice, "sync", super::Shape::Worker, (1, 0));
+        sites.all[0].add_service(&mut rng, "sync", super::Shape::Worker, (1, 0));
         let (hosts, end) = (sites.all[0].hosts.clone(), FIRST + faulty);
         let mut plan = Vec::new();
-        match dice.below(3) {
-            0 => plan = sites.faults(&mut dice.child("faults"), end),
-            1 => super::exclusive::draw_faults(&mut dice, &hosts, end, &mut plan),
-            _ => plan = power_cuts(&mut dice, &hosts, end),
+        match rng.below(3) {
+            0 => plan = sites.faults(&mut rng.child("faults"), end),
+            1 => super::exclusive::draw_faults(&mut rng, &hosts, end, &mut plan),
+            _ => plan = power_cuts(&mut rng, &hosts, end),
         }
         let (mut at, mut cuts) = (FIRST + 10 * SECOND, Vec::new());
         while at < end {
             // The operator acts on whole seconds, and a launch follows within milliseconds.
-            let spread = any(&mut dice, [SECOND, SECOND / 50]);
+            let spread = any(&mut rng, [SECOND, SECOND / 50]);
             let (cut, lasts) = (
-                at + between(&mut dice, Duration::ZERO, spread),
-                any(&mut dice, [20, 60, 110]) * SECOND,
+                at + between(&mut rng, Duration::ZERO, spread),
+                any(&mut rng, [20, 60, 110]) * SECOND,
             );
             let group = hosts
                 .iter()
                 .copied()
-                .skip(usize::from(dice.chance(200)))
+                .skip(usize::from(rng.chance(200)))
                 .collect();
             let fault = Fault::Split {
                 group,
@@ -161,12 +161,12 @@ impl Cluster {
             at = at + lasts + 40 * SECOND;
         }
         sites.databases = Some(Databases {
-            dice,
+            rng,
             cuts,
             served: BTreeMap::new(),
             counts: BTreeMap::new(),
         });
-        let mut world = Cluster::with_sites(seed, plan, plant, sites);
+        let mut world = Cluster::with_sites(seed, plan, bug, sites);
         world.watch = Watch::of_exclusive();
         world
     }
@@ -282,8 +282,7 @@ impl Cluster {
             .site()?
             .restore
             .clone()?;
-        if self.hosts.get(host).paused_until > self.queue.now()
-            || self.databases()?.dice.chance(600)
+        if self.hosts.get(host).paused_until > self.queue.now() || self.databases()?.rng.chance(600)
         {
             return None;
         }

@@ -6,16 +6,16 @@ use shoal_agent::{Failure, Input, KeeperEvent, KeeperTask, Process, Signal};
 use shoal_api::service::Upgrade;
 use shoal_api::supervision::Rule;
 use shoal_api::task::Assignment;
-use shoal_api::{Dice, Instant, ServiceSpec, TaskKey};
+use shoal_api::{Instant, Prng, ServiceSpec, TaskKey};
 
 use super::work::Shape;
 use super::{FIRST, Phase, SECOND, Sites};
+use crate::bug::Bug;
 use crate::cluster::builtin::any;
 use crate::cluster::{Cluster, Deed, Event, MASTERS};
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, Watch};
 use crate::network::{Death, Host, between};
-use crate::plant::Plant;
 
 /// The largest error of a clock's rate that the documentation allows, per mille.
 const DRIFT: i64 = 20;
@@ -38,25 +38,25 @@ pub(super) fn make_exclusive(spec: &mut ServiceSpec) {
 }
 
 /// One member hangs or is cut off from the others, which may restart meanwhile.
-pub(super) fn draw_faults(dice: &mut Dice, hosts: &[Host], end: Instant, plan: &mut Vec<Planned>) {
-    let mut at = FIRST + between(dice, SECOND, 20 * SECOND);
+pub(super) fn draw_faults(rng: &mut Prng, hosts: &[Host], end: Instant, plan: &mut Vec<Planned>) {
+    let mut at = FIRST + between(rng, SECOND, 20 * SECOND);
     while at < end {
-        let host = hosts[dice.below(hosts.len() as u64) as usize];
+        let host = hosts[rng.below(hosts.len() as u64) as usize];
         let rest = Vec::from_iter(hosts.iter().copied().filter(|other| *other != host));
-        let lasts = between(dice, 2 * SECOND, 90 * SECOND);
+        let lasts = between(rng, 2 * SECOND, 90 * SECOND);
         // A rival that has not heard the member for long has a standby that waits for the lease.
-        let rival = dice
+        let rival = rng
             .chance(500)
-            .then(|| rest[dice.below(rest.len() as u64) as usize]);
+            .then(|| rest[rng.below(rest.len() as u64) as usize]);
         if let Some(to) = rival {
             let (lasts, fault) = (100 * SECOND, Fault::Deaf { from: host, to });
             plan.push(Planned { at, lasts, fault });
             at = at + lasts;
         }
         let voters = rest.iter().filter(|it| Some(**it) != rival);
-        let restart = dice
+        let restart = rng
             .chance(400)
-            .then(|| at + between(dice, SECOND, 5 * SECOND));
+            .then(|| at + between(rng, SECOND, 5 * SECOND));
         for (at, host) in restart
             .into_iter()
             .flat_map(|at| voters.clone().map(move |it| (at, *it)))
@@ -72,7 +72,7 @@ pub(super) fn draw_faults(dice: &mut Dice, hosts: &[Host], end: Instant, plan: &
                 fault,
             });
         }
-        let fault = match dice.chance(500) {
+        let fault = match rng.chance(500) {
             true => Fault::Pause { host },
             false => Fault::Split {
                 group: vec![host],
@@ -80,39 +80,39 @@ pub(super) fn draw_faults(dice: &mut Dice, hosts: &[Host], end: Instant, plan: &
             },
         };
         plan.push(Planned { at, lasts, fault });
-        at = at + lasts + between(dice, SECOND, 60 * SECOND);
+        at = at + lasts + between(rng, SECOND, 60 * SECOND);
     }
 }
 
 impl Cluster {
     /// A cluster whose first site has three exclusive services, with faults that begin within `faulty`.
-    pub fn of_exclusive(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let mut dice = Dice::new(seed).child("exclusive");
-        let sizes = any::<&[usize], 4>(&mut dice, [&[3, 2], &[3, 2], &[4, 1], &[5]]);
-        let mut sites = Sites::new(dice.child("operator"), sizes);
+    pub fn of_exclusive(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let mut rng = Prng::new(seed).child("exclusive");
+        let sizes = any::<&[usize], 4>(&mut rng, [&[3, 2], &[3, 2], &[4, 1], &[5]]);
+        let mut sites = Sites::new(rng.child("operator"), sizes);
         (sites.phase, sites.has_lanes) =
-            (any(&mut dice, [Phase::Operating, Phase::Watching]), false);
+            (any(&mut rng, [Phase::Operating, Phase::Watching]), false);
         sites
             .all
             .iter_mut()
             .for_each(|site| site.period = 45 * SECOND);
         let site = &mut sites.all[0];
-        (site.is_remote, site.toggles_sidecars) = (dice.chance(500), dice.chance(500));
+        (site.is_remote, site.toggles_sidecars) = (rng.chance(500), rng.chance(500));
         for name in ["db", "queue", "printer"] {
-            let counts = Shape::Exclusive.counts(&mut dice, site.hosts.len());
-            site.add_service(&mut dice, name, Shape::Exclusive, counts);
+            let counts = Shape::Exclusive.counts(&mut rng, site.hosts.len());
+            site.add_service(&mut rng, name, Shape::Exclusive, counts);
         }
         for other in &mut sites.all[1..] {
-            other.add_service(&mut dice, "sync", Shape::Worker, (1, 0));
+            other.add_service(&mut rng, "sync", Shape::Worker, (1, 0));
         }
         let (hosts, end) = (sites.all[0].hosts.clone(), FIRST + faulty);
-        let mut plan = super::faults::draw(&mut dice.child("faults"), &sites.all[..1], end);
-        draw_faults(&mut dice, &hosts, end, &mut plan);
-        sites.add_lasting_fault(&mut dice.child("lasting"), &mut plan);
-        let mut world = Cluster::with_sites(seed, plan, plant, sites);
+        let mut plan = super::faults::draw(&mut rng.child("faults"), &sites.all[..1], end);
+        draw_faults(&mut rng, &hosts, end, &mut plan);
+        sites.add_lasting_fault(&mut rng.child("lasting"), &mut plan);
+        let mut world = Cluster::with_sites(seed, plan, bug, sites);
         // The worst case is a slow holder among fast voters.
         for host in hosts {
-            world.hosts.get_mut(host).drift = any(&mut dice, [-DRIFT, DRIFT, DRIFT]);
+            world.hosts.get_mut(host).drift = any(&mut rng, [-DRIFT, DRIFT, DRIFT]);
         }
         world.watch = Watch::of_exclusive();
         world
@@ -124,7 +124,7 @@ impl Cluster {
             .keeper
             .leases
             .insert(task.clone(), kill_at);
-        if self.plant != Some(Plant::KeeperIgnoresLeases) {
+        if self.bug != Some(Bug::KeeperIgnoresLeases) {
             let deed = Deed::CheckLease(task);
             self.queue
                 .push(kill_at.max(self.queue.now()), Event::Keeper { host, deed });

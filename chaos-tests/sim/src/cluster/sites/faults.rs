@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::{Dice, Instant};
+use shoal_api::{Instant, Prng};
 
 use super::{FIRST, SECOND, Site};
 use crate::cluster::builtin::any;
@@ -14,12 +14,12 @@ use crate::network::{Death, Host, between};
 const SHORTEST: Duration = Duration::from_millis(1_200);
 
 /// Draws episodes that begin before `end`. The last ones finish later.
-pub(super) fn draw(dice: &mut Dice, sites: &[Site], end: Instant) -> Vec<Planned> {
+pub(super) fn draw(rng: &mut Prng, sites: &[Site], end: Instant) -> Vec<Planned> {
     let mut plan = Vec::new();
     for site in sites {
         let mut planner = Planner {
-            has_wrong_clocks: dice.chance(250),
-            dice: &mut *dice,
+            has_wrong_clocks: rng.chance(250),
+            rng: &mut *rng,
             site,
             plan: &mut plan,
         };
@@ -28,10 +28,10 @@ pub(super) fn draw(dice: &mut Dice, sites: &[Site], end: Instant) -> Vec<Planned
             at = planner.episode(at) + planner.seconds(1, 60);
         }
     }
-    if dice.chance(300) {
-        let at = FIRST + between(dice, Duration::ZERO, end.since(FIRST));
-        for host in (0..any(dice, [1, MASTERS])).map(Host) {
-            let lasts = between(dice, SECOND, 90 * SECOND);
+    if rng.chance(300) {
+        let at = FIRST + between(rng, Duration::ZERO, end.since(FIRST));
+        for host in (0..any(rng, [1, MASTERS])).map(Host) {
+            let lasts = between(rng, SECOND, 90 * SECOND);
             let fault = crash(host, Death::Machine);
             plan.push(Planned { at, lasts, fault });
         }
@@ -45,7 +45,7 @@ fn crash(host: Host, death: Death) -> Fault {
 }
 
 struct Planner<'a> {
-    dice: &'a mut Dice,
+    rng: &'a mut Prng,
     site: &'a Site,
     has_wrong_clocks: bool,
     plan: &'a mut Vec<Planned>,
@@ -53,7 +53,7 @@ struct Planner<'a> {
 
 impl Planner<'_> {
     fn seconds(&mut self, least: u32, most: u32) -> Duration {
-        between(self.dice, least * SECOND, most * SECOND)
+        between(self.rng, least * SECOND, most * SECOND)
     }
 
     fn add(&mut self, at: Instant, lasts: Duration, fault: Fault) {
@@ -63,26 +63,26 @@ impl Planner<'_> {
     /// Plans one episode and returns its end.
     fn episode(&mut self, at: Instant) -> Instant {
         let lasts = self.seconds(20, 200);
-        for _ in 0..self.dice.below(4) {
-            let within = between(self.dice, Duration::ZERO, lasts);
+        for _ in 0..self.rng.below(4) {
+            let within = between(self.rng, Duration::ZERO, lasts);
             self.local_fault(at + within);
         }
-        if self.dice.chance(200) {
+        if self.rng.chance(200) {
             return at + lasts;
         }
         let healed = self.cut_uplink(at, lasts);
-        if !self.dice.chance(300) {
+        if !self.rng.chance(300) {
             return healed;
         }
-        let most = any(self.dice, [3, 35]);
+        let most = any(self.rng, [3, 35]);
         let (again, lasts) = (healed + self.seconds(0, most), self.seconds(5, 90));
         self.cut_uplink(again, lasts)
     }
 
     /// Cuts the site off in one direction or in both. Its members may come back one by one. Returns when the first does.
     fn cut_uplink(&mut self, at: Instant, lasts: Duration) -> Instant {
-        let (site, direction) = (self.site, self.dice.below(6));
-        let spread = any(self.dice, [0, 0, 10, 45]);
+        let (site, direction) = (self.site, self.rng.below(6));
+        let spread = any(self.rng, [0, 0, 10, 45]);
         for host in site.hosts.iter().copied() {
             let lasts = lasts + self.seconds(0, spread);
             let outside = (0..NODES).map(Host).filter(|one| !site.hosts.contains(one));
@@ -101,14 +101,14 @@ impl Planner<'_> {
 
     fn local_fault(&mut self, at: Instant) {
         let hosts = &self.site.hosts;
-        let host = hosts[self.dice.below(hosts.len() as u64) as usize];
+        let host = hosts[self.rng.below(hosts.len() as u64) as usize];
         let others = hosts.iter().copied().filter(|other| *other != host);
         let (group, rest) = (vec![host], others.collect::<Vec<_>>());
-        let most = any(self.dice, [10, 60, 180, 180]);
+        let most = any(self.rng, [10, 60, 180, 180]);
         let lasts = SHORTEST + self.seconds(0, most);
-        let fault = match self.dice.below(12) {
+        let fault = match self.rng.below(12) {
             0 | 1 if self.has_wrong_clocks => {
-                let seconds = any(self.dice, [-86_400, -60, -8, 8, 25, 60, 86_400]);
+                let seconds = any(self.rng, [-86_400, -60, -8, 8, 25, 60, 86_400]);
                 let ahead = seconds * 1_000_000_000;
                 Fault::Clock { host, ahead }
             }
@@ -117,12 +117,12 @@ impl Planner<'_> {
             6 | 7 => return self.power_cut(at),
             8 => Fault::Split { group, rest },
             9 => {
-                let (group, rest) = hosts.iter().copied().partition(|_| self.dice.chance(500));
+                let (group, rest) = hosts.iter().copied().partition(|_| self.rng.chance(500));
                 Fault::Split { group, rest }
             }
             10 => Fault::Deaf {
                 from: host,
-                to: rest[self.dice.below(rest.len() as u64) as usize],
+                to: rest[self.rng.below(rest.len() as u64) as usize],
             },
             11.. => {
                 let rest = (0..MASTERS).map(Host).collect();
@@ -135,12 +135,12 @@ impl Planner<'_> {
     /// All machines of the site go off, often while a time of its job is still open for the later holders.
     fn power_cut(&mut self, mut at: Instant) {
         let site = self.site;
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             let periods = at.since(FIRST).as_secs().div_ceil(site.period.as_secs());
             at = FIRST + site.period * periods as u32 + self.seconds(3, 8);
         }
         for host in site.hosts.iter().copied() {
-            let most = any(self.dice, [5, 12, 120]);
+            let most = any(self.rng, [5, 12, 120]);
             let lasts = self.seconds(2, most);
             self.add(at, lasts, crash(host, Death::Machine));
         }

@@ -20,15 +20,15 @@ use std::time::Duration;
 
 use shoal_api::job::JobName;
 use shoal_api::site::{ATTRIBUTE, CONFINED};
-use shoal_api::{Attribute, AttributeValue, Dice, Instant, ServiceId, ServiceSpec, TaskKey};
+use shoal_api::{Attribute, AttributeValue, Instant, Prng, ServiceId, ServiceSpec, TaskKey};
 
 use super::builtin::any;
 use super::whole::{Feature, Features};
 use super::{Cluster, MASTERS};
+use crate::bug::Bug;
 use crate::faults::{Fault, Planned};
 use crate::invariants::{Fact, MemberPicture, SitePicture, Watch};
 use crate::network::Host;
-use crate::plant::Plant;
 use work::Shape;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ pub(super) enum Phase {
 /// The state of this world.
 #[derive(Debug)]
 pub(super) struct Sites {
-    dice: Dice,
+    rng: Prng,
     phase: Phase,
     all: Vec<Site>,
     /// The site of each agent.
@@ -98,7 +98,7 @@ struct Service {
 
 impl Sites {
     /// Sites of these sizes, without work.
-    fn new(dice: Dice, sizes: &[usize]) -> Sites {
+    fn new(rng: Prng, sizes: &[usize]) -> Sites {
         let (mut all, mut site_of) = (Vec::new(), Vec::new());
         for (number, size) in sizes.iter().enumerate() {
             let first = MASTERS + site_of.len();
@@ -111,7 +111,7 @@ impl Sites {
             });
         }
         Sites {
-            dice,
+            rng,
             phase: Phase::Watching,
             all,
             site_of,
@@ -128,11 +128,11 @@ impl Sites {
     }
 
     /// A site of three and a site of two. The second also runs work that names no site.
-    pub(super) fn of_whole(mut dice: Dice, features: &Features) -> Sites {
-        let mut sites = Sites::new(dice.child("operator"), &[3, 2]);
+    pub(super) fn of_whole(mut rng: Prng, features: &Features) -> Sites {
+        let mut sites = Sites::new(rng.child("operator"), &[3, 2]);
         sites.phase = Phase::Operating;
         sites.has_lanes = features.has(Feature::Lanes);
-        sites.add_work(&mut dice);
+        sites.add_work(&mut rng);
         sites.all[1].is_remote = false;
         for site in &mut sites.all {
             site.toggles_sidecars = features.has(Feature::Combinations);
@@ -140,21 +140,21 @@ impl Sites {
         sites
     }
 
-    fn add_work(&mut self, dice: &mut Dice) {
+    fn add_work(&mut self, rng: &mut Prng) {
         for site in &mut self.all {
-            site.is_remote = dice.chance(500);
-            site.period = any(dice, [25, 30, 45]) * SECOND;
+            site.is_remote = rng.chance(500);
+            site.period = any(rng, [25, 30, 45]) * SECOND;
             let shapes = [Shape::DynamicPort, Shape::FixedPort, Shape::UniqueHostname];
-            let till = any(dice, shapes);
-            let controlled = any(dice, [Shape::Worker, Shape::DynamicPort]);
+            let till = any(rng, shapes);
+            let controlled = any(rng, [Shape::Worker, Shape::DynamicPort]);
             let shapes = [
                 ("till", till),
                 ("sync", Shape::Worker),
                 (overrides::SERVICE, controlled),
             ];
             for (name, shape) in shapes {
-                let counts = shape.counts(dice, site.hosts.len());
-                site.add_service(dice, name, shape, counts);
+                let counts = shape.counts(rng, site.hosts.len());
+                site.add_service(rng, name, shape, counts);
             }
         }
     }
@@ -165,8 +165,8 @@ impl Sites {
     }
 
     /// Episodes of faults that begin before `end`.
-    pub(super) fn faults(&self, dice: &mut Dice, end: Instant) -> Vec<Planned> {
-        faults::draw(dice, &self.all, end)
+    pub(super) fn faults(&self, rng: &mut Prng, end: Instant) -> Vec<Planned> {
+        faults::draw(rng, &self.all, end)
     }
 
     /// Whether a service is one of a site.
@@ -210,13 +210,13 @@ impl Site {
         JobName::new(&format!("report-{}", self.name)).expect("it is a name")
     }
 
-    fn add_service(&mut self, dice: &mut Dice, name: &str, shape: Shape, counts: (u32, u32)) {
-        let after = any(dice, [15, 15, 20, 30]) * SECOND;
+    fn add_service(&mut self, rng: &mut Prng, name: &str, shape: Shape, counts: (u32, u32)) {
+        let after = any(rng, [15, 15, 20, 30]) * SECOND;
         self.services.push(Service {
             id: ServiceId::new(&format!("/{}/{name}", self.name)).expect("it is a path"),
             shape,
             after,
-            spec: work::service(dice, &self.name, shape, counts, after),
+            spec: work::service(rng, &self.name, shape, counts, after),
             planned: vec![0; self.hosts.len()],
             is_changing: true,
         });
@@ -225,21 +225,21 @@ impl Site {
 
 impl Cluster {
     /// A cluster of sites, with episodes of faults that begin within `faulty`.
-    pub fn of_sites(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let mut dice = Dice::new(seed).child("sites");
-        let sizes = any::<&[usize], 4>(&mut dice, [&[3, 2], &[3, 2], &[3, 2], &[5]]);
-        let mut sites = Sites::new(dice.child("operator"), sizes);
-        sites.phase = any(&mut dice, [Phase::Operating, Phase::Watching]);
-        sites.add_work(&mut dice);
-        let mut plan = sites.faults(&mut dice.child("faults"), FIRST + faulty);
-        sites.add_lasting_fault(&mut dice.child("lasting"), &mut plan);
-        let mut world = Cluster::with_sites(seed, plan, plant, sites);
+    pub fn of_sites(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let mut rng = Prng::new(seed).child("sites");
+        let sizes = any::<&[usize], 4>(&mut rng, [&[3, 2], &[3, 2], &[3, 2], &[5]]);
+        let mut sites = Sites::new(rng.child("operator"), sizes);
+        sites.phase = any(&mut rng, [Phase::Operating, Phase::Watching]);
+        sites.add_work(&mut rng);
+        let mut plan = sites.faults(&mut rng.child("faults"), FIRST + faulty);
+        sites.add_lasting_fault(&mut rng.child("lasting"), &mut plan);
+        let mut world = Cluster::with_sites(seed, plan, bug, sites);
         world.watch = Watch::of_sites();
         world
     }
 
-    fn with_sites(seed: u64, plan: Vec<Planned>, plant: Option<Plant>, sites: Sites) -> Self {
-        let mut world = Cluster::assemble(seed, plan, plant, sites.site_of.len());
+    fn with_sites(seed: u64, plan: Vec<Planned>, bug: Option<Bug>, sites: Sites) -> Self {
+        let mut world = Cluster::assemble(seed, plan, bug, sites.site_of.len());
         world.add_sites(sites);
         world.begin();
         world

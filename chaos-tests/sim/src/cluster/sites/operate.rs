@@ -3,7 +3,7 @@
 use shoal_agent::End;
 use shoal_api::job::Switch;
 use shoal_api::task::Exit;
-use shoal_api::{Dice, FormatLevel, ServiceSpec, TaskState};
+use shoal_api::{FormatLevel, Prng, ServiceSpec, TaskState};
 use shoal_builtin::jobs::JobsCommand;
 use shoal_builtin::services::{InstanceRow, Wanted};
 use shoal_lanes::LaneRecord;
@@ -44,31 +44,31 @@ impl Site {
         requests
     }
 
-    fn define_lane(&self, dice: &mut Dice, state: &State) -> Request {
+    fn define_lane(&self, rng: &mut Prng, state: &State) -> Request {
         let old = state.records.get::<LaneRecord>(&self.name);
-        let lane = work::lane(dice, &self.name, old.map_or(1, |old| old.version + 1));
+        let lane = work::lane(rng, &self.name, old.map_or(1, |old| old.version + 1));
         let mut transaction = Transaction::new(&state.records);
         transaction.put(&self.name, &lane);
         Request::ChangeRecords(transaction)
     }
 
     /// Redefines the lane, or deploys or scales a service. Returns the request and its line in the log.
-    fn operation(&mut self, dice: &mut Dice, state: &State) -> Option<(Request, String)> {
-        if dice.chance(150) && state.records.get::<LaneRecord>(&self.name).is_some() {
+    fn operation(&mut self, rng: &mut Prng, state: &State) -> Option<(Request, String)> {
+        if rng.chance(150) && state.records.get::<LaneRecord>(&self.name).is_some() {
             let line = format!("the lane {} is redefined", self.name);
-            return Some((self.define_lane(dice, state), line));
+            return Some((self.define_lane(rng, state), line));
         }
-        let at = dice.below(self.services.len() as u64) as usize;
+        let at = rng.below(self.services.len() as u64) as usize;
         let service = &mut self.services[at];
         let row = state.services.service(&service.id)?;
         let mut spec = ServiceSpec::clone(&row.spec);
-        if dice.chance(500) {
+        if rng.chance(500) {
             spec.config += 1;
             if self.toggles_sidecars && state.level() >= FormatLevel(3) {
                 spec = toggle_sidecar(spec);
             }
         } else {
-            let (instances, standby) = service.shape.counts(dice, self.hosts.len());
+            let (instances, standby) = service.shape.counts(rng, self.hosts.len());
             spec.instances = instances;
             spec.demands = vec![work::demand(&self.name, standby, service.after)];
         }
@@ -118,7 +118,7 @@ impl Cluster {
             return Vec::new();
         };
         let (now, state, mut requests) = (self.queue.now(), &self.newest.1, Vec::new());
-        let (site, dice, has_lanes) = (&mut sites.all[number], &mut sites.dice, sites.has_lanes);
+        let (site, rng, has_lanes) = (&mut sites.all[number], &mut sites.rng, sites.has_lanes);
         for at in 0..site.services.len() {
             let service = &site.services[at];
             if service.is_changing && self.unconverged_service(site, service).is_none() {
@@ -140,17 +140,17 @@ impl Cluster {
             }
             if sites.uplink.is_none() && state.jobs.job(&site.job()).is_none() {
                 let [first, now] = [FIRST, now].map(|at| self.hosts.calendar(Host(0), at));
-                let job = work::job(dice, (&site.name, site.job()), (first, site.period), now);
+                let job = work::job(rng, (&site.name, site.job()), (first, site.period), now);
                 requests.push(Request::ChangeJobs(job));
             }
             if state.records.get::<LaneRecord>(&site.name).is_none() && number < 2 && has_lanes {
-                requests.push(site.define_lane(dice, state));
+                requests.push(site.define_lane(rng, state));
             }
         }
         if sites.phase == Phase::Operating
             && now >= FIRST
-            && dice.chance(OPERATIONS)
-            && let Some((request, line)) = site.operation(dice, state)
+            && rng.chance(OPERATIONS)
+            && let Some((request, line)) = site.operation(rng, state)
         {
             requests.push(request);
             sites.log.push((now, line));
@@ -161,11 +161,11 @@ impl Cluster {
 
     fn crash_a_process(&mut self, number: usize) {
         let Some(sites) = &mut self.sites else { return };
-        if sites.phase != Phase::Operating || !sites.dice.chance(CRASHES) {
+        if sites.phase != Phase::Operating || !sites.rng.chance(CRASHES) {
             return;
         }
         let (now, site) = (self.queue.now(), &mut sites.all[number]);
-        let host = site.hosts[sites.dice.below(site.hosts.len() as u64) as usize];
+        let host = site.hosts[sites.rng.below(site.hosts.len() as u64) as usize];
         let keeper = &self.agents[host.0 - MASTERS].keeper;
         let Some(process) = keeper.processes().find(|process| process.runs()) else {
             return;

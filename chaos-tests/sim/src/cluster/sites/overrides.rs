@@ -57,7 +57,7 @@ impl Cluster {
             &self.newest.1.services,
             self.sites.as_mut()?,
         );
-        let (site, dice) = (&mut sites.all[number], &mut sites.dice);
+        let (site, rng) = (&mut sites.all[number], &mut sites.rng);
         let service = site.controlled()?;
         let (id, good) = (service.id.clone(), service.spec.task.command.clone());
         let row = services.service(&id).filter(|_| now >= FIRST)?;
@@ -79,8 +79,8 @@ impl Cluster {
                 .or(is_bad.then(|| release(good)))
                 .map(Request::ChangeServices);
         }
-        if dice.chance(RELEASES) {
-            let is_bad = dice.chance(400) && !site.toggles_sidecars;
+        if rng.chance(RELEASES) {
+            let is_bad = rng.chance(400) && !site.toggles_sidecars;
             let crash = Script {
                 runs: 8 * SECOND,
                 code: 1,
@@ -96,9 +96,9 @@ impl Cluster {
             })));
         }
         let host = site.hosts[0];
-        if dice.chance(COMMANDS) && self.agents[host.0 - MASTERS].machine.is_some() {
+        if rng.chance(COMMANDS) && self.agents[host.0 - MASTERS].machine.is_some() {
             use Action::{Clear, Restart, Resume, Rollback, Suspend};
-            let action = any(dice, [Restart, Rollback, Rollback, Suspend, Resume, Clear]);
+            let action = any(rng, [Restart, Rollback, Rollback, Suspend, Resume, Clear]);
             site.issued = Some(Issued {
                 action,
                 at: now,

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use shoal_agent::End;
 use shoal_api::task::Exit;
-use shoal_api::{Dice, Instant, TaskKey};
+use shoal_api::{Instant, Prng, TaskKey};
 
 use super::work::Shape;
 use super::{FIRST, Phase, SECOND, Site, Sites};
@@ -27,22 +27,22 @@ pub(super) struct Sickness {
 
 impl Sites {
     /// May add one episode, among the other faults or after them.
-    pub(super) fn add_lasting_fault(&mut self, dice: &mut Dice, plan: &mut Vec<Planned>) {
+    pub(super) fn add_lasting_fault(&mut self, rng: &mut Prng, plan: &mut Vec<Planned>) {
         let calm = plan
             .iter()
             .map(|it| it.at + it.lasts)
             .fold(FIRST, Instant::max)
             + 20 * SECOND;
-        let at = match dice.chance(300) {
-            true => FIRST + between(dice, SECOND, calm.since(FIRST)),
+        let at = match rng.chance(300) {
+            true => FIRST + between(rng, SECOND, calm.since(FIRST)),
             false => calm,
         };
-        let (lasts, site) = (190 * SECOND, dice.below(self.all.len() as u64) as usize);
+        let (lasts, site) = (190 * SECOND, rng.below(self.all.len() as u64) as usize);
         let hosts = self.all[site].hosts.clone();
-        let one = dice.below(hosts.len() as u64) as usize;
+        let one = rng.below(hosts.len() as u64) as usize;
         // An update would fail on a sick member, and never converge.
-        if self.phase == Phase::Operating || dice.chance(200) {
-            let is_fatal = dice.chance(500);
+        if self.phase == Phase::Operating || rng.chance(200) {
+            let is_fatal = rng.chance(500);
             for host in hosts
                 .iter()
                 .copied()
@@ -57,17 +57,17 @@ impl Sites {
             }
             return;
         }
-        let is_everywhere = dice.chance(300);
+        let is_everywhere = rng.chance(300);
         self.sickness = Some(Sickness {
             site,
             members: (0..hosts.len())
                 .filter(|it| is_everywhere || *it == one)
                 .collect(),
             during: at..at + lasts,
-            crashes: dice.chance(500),
+            crashes: rng.chance(500),
             hung: BTreeSet::new(),
         });
-        if dice.chance(500) {
+        if rng.chance(500) {
             let fault = Fault::Split {
                 group: hosts,
                 rest: (0..MASTERS).map(Host).collect(),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 use super::work::Shape;
 use super::{SECOND, Sites};
@@ -42,7 +42,7 @@ const BUDGET_BYTES: u64 = 20_000_000;
 /// The uplinks of all sites.
 #[derive(Debug)]
 pub(super) struct Uplinks {
-    dice: Dice,
+    rng: Prng,
     bytes: u64,
     /// What the model measured.
     pub(super) results: Vec<(&'static str, u64)>,
@@ -56,10 +56,10 @@ impl Uplinks {
             let (mut sent, mut timeout, mut first) = (Duration::ZERO, RETRANSMIT, None);
             while sent < UNACKNOWLEDGED {
                 self.bytes += (HEADERS + SEGMENT.min(payload - offset)) as u64;
-                if !self.dice.chance(LOSS) {
+                if !self.rng.chance(LOSS) {
                     first.get_or_insert(sent);
                     self.bytes += HEADERS as u64;
-                    if !self.dice.chance(LOSS) {
+                    if !self.rng.chance(LOSS) {
                         break;
                     }
                 }
@@ -98,13 +98,13 @@ struct Counters {
 
 /// Deploys a service with two instances and a standby to each of `sites` sites of three, and observes them for `idle`.
 pub fn model(seed: u64, sites: usize, idle: Duration) -> Report {
-    let mut dice = Dice::new(seed).child("uplinks");
-    let mut sites = Sites::new(dice.child("operator"), &vec![3; sites]);
+    let mut rng = Prng::new(seed).child("uplinks");
+    let mut sites = Sites::new(rng.child("operator"), &vec![3; sites]);
     for site in &mut sites.all {
-        site.add_service(&mut dice, "till", Shape::FixedPort, (2, 1));
+        site.add_service(&mut rng, "till", Shape::FixedPort, (2, 1));
     }
     sites.uplink = Some(Uplinks {
-        dice,
+        rng,
         bytes: 0,
         results: Vec::new(),
     });

@@ -7,14 +7,14 @@ use std::time::Duration;
 use shoal_api::check::Pace;
 use shoal_api::job::{CatchUp, JobName, JobSpec, Overlap};
 use shoal_api::lane::LaneSpec;
+use shoal_api::policy::Offline;
 use shoal_api::service::{
     Constraint, Field, ProbePort, Rule, ServiceHealth, ServicePort, ServiceProbe, TaskTemplate,
     Unreachable,
 };
 use shoal_api::site::{ATTRIBUTE, SitePolicy};
-use shoal_api::standing::Offline;
 use shoal_api::task::Demand;
-use shoal_api::{Amount, Dice, Resources, Role, ServiceSpec, Timestamp};
+use shoal_api::{Amount, Prng, Resources, Role, ServiceSpec, Timestamp};
 use shoal_builtin::jobs::{JobWrite, JobsCommand, Past, WriteMode};
 use shoal_builtin::services::Wanted;
 use shoal_lanes::LaneRecord;
@@ -49,13 +49,13 @@ impl Shape {
     }
 
     /// Random numbers of instances and standbys that fit a site of that size.
-    pub(super) fn counts(self, dice: &mut Dice, members: usize) -> (u32, u32) {
+    pub(super) fn counts(self, rng: &mut Prng, members: usize) -> (u32, u32) {
         let (instances, standby) = match self {
-            Shape::Exclusive => (1, dice.below(4).min(2)),
-            Shape::Worker | Shape::DynamicPort => (1 + dice.below(3), dice.below(3)),
+            Shape::Exclusive => (1, rng.below(4).min(2)),
+            Shape::Worker | Shape::DynamicPort => (1 + rng.below(3), rng.below(3)),
             Shape::FixedPort | Shape::UniqueHostname => {
-                let instances = 1 + dice.below(members as u64 - 1);
-                (instances, 1 + dice.below(members as u64 - instances))
+                let instances = 1 + rng.below(members as u64 - 1);
+                (instances, 1 + rng.below(members as u64 - instances))
             }
         };
         (instances as u32, standby as u32)
@@ -89,20 +89,20 @@ fn task(site: &Arc<str>, runs: Duration, template: TaskTemplate) -> TaskTemplate
 }
 
 pub(super) fn service(
-    dice: &mut Dice,
+    rng: &mut Prng,
     site: &Arc<str>,
     shape: Shape,
     (instances, standby): (u32, u32),
     takeover_after: Duration,
 ) -> ServiceSpec {
-    let mut spec = steady_service(dice, instances);
+    let mut spec = steady_service(rng, instances);
     spec.task = task(site, 1_000_000 * SECOND, spec.task);
     spec.demands = vec![demand(site, standby, takeover_after)];
     spec.restarts.offline = Offline::Restart;
     // The APIs require an hour until the expunge. A shorter time lets a run reach it.
     spec.unreachable = Unreachable::Replace {
         inactive: 60 * SECOND,
-        expunge: any(dice, [120 * SECOND, 3_600 * SECOND]),
+        expunge: any(rng, [120 * SECOND, 3_600 * SECOND]),
     };
     if shape == Shape::UniqueHostname {
         spec.task.constraints.push(Constraint {
@@ -136,16 +136,16 @@ pub(super) fn service(
 
 /// Creates a job that is due every `period` from `first` on.
 pub(super) fn job(
-    dice: &mut Dice,
+    rng: &mut Prng,
     (site, name): (&Arc<str>, JobName),
     (first, period): (Timestamp, Duration),
     now: Timestamp,
 ) -> JobsCommand {
-    let spec = alone::spec(dice, alone::trigger(first, period));
+    let spec = alone::spec(rng, alone::trigger(first, period));
     let spec = JobSpec {
         task: task(site, SECOND, spec.task),
-        lateness: any(dice, [None, Some(30 * SECOND)]),
-        catch_up: any(dice, [CatchUp::None, CatchUp::Last]),
+        lateness: any(rng, [None, Some(30 * SECOND)]),
+        catch_up: any(rng, [CatchUp::None, CatchUp::Last]),
         overlap: Overlap::Skip,
         ..spec
     };
@@ -155,10 +155,10 @@ pub(super) fn job(
 }
 
 /// A lane with slots on every agent of the site.
-pub(super) fn lane(dice: &mut Dice, site: &Arc<str>, version: u64) -> LaneRecord {
+pub(super) fn lane(rng: &mut Prng, site: &Arc<str>, version: u64) -> LaneRecord {
     let spec = LaneSpec {
         slots: 2,
-        task: task(site, SECOND, steady_service(dice, 1).task),
+        task: task(site, SECOND, steady_service(rng, 1).task),
         is_command_fixed: false,
         demands: vec![demand(site, 0, 30 * SECOND)],
         role: Role::any(),

@@ -9,7 +9,7 @@ use shoal_api::lane::LaneSpec;
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{Constraint, Field, Rule};
 use shoal_api::task::Demand;
-use shoal_api::{Amount, Dice, FormatLevel, Quota, Resources, Role, ServiceId, TaskId, Weight};
+use shoal_api::{Amount, FormatLevel, Prng, Quota, Resources, Role, ServiceId, TaskId, Weight};
 use shoal_builtin::services::{Others, ServiceChange, Unmanaged, Wanted};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
@@ -141,18 +141,18 @@ impl Cluster {
 
     fn next_change(&mut self) -> Option<Request> {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
-        let (dice, features) = (&mut whole.dice, &whole.features);
+        let (rng, features) = (&mut whole.rng, &whole.features);
         let role = Role::new("x").expect("it is a role");
         let mut records = Transaction::new(&state.records);
-        Some(match dice.below(30) {
+        Some(match rng.below(30) {
             _ if whole.phase != Phase::Operating => return None,
             2 if features.has(Feature::Secrets) && may_run(features, state) => {
-                let is_placed = state.level() >= FormatLevel(3) && dice.chance(600);
+                let is_placed = state.level() >= FormatLevel(3) && rng.chance(600);
                 let demands = if is_placed { placement() } else { Vec::new() };
                 Request::CreateRunWith(Box::new(self.operator.spec()), vec![secret()], demands)
             }
             3 if features.has(Feature::Lanes) => {
-                records.put(LANE, &lane(dice, state));
+                records.put(LANE, &lane(rng, state));
                 Request::ChangeRecords(records)
             }
             4 => Request::UpdateWeights(vec![(role, Weight::from_f64(2.0)?)]),
@@ -166,10 +166,10 @@ impl Cluster {
                 })
             }
             6..9 if features.has(Feature::Services) => {
-                Request::ChangeServices(partial_update(dice, state))
+                Request::ChangeServices(partial_update(rng, state))
             }
             13 => {
-                let (service, _) = state.services.services().nth(dice.below(4) as usize)?;
+                let (service, _) = state.services.services().nth(rng.below(4) as usize)?;
                 Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))
             }
             14 if features.has(Feature::Store) && state.level() >= teams::LEVEL => {
@@ -265,8 +265,8 @@ impl Cluster {
 }
 
 /// The next version of the lane.
-fn lane(dice: &mut Dice, state: &State) -> LaneRecord {
-    let mut task = steady_service(dice, 1).task;
+fn lane(rng: &mut Prng, state: &State) -> LaneRecord {
+    let mut task = steady_service(rng, 1).task;
     task.resources = Resources::scalar_of("cpus", Amount(10));
     let spec = LaneSpec {
         slots: 2,
@@ -281,15 +281,15 @@ fn lane(dice: &mut Dice, state: &State) -> LaneRecord {
 }
 
 /// Creates a service, or updates one of its two instances.
-fn partial_update(dice: &mut Dice, state: &State) -> ServicesCommand {
+fn partial_update(rng: &mut Prng, state: &State) -> ServicesCommand {
     let service = ServiceId::new("/partial").expect("it is a path");
     let Some(row) = state.services.service(&service) else {
-        let spec = Box::new(steady_service(dice, 2));
+        let spec = Box::new(steady_service(rng, 2));
         return change(&service, None, Wanted::Spec(spec));
     };
     let mut spec = shoal_api::ServiceSpec::clone(&row.spec);
     spec.config += 1;
-    let index = dice.below(2) as u32;
+    let index = rng.below(2) as u32;
     ServicesCommand::ChangeIndexes {
         change: ServiceChange {
             service,

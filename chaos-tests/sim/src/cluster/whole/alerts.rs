@@ -48,24 +48,24 @@ impl Cluster {
     pub(super) fn operate_alerts(&mut self) -> Option<Request> {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         let id = ServiceId::new("/watched").expect("it is a path");
-        let (row, dice) = (state.services.service(&id), &mut whole.dice);
+        let (row, rng) = (state.services.service(&id), &mut whole.rng);
         let is_active = whole.phase == Phase::Operating
             && whole.features.has(Feature::Services)
             && state.level() > FormatLevel::FIRST;
-        if !is_active || !dice.chance(row.map_or(300, |_| 70)) {
+        if !is_active || !rng.chance(row.map_or(300, |_| 70)) {
             return None;
         }
-        let instances = u32::from(dice.chance(900));
-        let mut spec = steady_service(dice, instances);
+        let instances = u32::from(rng.chance(900));
+        let mut spec = steady_service(rng, instances);
         // No agent has that much, so a new service stays down.
-        let resources = if dice.chance(300) {
+        let resources = if rng.chance(300) {
             "cpus:1000"
         } else {
             "cpus:0.01"
         };
         spec.task.resources = Resources::parse(resources).expect("it is well formed");
         (spec.config, spec.definition) = (row.map_or(0, |it| it.spec.config + 1), LABELS.into());
-        let wanted = match row.is_some() && dice.chance(300) {
+        let wanted = match row.is_some() && rng.chance(300) {
             true => Wanted::Nothing,
             false => Wanted::Spec(Box::new(spec)),
         };

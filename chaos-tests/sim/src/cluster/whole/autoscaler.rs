@@ -13,11 +13,11 @@ use shoal_controllers::autoscaler::{Autoscaler, Effect, Readings, Usage};
 use shoal_master::Request;
 
 use super::{Feature, Phase};
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::builtin::steady_service;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::services::change;
-use crate::plant::Plant;
 
 /// The instances that the load needs.
 pub(crate) const NEEDED: u32 = 3;
@@ -74,7 +74,7 @@ impl Simulated for Autoscaler {
         for (agent, task, usage) in usage(&world.newest.1.services) {
             if agents.contains(&agent) {
                 used.insert(task, usage);
-            } else if world.plant == Some(Plant::SilentAgentIsIdle) {
+            } else if world.bug == Some(Bug::SilentAgentIsIdle) {
                 used.insert(task, Usage::default());
             }
         }
@@ -99,7 +99,7 @@ impl Cluster {
         {
             return None;
         }
-        let mut spec = steady_service(&mut whole.dice, NEEDED + 1);
+        let mut spec = steady_service(&mut whole.rng, NEEDED + 1);
         spec.task.resources = Resources::parse("cpus:0.01;mem:2").expect("it is well formed");
         spec.kind = ServiceKind::Scaled(Arc::new(Scaling {
             least: 1,

@@ -12,10 +12,10 @@ use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::{Request, State};
 
 use super::{Feature, Phase};
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::operator::DESK;
-use crate::plant::Plant;
 
 const DIRECTORY: &str = "acme";
 /// In seconds. A certificate outlives a run, but looks expired to a clock that has jumped.
@@ -31,14 +31,14 @@ impl Record for Enabled {
 
 #[derive(Debug)]
 pub(in crate::cluster) struct Ingress {
-    plant: Option<Plant>,
+    bug: Option<Bug>,
     /// The names in the last demand.
     names: Vec<String>,
 }
 
 pub(in crate::cluster) fn controller(world: &Cluster) -> Certificates<Ingress> {
     Certificates::new(Ingress {
-        plant: world.plant,
+        bug: world.bug,
         names: Vec::new(),
     })
 }
@@ -66,7 +66,7 @@ impl Authority for Ingress {
         state.records.get::<Enabled>("")?;
         let services = state.services.services().filter(|(_, row)| {
             let mut instances = state.services.instances_of(row.number);
-            self.plant != Some(Plant::PendingServiceNeedsNoCertificate)
+            self.bug != Some(Bug::PendingServiceNeedsNoCertificate)
                 || instances.all(|(_, it)| it.placed().is_some())
         });
         self.names = services.map(|(id, _)| id.to_string()).collect();

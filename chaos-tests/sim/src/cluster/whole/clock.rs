@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use shoal_api::job::{CatchUp, Delivery, Failure, JobName, JobSpec, Switch, Trigger};
-use shoal_api::{AgentId, Amount, Dice, FormatLevel, Instant, Resources, Timestamp};
+use shoal_api::{AgentId, Amount, FormatLevel, Instant, Prng, Resources, Timestamp};
 use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
 use shoal_master::Request;
@@ -39,10 +39,10 @@ pub(super) struct Jump {
 }
 
 impl Jump {
-    pub(super) fn draw(dice: &mut Dice, faulty: Duration) -> Jump {
+    pub(super) fn draw(rng: &mut Prng, faulty: Duration) -> Jump {
         // An agent that was less than a day ahead of the masters waits for its clock, which takes longer than a run.
         let (first, end, ahead) = any(
-            dice,
+            rng,
             [
                 (0, MASTERS, MONTH),
                 (0, NODES, MONTH),
@@ -51,7 +51,7 @@ impl Jump {
             ],
         );
         Jump {
-            at: Instant::ZERO + between(dice, faulty / 4, faulty * 3 / 4),
+            at: Instant::ZERO + between(rng, faulty / 4, faulty * 3 / 4),
             hosts: first..end,
             ahead,
             is_active: false,
@@ -118,10 +118,10 @@ impl Cluster {
             let mut spec = JobSpec {
                 delivery,
                 failure: Failure::Soft,
-                ..alone::spec(&mut whole.dice, alone::trigger(now, PERIOD))
+                ..alone::spec(&mut whole.rng, alone::trigger(now, PERIOD))
             };
             if delivery == Delivery::Local {
-                spec.catch_up = any(&mut whole.dice, [CatchUp::None, CatchUp::Last]);
+                spec.catch_up = any(&mut whole.rng, [CatchUp::None, CatchUp::Last]);
                 spec.task.resources = Resources::scalar_of("cpus", Amount(10));
             }
             let write = JobWrite::new(name(job), spec, Past::default(), WriteMode::Apply, now);

@@ -9,12 +9,12 @@ use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::{Answer, Request};
 use shoal_offers::AgentOrder;
 
+use crate::bug::Bug;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::{Cluster, Event, MASTERS};
 use crate::disk::Loss;
 use crate::invariants::Fact;
 use crate::network::{Death, Host, between};
-use crate::plant::Plant;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -100,8 +100,8 @@ impl Simulated for Evictions<Nodes> {
         });
     }
 
-    fn inject(_: &mut Cluster, bug: Plant, answer: &mut Answer) {
-        if let (Plant::RevokeBeforeRemoval, Answer::State(view)) = (bug, answer) {
+    fn inject(_: &mut Cluster, bug: Bug, answer: &mut Answer) {
+        if let (Bug::RevokeBeforeRemoval, Answer::State(view)) = (bug, answer) {
             view.membership.voters.clear();
         }
     }
@@ -119,7 +119,7 @@ impl Cluster {
 
     /// Switches the first agent off, and evicts it and any master.
     pub(super) fn evict_nodes(&mut self) {
-        let master = self.dice.below(MASTERS as u64) as usize;
+        let master = self.rng.below(MASTERS as u64) as usize;
         let nodes = [
             (self.agents[0].node, true),
             (self.masters[master].node, false),
@@ -134,7 +134,7 @@ impl Cluster {
                 writes.put(&node.to_string(), &Eviction { is_revoked });
             }
             self.ask_leader(Request::ChangeRecords(writes));
-            let pause = between(&mut self.dice, SECOND / 20, SECOND);
+            let pause = between(&mut self.rng, SECOND / 20, SECOND);
             self.run_until(self.queue.now() + pause);
         }
         if let Some(host) = self.leader() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::Dice;
+use shoal_api::Prng;
 
 /// A part of the workload, or a kind of disruption.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,9 +66,9 @@ impl Features {
     }
 
     /// A random subset. Some runs have nearly all features, and some only a few.
-    pub(super) fn draw(dice: &mut Dice) -> Features {
-        let chance = 350 + dice.below(600) as u16;
-        Features::of(ALL.into_iter().filter(|_| dice.chance(chance)))
+    pub(super) fn draw(rng: &mut Prng) -> Features {
+        let chance = 350 + rng.below(600) as u16;
+        Features::of(ALL.into_iter().filter(|_| rng.chance(chance)))
     }
 
     pub(in crate::cluster) fn has(&self, feature: Feature) -> bool {

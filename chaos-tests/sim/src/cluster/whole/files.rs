@@ -58,32 +58,32 @@ impl Cluster {
         else {
             return;
         };
-        let (dice, now) = (&mut whole.dice, self.hosts.calendar(DESK, self.queue.now()));
-        if !dice.chance(FILES) {
+        let (rng, now) = (&mut whole.rng, self.hosts.calendar(DESK, self.queue.now()));
+        if !rng.chance(FILES) {
             return;
         }
-        let file = format!("file{}", dice.next_u64());
+        let file = format!("file{}", rng.next_u64());
         let (services, job) = names(&file);
         let is_shared = whole.features.has(super::Feature::Volumes);
         let mut steps = Vec::from(services.map(|id| {
-            let mut spec = steady_service(dice, 1);
+            let mut spec = steady_service(rng, 1);
             spec.task.resources = Resources::scalar_of("cpus", Amount(10));
             if is_shared {
                 spec = super::with_named(spec, &format!("/{file}"));
             }
             Step::Services(change(&id, None, Wanted::Spec(Box::new(spec))))
         }));
-        let spec = alone::spec(dice, alone::trigger(now, Duration::from_secs(30)));
+        let spec = alone::spec(rng, alone::trigger(now, Duration::from_secs(30)));
         let write = JobWrite::new(job, spec, Past::default(), WriteMode::Apply, now);
         steps.push(Step::Jobs(JobsCommand::Write(Box::new(write))));
-        if dice.chance(400) {
+        if rng.chance(400) {
             // The ledger refuses to create a service twice.
             steps.push(steps[0].clone());
         }
         let mut records = Transaction::new(&self.newest.1.records);
         records.put(&file, &Receipt {});
         steps.push(Step::Records(Proto(records)));
-        let (to, order) = (dice.below(MASTERS as u64), Order::File(file, steps));
+        let (to, order) = (rng.below(MASTERS as u64), Order::File(file, steps));
         if self.permits(&order) {
             self.send_datagram(DESK, Host(to as usize), Packet::Order(order));
         }

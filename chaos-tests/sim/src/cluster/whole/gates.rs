@@ -7,7 +7,7 @@ use std::time::Duration;
 use shoal_api::job::{Delivery, JobName, Trigger};
 use shoal_api::supervision::Rule;
 use shoal_api::task::Uri;
-use shoal_api::{Amount, Dice, FormatLevel, Resources, ServiceId, Timestamp};
+use shoal_api::{Amount, FormatLevel, Prng, Resources, ServiceId, Timestamp};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 use shoal_builtin::services::{Others, ServiceChange, Services, Wanted};
@@ -30,18 +30,18 @@ impl Cluster {
         {
             return None;
         }
-        let (dice, now) = (&mut whole.dice, self.hosts.calendar(DESK, time));
-        if state.level() >= FormatLevel(4) && dice.chance(100) {
-            return Some(chain(dice, &state.services));
+        let (rng, now) = (&mut whole.rng, self.hosts.calendar(DESK, time));
+        if state.level() >= FormatLevel(4) && rng.chance(100) {
+            return Some(chain(rng, &state.services));
         }
         let (id, job) = (
             ServiceId::new("/gated").ok()?,
             JobName::new("migrate").ok()?,
         );
-        if state.jobs.job(&job).is_none() || dice.chance(50) {
-            return Some(migration(dice, job, now));
+        if state.jobs.job(&job).is_none() || rng.chance(50) {
+            return Some(migration(rng, job, now));
         }
-        let mut spec = steady_service(dice, 1);
+        let mut spec = steady_service(rng, 1);
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));
         spec.task.uris.push(Uri {
             value: Arc::from("http://files.test/app"),
@@ -54,18 +54,18 @@ impl Cluster {
         (spec.upgrade.minimum, spec.trial.failures) = (0, Some(0));
         let row = state.services.service(&id);
         let update = change(&id, row, Wanted::Spec(Box::new(spec)));
-        (row.is_none() || dice.chance(150)).then_some(Request::ChangeServices(update))
+        (row.is_none() || rng.chance(150)).then_some(Request::ChangeServices(update))
     }
 }
 
 /// Creates, updates or removes three services. The second needs the start of the first, and the third needs both.
-fn chain(dice: &mut Dice, services: &Services) -> Request {
+fn chain(rng: &mut Prng, services: &Services) -> Request {
     let paths = ["/first", "/second", "/third"].map(Arc::<str>::from);
-    let removes = dice.chance(400);
+    let removes = rng.chance(400);
     let changes = paths.iter().enumerate().map(|(at, path)| {
         let service = ServiceId::new(path).expect("it is a path");
         let known = services.service(&service).map(|it| it.version);
-        let mut spec = steady_service(dice, 1);
+        let mut spec = steady_service(rng, 1);
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));
         spec.dependencies = paths[..at].to_vec();
         spec.demands
@@ -87,12 +87,12 @@ fn chain(dice: &mut Dice, services: &Services) -> Request {
     })
 }
 
-fn migration(dice: &mut Dice, job: JobName, now: Timestamp) -> Request {
+fn migration(rng: &mut Prng, job: JobName, now: Timestamp) -> Request {
     let mut trigger = alone::trigger(now, Duration::from_secs(30));
     if let Trigger::Schedule(schedule) = &mut trigger {
         schedule.times = Some(0);
     }
-    let mut spec = alone::spec(dice, trigger);
+    let mut spec = alone::spec(rng, trigger);
     spec.delivery = Delivery::Once;
     spec.task.resources = Resources::scalar_of("cpus", Amount(10));
     let write = JobWrite::new(job, spec, Past::default(), WriteMode::Apply, now);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use shoal_api::{AgentId, FormatLevel, Plants, ServiceId};
+use shoal_api::{AgentId, Bugs, FormatLevel, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_controllers::images::record::ImageRecord;
 use shoal_controllers::images::{Effect, Images, Pulls, Report, candidates, users};
@@ -15,13 +15,13 @@ use shoal_master::batch::Step;
 use shoal_master::{Answer, Request, State};
 
 use super::{Feature, Phase};
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::builtin::any;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::services::change;
 use crate::invariants::Fact;
 use crate::network::Host;
-use crate::plant::Plant;
 
 /// The service, and the name of the bundle that it runs as its image.
 const SERVICE: &str = "/reap-images";
@@ -81,9 +81,9 @@ impl Simulated for Images<NoPulls> {
         }
     }
 
-    fn inject(_: &mut Cluster, bug: Plant, answer: &mut Answer) {
-        if let (Plant::ImageUsersIgnored, Answer::State(view)) = (bug, answer) {
-            let (state, empty) = (Arc::make_mut(&mut view.state), State::new(Plants::NONE));
+    fn inject(_: &mut Cluster, bug: Bug, answer: &mut Answer) {
+        if let (Bug::ImageUsersIgnored, Answer::State(view)) = (bug, answer) {
+            let (state, empty) = (Arc::make_mut(&mut view.state), State::new(Bugs::NONE));
             (state.services, state.offers) = (empty.services, empty.offers);
         }
     }
@@ -94,13 +94,13 @@ impl Cluster {
     pub(super) fn operate_images(&mut self) -> Option<Request> {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         let is_active = whole.phase == Phase::Operating && whole.features.has(Feature::Services);
-        if !is_active || state.level() < FormatLevel(4) || !whole.dice.chance(120) {
+        if !is_active || state.level() < FormatLevel(4) || !whole.rng.chance(120) {
             return None;
         }
-        let name = any(&mut whole.dice, [SERVICE, SERVICE, "/unused", "tool:1"]);
+        let name = any(&mut whole.rng, [SERVICE, SERVICE, "/unused", "tool:1"]);
         let image = ImageRecord {
             name: name.to_owned(),
-            id: format!("sha256:{:064x}", whole.dice.next_u64()),
+            id: format!("sha256:{:064x}", whole.rng.next_u64()),
             holders: vec![candidates(state).last()?.to_string()],
             is_bundle: name.starts_with('/'),
             ..ImageRecord::default()

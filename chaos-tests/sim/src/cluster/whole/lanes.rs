@@ -64,8 +64,8 @@ impl Cluster {
         };
         for (lane, _) in state.records.list::<LaneRecord>() {
             let is_wanted = whole.phase == Phase::Operating || !self.lanes.succeeded.contains(lane);
-            let dice = &mut whole.dice;
-            if !is_wanted || !dice.chance(BATCHES) {
+            let rng = &mut whole.rng;
+            if !is_wanted || !rng.chance(BATCHES) {
                 continue;
             }
             let lane: Arc<str> = Arc::from(lane);
@@ -74,10 +74,10 @@ impl Cluster {
                 (pins.iter()).filter_map(|pin| state.offers.agent(pin.row.assignment.agent));
             let workers = agents.map(|row| row.info.node).collect();
             let batch = Batch {
-                id: dice.next_u128().into(),
-                count: 1 + dice.below(4) as u32,
+                id: rng.next_u128().into(),
+                count: 1 + rng.below(4) as u32,
                 work: Work {
-                    arguments: vec![format!("{} 0 0", dice.below(4_000))],
+                    arguments: vec![format!("{} 0 0", rng.below(4_000))],
                     is_shell: true,
                     ..Work::default()
                 },
@@ -87,7 +87,7 @@ impl Cluster {
             };
             (self.lanes.checks.open).insert(batch.id, (0..batch.count).collect());
             let placer = self.lanes.placers.entry(lane.clone());
-            placer.or_insert_with(|| Placer::new(now, dice.next_u64()));
+            placer.or_insert_with(|| Placer::new(now, rng.next_u64()));
             inputs.push((lane.clone(), Input::Workers(workers)));
             inputs.push((lane, Input::Submit(batch)));
         }

@@ -23,8 +23,8 @@ impl Cluster {
         {
             return None;
         }
-        let (dice, id) = (&mut whole.dice, ServiceId::new("/blog").ok()?);
-        let (mut spec, row) = (steady_service(dice, 1), state.services.service(&id));
+        let (rng, id) = (&mut whole.rng, ServiceId::new("/blog").ok()?);
+        let (mut spec, row) = (steady_service(rng, 1), state.services.service(&id));
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));
         spec.trial.failures = Some(0);
         spec.demands.push(Demand::Container(vec![
@@ -35,11 +35,11 @@ impl Cluster {
             spec = with_named(spec, "/uploads");
             mounts_mut(&mut spec.demands)[0].at = "/uploads".into();
         }
-        let wanted = match row.is_some() && dice.chance(250) {
+        let wanted = match row.is_some() && rng.chance(250) {
             true => Wanted::Restart,
             false => Wanted::Spec(Box::new(spec)),
         };
-        (row.is_none() || dice.chance(150))
+        (row.is_none() || rng.chance(150))
             .then(|| Request::ChangeServices(change(&id, row, wanted)))
     }
 }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::job::JobName;
-use shoal_api::{Dice, FaultDomain, FormatLevel, Incarnation, Instant, ServiceId};
+use shoal_api::{FaultDomain, FormatLevel, Incarnation, Instant, Prng, ServiceId};
 use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_ledger::Entry;
 use shoal_master::{State, is_built_in};
@@ -43,10 +43,10 @@ use super::operator::Order;
 use super::services::{self, Workload};
 use super::sites::{self, Sites};
 use super::{AGENTS, CALM, Cluster};
+use crate::bug::Bug;
 use crate::coverage::Coverage;
 use crate::invariants::{Fact, Watch};
 use crate::network::{Host, Weather, between};
-use crate::plant::Plant;
 pub(super) use admin::secret;
 pub(super) use features::{Feature, Features};
 pub(super) use files::is_torn;
@@ -73,7 +73,7 @@ pub(super) struct Whole {
     pub(super) features: Features,
     pub(super) coverage: Coverage,
     pub(super) snapshots: u64,
-    dice: Dice,
+    rng: Prng,
     phase: Phase,
     /// The version that a node reports when it starts.
     installed: &'static str,
@@ -111,21 +111,21 @@ fn may_run(features: &Features, state: &State) -> bool {
 }
 
 impl Whole {
-    fn new(mut dice: Dice, features: Features, faulty: Duration) -> Whole {
+    fn new(mut rng: Prng, features: Features, faulty: Duration) -> Whole {
         let (mut installed, mut upgrades) = (VERSION, Vec::new());
         if features.has(Feature::Upgrade) {
             // Sites need level 2.
             installed = match features.has(Feature::Sites) {
-                true => any(&mut dice, ["0.2.0", "0.3.0"]),
-                false => any(&mut dice, ["0.1.0", "0.2.0", "0.3.0"]),
+                true => any(&mut rng, ["0.2.0", "0.3.0"]),
+                false => any(&mut rng, ["0.1.0", "0.2.0", "0.3.0"]),
             };
-            let mut at = Instant::ZERO + between(&mut dice, faulty / 8, faulty);
+            let mut at = Instant::ZERO + between(&mut rng, faulty / 8, faulty);
             for host in (0..super::MASTERS).map(Host) {
                 upgrades.push((at, host));
-                at = at + Duration::from_secs(dice.below(8));
+                at = at + Duration::from_secs(rng.below(8));
             }
         }
-        let jump = clock::Jump::draw(&mut dice, faulty);
+        let jump = clock::Jump::draw(&mut rng, faulty);
         Whole {
             known: (Incarnation(1), BTreeSet::new()),
             jump: features.has(Feature::WrongClock).then_some(jump),
@@ -136,7 +136,7 @@ impl Whole {
             features,
             coverage: Coverage::of_ledger(),
             snapshots: 0,
-            dice,
+            rng,
             phase: Phase::Operating,
             installed,
             upgrades,
@@ -146,17 +146,17 @@ impl Whole {
 
 impl Cluster {
     /// A cluster with a random subset of all features, and with faults for the duration `faulty`.
-    pub fn whole(seed: u64, faulty: Duration, plant: Option<Plant>) -> Cluster {
-        let dice = Dice::new(seed).child("whole");
-        let features = Features::draw(&mut dice.child("features"));
+    pub fn whole(seed: u64, faulty: Duration, bug: Option<Bug>) -> Cluster {
+        let rng = Prng::new(seed).child("whole");
+        let features = Features::draw(&mut rng.child("features"));
         let sites = features
             .has(Feature::Sites)
-            .then(|| Sites::of_whole(dice.child("sites"), &features));
+            .then(|| Sites::of_whole(rng.child("sites"), &features));
         let mut plan = Cluster::plan(seed, faulty);
         if let Some(sites) = &sites {
-            plan.extend(sites.faults(&mut dice.child("site faults"), Instant::ZERO + faulty));
+            plan.extend(sites.faults(&mut rng.child("site faults"), Instant::ZERO + faulty));
         }
-        let mut world = Cluster::assemble(seed, plan, plant, AGENTS);
+        let mut world = Cluster::assemble(seed, plan, bug, AGENTS);
         for agent in &mut world.agents {
             agent.info.version = Arc::from(VERSION);
         }
@@ -165,7 +165,7 @@ impl Cluster {
         }
         let count = sites.as_ref().map_or(0, Sites::count);
         world.controllers = Some(Controllers::new(
-            dice.child("controllers"),
+            rng.child("controllers"),
             features.clone(),
             count,
         ));
@@ -176,8 +176,8 @@ impl Cluster {
         if features.has(Feature::Store) {
             world.add_kv_clients();
         }
-        world.workload = Some(Workload::new(dice.child("workload"), &features));
-        world.whole = Some(Whole::new(dice.child("admin"), features, faulty));
+        world.workload = Some(Workload::new(rng.child("workload"), &features));
+        world.whole = Some(Whole::new(rng.child("admin"), features, faulty));
         world.watch = Watch::of_whole();
         world.begin();
         world
@@ -358,7 +358,7 @@ impl Cluster {
         let Some(whole) = whole.filter(|_| self.newest.1.level() >= FormatLevel(3)) else {
             return;
         };
-        let number = whole.dice.below(self.agents.len() as u64 + 3) as usize;
+        let number = whole.rng.below(self.agents.len() as u64 + 3) as usize;
         let address = super::gossip::address(Host(super::MASTERS + number));
         let new: Arc<str> = Arc::from(address.ip().to_string());
         let own = host.0 - super::MASTERS;
@@ -373,7 +373,7 @@ impl Cluster {
 
     /// Checks a snapshot of the newest ledger at some indexes.
     pub(super) fn sample_snapshot(&mut self) {
-        if (self.whole.as_mut()).is_some_and(|whole| whole.dice.chance(SNAPSHOTS)) {
+        if (self.whole.as_mut()).is_some_and(|whole| whole.rng.chance(SNAPSHOTS)) {
             self.check_snapshot();
         }
     }

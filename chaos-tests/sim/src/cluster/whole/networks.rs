@@ -18,12 +18,12 @@ use shoal_site::network::Tunnel;
 
 use super::Phase;
 use super::evictions::Nodes;
+use crate::bug::Bug;
 use crate::cluster::builtin::any;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::{Cluster, MASTERS};
 use crate::invariants::Fact;
 use crate::network::Host;
-use crate::plant::Plant;
 
 /// Puts three of four versions of a service into a private network.
 pub(in crate::cluster) fn join_network(id: &ServiceId, spec: &mut ServiceSpec) {
@@ -84,8 +84,8 @@ impl Simulated for Networks<Fleet> {
         }
     }
 
-    fn inject(world: &mut Cluster, bug: Plant, answer: &mut Answer) {
-        if let (Plant::KillsByWrongSubnet, Answer::State(view)) = (bug, answer)
+    fn inject(world: &mut Cluster, bug: Bug, answer: &mut Answer) {
+        if let (Bug::KillsByWrongSubnet, Answer::State(view)) = (bug, answer)
             && let Some(mut pool) = view.state.records.get::<Pool>(CLUSTER)
             && world.injects(100)
         {
@@ -116,13 +116,12 @@ impl Cluster {
         let mut writes = Transaction::new(&state.records);
         let tunnels = whole.subnets.keys().map(|it| (*it, Tunnel::default()));
         networks::register(&tunnels.collect(), &state.records, &mut writes);
-        if whole.phase == Phase::Operating && whole.dice.chance(20) {
+        if whole.phase == Phase::Operating && whole.rng.chance(20) {
             // The ranges overlap, so an agent's old subnet can go to another agent.
-            let range = Range::parse(any(&mut whole.dice, ["10.1.0.0/19", "10.1.16.0/20"]));
+            let range = Range::parse(any(&mut whole.rng, ["10.1.0.0/19", "10.1.16.0/20"]));
             writes.put(CLUSTER, &range.expect("it is valid"));
         }
-        if let (Some(Plant::SubnetGivenTwice), [first, second, ..]) =
-            (self.plant, &mut pool.leases[..])
+        if let (Some(Bug::SubnetGivenTwice), [first, second, ..]) = (self.bug, &mut pool.leases[..])
         {
             second.subnet = first.subnet;
             writes.put(CLUSTER, &pool);

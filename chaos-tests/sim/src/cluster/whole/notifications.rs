@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use shoal_controllers::notifications::{Channel, Effect, Notifications, Sent, queued};
 
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::invariants::Fact;
-use crate::plant::Plant;
 
 /// Both receive every event.
 pub(crate) const CHANNELS: [&str; 2] = ["chat", "mail"];
@@ -33,7 +33,7 @@ impl Simulated for Notifications {
             if !world.injects(300) {
                 world.count_effect("notifications");
                 world.tell(&Fact::Notified(key, CHANNELS[channel]));
-            } else if world.plant != Some(Plant::FailedSendCountsAsDelivered) {
+            } else if world.bug != Some(Bug::FailedSendCountsAsDelivered) {
                 sent.failed = Some(key);
                 break;
             }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use shoal_builtin::jobs::OutputRow;
 use shoal_controllers::outputs::Outputs;
 
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::invariants::Fact;
-use crate::plant::Plant;
 
 impl Simulated for Outputs {
     fn perform(world: &mut Cluster, batch: Self::Effect, tasks: &mut Tasks<Self::Report>) {
@@ -22,7 +22,7 @@ impl Simulated for Outputs {
             if !is_silent {
                 output.stdout.text = task.as_str().into();
             }
-            let is_read = !is_silent || world.plant == Some(Plant::SilentAgentHasNoOutput);
+            let is_read = !is_silent || world.bug == Some(Bug::SilentAgentHasNoOutput);
             report.push((run, is_read.then_some(output)));
         }
         tasks.spawn(world, Duration::from_secs(2), |_| report);

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use shoal_api::{FormatLevel, Plants};
+use shoal_api::{Bugs, FormatLevel};
 use shoal_controllers::serversets::Serversets;
 use shoal_kv::{Acl, Caller, Kind, Operation, Permission, Transaction, Write};
 use shoal_master::{Answer, Request, State};
 
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::invariants::serving_members_stay::{ROOT, endpoints, members, serving};
-use crate::plant::Plant;
 
 pub(in crate::cluster) fn controller() -> impl Simulated {
     Serversets::new(ROOT.to_owned(), endpoints)
@@ -21,11 +21,11 @@ impl Simulated for Serversets {
         panic!("an update of a serverset was derived from an outdated store: {refused}");
     }
 
-    fn inject(world: &mut Cluster, bug: Plant, answer: &mut Answer) {
-        if let (Plant::ServersetsForgetInstances, Answer::State(view)) = (bug, answer)
+    fn inject(world: &mut Cluster, bug: Bug, answer: &mut Answer) {
+        if let (Bug::ServersetsForgetInstances, Answer::State(view)) = (bug, answer)
             && world.injects(100)
         {
-            Arc::make_mut(&mut view.state).services = State::new(Plants::NONE).services;
+            Arc::make_mut(&mut view.state).services = State::new(Bugs::NONE).services;
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::standing::{Attempts, Finished};
+use shoal_api::policy::{Attempts, Finished};
 use shoal_api::supervision::Rule;
 use shoal_api::task::Demand;
 use shoal_api::{Amount, FormatLevel, Resources, ServiceId, ServiceSpec};
@@ -24,11 +24,11 @@ impl Cluster {
         {
             return None;
         }
-        let dice = &mut whole.dice;
-        let (path, seconds) = any(dice, [("/shards", 15), ("/batch", 2)]);
+        let rng = &mut whole.rng;
+        let (path, seconds) = any(rng, [("/shards", 15), ("/batch", 2)]);
         let id = ServiceId::new(path).ok()?;
-        let (mut spec, row) = (steady_service(dice, 0), state.services.service(&id));
-        spec.task = template(dice, Duration::from_secs(seconds));
+        let (mut spec, row) = (steady_service(rng, 0), state.services.service(&id));
+        spec.task = template(rng, Duration::from_secs(seconds));
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));
         spec.demands
             .extend([Rule::HighestIndex, Rule::PerIndex].map(Demand::from));
@@ -41,11 +41,11 @@ impl Cluster {
             spec.demands
                 .extend([Rule::Oneshot, Rule::StaysFinished].map(Demand::from));
         }
-        if let Some(row) = row.filter(|it| it.spec.config == spec.config || dice.chance(500)) {
+        if let Some(row) = row.filter(|it| it.spec.config == spec.config || rng.chance(500)) {
             spec = ServiceSpec::clone(&row.spec);
         }
-        spec.instances = 1 + dice.below(4) as u32;
+        spec.instances = 1 + rng.below(4) as u32;
         let update = change(&id, row, Wanted::Kept(Box::new(spec)));
-        (row.is_none() || dice.chance(200)).then_some(Request::ChangeServices(update))
+        (row.is_none() || rng.chance(200)).then_some(Request::ChangeServices(update))
     }
 }

@@ -11,12 +11,12 @@ use shoal_controllers::snapshots::{Effect, LEVEL, Plan, Report, Snapshots};
 use shoal_master::{Answer, Request};
 
 use super::{Feature, Phase};
+use crate::bug::Bug;
 use crate::cluster::Cluster;
 use crate::cluster::controllers::shell::{Simulated, Tasks};
 use crate::cluster::services::change;
 use crate::invariants::Fact;
 use crate::network::Host;
-use crate::plant::Plant;
 
 const SERVICE: &str = "/reap-snapshots";
 const KEEP: usize = 2;
@@ -49,8 +49,8 @@ impl Simulated for Snapshots {
         }
     }
 
-    fn inject(_: &mut Cluster, bug: Plant, answer: &mut Answer) {
-        if let (Plant::RefusedSnapshotReplacesOlder, Answer::Refused(_)) = (bug, &answer) {
+    fn inject(_: &mut Cluster, bug: Bug, answer: &mut Answer) {
+        if let (Bug::RefusedSnapshotReplacesOlder, Answer::Refused(_)) = (bug, &answer) {
             *answer = Answer::Batch(Vec::new());
         }
     }
@@ -111,7 +111,7 @@ impl Cluster {
     fn store_snapshot(&mut self, master: Host, plan: &Plan) -> Option<SnapshotRecord> {
         let whole = self.whole.as_mut()?;
         let new = SnapshotRecord {
-            id: whole.dice.next_u64().to_string(),
+            id: whole.rng.next_u64().to_string(),
             taken: self.hosts.calendar(master, self.queue.now()).as_seconds() as u64,
             ..plan.record()
         };

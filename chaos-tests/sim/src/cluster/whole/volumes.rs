@@ -1,10 +1,10 @@
 //! Named volumes, and updates that change sized ones.
 
-use shoal_api::holding::KeptVolume;
 use shoal_api::named::NamedMount;
+use shoal_api::reservation::KeptVolume;
 use shoal_api::service::Unreachable;
 use shoal_api::task::Demand;
-use shoal_api::{Amount, Dice, ServiceSpec};
+use shoal_api::{Amount, Prng, ServiceSpec};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_master::Request;
@@ -33,9 +33,9 @@ pub(in crate::cluster) fn with_named(mut spec: ServiceSpec, name: &str) -> Servi
 }
 
 /// A native update that resizes the volumes of a service, and may add one in front of them.
-pub(in crate::cluster) fn resize(dice: &mut Dice, spec: &mut ServiceSpec) {
+pub(in crate::cluster) fn resize(rng: &mut Prng, spec: &mut ServiceSpec) {
     let volumes = &mut spec.holding.volumes;
-    if volumes.len() == 1 && dice.chance(500) {
+    if volumes.len() == 1 && rng.chance(500) {
         volumes.insert(
             0,
             KeptVolume {
@@ -45,7 +45,7 @@ pub(in crate::cluster) fn resize(dice: &mut Dice, spec: &mut ServiceSpec) {
         );
     }
     for volume in volumes {
-        volume.size = Amount(any(dice, [8_000, 16_000, 32_000]));
+        volume.size = Amount(any(rng, [8_000, 16_000, 32_000]));
     }
     spec.definition = WORKLOAD_PREFIX.into();
     spec.config += 1;
@@ -55,7 +55,7 @@ impl Cluster {
     /// Tries to remove some named volumes. The ledger must refuse that for those in use.
     pub(super) fn remove_volumes(&mut self) -> Vec<Request> {
         let all = self.newest.1.services.volumes.named.iter();
-        let some = all.filter(|_| self.whole.as_mut().is_some_and(|it| it.dice.chance(100)));
+        let some = all.filter(|_| self.whole.as_mut().is_some_and(|it| it.rng.chance(100)));
         some.map(|(name, _)| {
             Request::ChangeServices(ServicesCommand::RemoveVolume(name.to_owned()))
         })

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use shoal_api::task::Assignment;
-use shoal_api::{Fence, Plant, Reason, Room, Source, TaskKey, TaskState, Timestamp};
+use shoal_api::{Bug, Fence, Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::Agent;
 use crate::checkpoint::Ticket;
@@ -48,7 +48,7 @@ impl Agent {
         };
         let draft = self.draft(state, Source::Executor);
         self.tasks[&key].launched = self.report(&key, draft);
-        if self.config.plants.has(Plant::SpawnBeforeCheckpoint) {
+        if self.config.bugs.has(Bug::SpawnBeforeCheckpoint) {
             self.tasks[&key].launched = Ticket(0);
             self.advance_process(&key);
         } else if self.prepares_early(&key) {
@@ -77,7 +77,7 @@ impl Agent {
         let mut sum = self.tasks.allocated().clone();
         let wanted = spec.resources.taken();
         let fits = sum.add(&wanted).is_ok()
-            && self.config.info.resources.contains(&sum.lasting())
+            && self.config.info.resources.contains(&sum.non_revocable())
             && (wanted.revocable().is_empty() || self.revocable.covers(&sum.revocable()));
         let message = if self.store.tasks.len() >= limits::TASKS {
             format!("the agent has reached its limit of {} tasks", limits::TASKS)

@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use shoal_api::session::AgentMessage;
-use shoal_api::{Dice, Instant, Room, TaskKey, Timestamp};
+use shoal_api::{Instant, Prng, Room, TaskKey, Timestamp};
 use shoal_site::Site;
 
 use crate::agent::boot_order::BootOrder;
@@ -84,7 +84,7 @@ pub struct Agent {
     downloads: Downloads,
     lanes: Lanes,
     /// For the launch numbers of runs and interim tasks.
-    launch_rng: Dice,
+    launch_rng: Prng,
 
     site: Site,
     site_tasks: SiteTasks,
@@ -126,12 +126,12 @@ impl Agent {
     /// Recovers an agent from its checkpoint log. It dials no master before [`crate::KeeperEvent::Listed`].
     pub fn new(now: Instant, config: Config, recovered: &Recovered) -> Agent {
         let store = Store::recovered(&config, &recovered.records);
-        let rng = Dice::new(config.seed);
+        let rng = Prng::new(config.seed);
         Agent {
             io: Io::new(now),
             clock: Clock::new(now, store.last_time()),
-            status: StatusUpdates::new(rng.child("update"), config.plants),
-            lanes: Lanes::recovered(now, &store, rng.child("lanes"), config.plants),
+            status: StatusUpdates::new(rng.child("update"), config.bugs),
+            lanes: Lanes::recovered(now, &store, rng.child("lanes"), config.bugs),
             launch_rng: rng.child("run"),
             site: offline::site::recover(now, &config, &store),
             site_tasks: SiteTasks::recovered(&store),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
 use shoal_api::trash::{Disposal, OwnedVolume};
-use shoal_api::{AgentId, ClusterId, Fence, HostPort, Plant, Room, TaskKey, Terms};
+use shoal_api::{AgentId, Bug, ClusterId, Fence, HostPort, Room, TaskKey, Terms};
 
 use crate::agent::{Agent, Keeper};
 use crate::checkpoint::{Record, StoredTask};
@@ -170,11 +170,11 @@ impl Agent {
     /// Whether a command's fence is current. Answers `Stale` if it is not.
     fn check_fence(&mut self, connection: ConnectionId, fence: Fence) -> bool {
         let highest = self.store.fence;
-        let plants = self.config.plants;
+        let bugs = self.config.bugs;
         let position = |fence: Fence| (fence.epoch, fence.index);
         if fence >= highest
-            || plants.has(Plant::IgnoreFences)
-            || (plants.has(Plant::IgnoreIncarnations) && position(fence) >= position(highest))
+            || bugs.has(Bug::IgnoreFences)
+            || (bugs.has(Bug::IgnoreIncarnations) && position(fence) >= position(highest))
         {
             return true;
         }

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shoal_api::standing::Offline;
+use shoal_api::policy::Offline;
 use shoal_api::{Reason, Room, Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::{Agent, Keeper};

@@ -1,6 +1,6 @@
 //! Reports the status of tasks, and handles the confirmations.
 
-use shoal_api::{Fence, Plant, Reason, Source, TaskKey, TaskState};
+use shoal_api::{Bug, Fence, Reason, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::checkpoint::{Record, Ticket};
@@ -16,7 +16,7 @@ impl Agent {
         let (store, io) = (&mut self.store, &mut self.io);
         let ticket = self.status.append(store, io, task, draft);
         self.sync_lane_task(task);
-        if self.config.plants.has(Plant::ReportBeforeCheckpoint) {
+        if self.config.bugs.has(Bug::ReportBeforeCheckpoint) {
             self.status.flush(&self.store, &mut self.io, task);
         }
         ticket

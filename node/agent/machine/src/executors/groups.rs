@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::executor::Group;
-use shoal_api::standing::{RestartPolicy, Restarts};
+use shoal_api::policy::{RestartPolicy, Restarts};
 use shoal_api::task::Assignment;
 use shoal_api::{LaunchIndex, TaskKey, TaskState};
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::container::Setting;
+use shoal_api::policy::Finished;
 use shoal_api::site::SiteTask;
 use shoal_api::site_volumes::VolumeGroup;
-use shoal_api::standing::Finished;
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{Fence, InstanceId, Instant, NodeId, TaskKey, TaskState};
 use shoal_site::Site;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use shoal_api::local::{LocalRun, Progress};
 use shoal_api::task::{Assignment, Demand};
-use shoal_api::{Dice, LaunchIndex, Resources, TaskKey, TaskSpec, Timestamp};
+use shoal_api::{LaunchIndex, Prng, Resources, TaskKey, TaskSpec, Timestamp};
 
 use crate::checkpoint::{StoredState, StoredTask};
 use crate::store::Store;
@@ -78,7 +78,7 @@ pub(crate) fn assign_run(
     pin: &StoredTask,
     (due, attempt): (Timestamp, u32),
     progress: Progress,
-    rng: &mut Dice,
+    rng: &mut Prng,
 ) -> Assignment {
     let launch = LaunchIndex(OWN_LAUNCH | (rng.next_u64() >> 1));
     let (of, pin) = (&pin.assignment, &pin.assignment.key);

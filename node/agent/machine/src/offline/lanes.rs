@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::task::Exit;
-use shoal_api::{Dice, Instant, Plants, Reason, TaskKey, TaskState};
+use shoal_api::{Bugs, Instant, Prng, Reason, TaskKey, TaskState};
 use shoal_lanes::message::{Fate, Outcome};
 use shoal_lanes::worker::{self, LaneView, Order, Readiness, Worker, is_lane_task};
 
@@ -24,8 +24,8 @@ pub(crate) struct Lanes {
 
 impl Lanes {
     /// Recovers the lane tasks. Pins follow when the keeper has reported.
-    pub fn recovered(now: Instant, state: &StoredState, rng: Dice, plants: Plants) -> Lanes {
-        let mut worker = Worker::new(now, rng, plants);
+    pub fn recovered(now: Instant, state: &StoredState, rng: Prng, bugs: Bugs) -> Lanes {
+        let mut worker = Worker::new(now, rng, bugs);
         for (task, stored) in state.tasks.iter().filter(|(task, _)| is_lane_task(task)) {
             worker.adopt(&stored.assignment);
             match outcome(stored) {

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use shoal_api::framework::{RUNS_FRAMEWORK, SERVICES_FRAMEWORK};
 use shoal_api::session::AgentMessage;
-use shoal_api::{Dice, Plant, Plants, StatusUpdate, TaskKey, UpdateId};
+use shoal_api::{Bug, Bugs, Prng, StatusUpdate, TaskKey, UpdateId};
 
 use crate::checkpoint::{Record, Ticket};
 use crate::io::{ConnectionId, Io, Timer};
@@ -36,8 +36,8 @@ pub(crate) struct StatusUpdates {
     /// The number of tombstones so far.
     created: u64,
     /// For update ids.
-    rng: Dice,
-    plants: Plants,
+    rng: Prng,
+    bugs: Bugs,
 }
 
 #[derive(Debug, Default)]
@@ -96,14 +96,14 @@ fn may_hold(first: &StatusUpdate) -> bool {
 }
 
 impl StatusUpdates {
-    pub fn new(rng: Dice, plants: Plants) -> StatusUpdates {
+    pub fn new(rng: Prng, bugs: Bugs) -> StatusUpdates {
         StatusUpdates {
             connection: None,
             streams: BTreeMap::new(),
             tombstones: BTreeMap::new(),
             created: 0,
             rng,
-            plants,
+            bugs,
         }
     }
 
@@ -254,7 +254,7 @@ impl StatusUpdates {
         if stored.is_local() {
             return;
         }
-        let written = match self.plants.has(Plant::ReportBeforeCheckpoint) {
+        let written = match self.bugs.has(Bug::ReportBeforeCheckpoint) {
             true => u64::MAX,
             false => self.written_sequence(store, task),
         };

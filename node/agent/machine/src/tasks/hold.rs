@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use shoal_api::standing::RestartPolicy;
+use shoal_api::policy::RestartPolicy;
 use shoal_api::{Instant, TaskKey};
 
 use crate::io::{Io, Timer};

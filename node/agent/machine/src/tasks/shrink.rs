@@ -16,7 +16,7 @@ impl Tasks {
     /// Whether the tasks that have not ended hold more than the agent has.
     pub fn is_overcommitted(&self, config: &Config) -> bool {
         let total = &config.info.resources;
-        !total.contains(&self.allocated.lasting())
+        !total.contains(&self.allocated.non_revocable())
     }
 
     /// The owners without a process that do not fit beside the running ones.
@@ -42,7 +42,7 @@ impl Tasks {
                 true => &mut live,
                 false => dormant.entry(owner).or_default(),
             };
-            sum.add(&stored.spec().resources.taken().lasting())
+            sum.add(&stored.spec().resources.taken().non_revocable())
                 .expect("launched tasks do not overlap");
         }
         (live, dormant)

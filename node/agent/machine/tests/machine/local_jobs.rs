@@ -18,8 +18,8 @@ use shoal_api::service::{Backoff, TaskTemplate};
 use shoal_api::session::{AgentMessage, MasterMessage, SessionRefusal};
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{
-    AgentId, AgentInfo, ClusterId, Command, Epoch, Exit, Fence, FrameworkId, Generation, HostPort,
-    Incarnation, Index, Instant, LaunchIndex, Name, NodeId, Origin, Plants, Resources, Role,
+    AgentId, AgentInfo, Bugs, ClusterId, Command, Epoch, Exit, Fence, FrameworkId, Generation,
+    HostPort, Incarnation, Index, Instant, LaunchIndex, Name, NodeId, Origin, Resources, Role,
     Source, StatusUpdate, TaskKey, TaskSpec, TaskState, Timestamp,
 };
 
@@ -79,7 +79,7 @@ fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> A
         boot: BootId(boot),
         seed: generation,
         lends: None,
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
         calendar,
     };
     Agent::new(now, config, &Recovered { records })

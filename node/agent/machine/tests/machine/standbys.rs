@@ -16,15 +16,15 @@ use shoal_agent::{
 use shoal_api::check::{CheckKind, Found, HealthCheck, Pace, Probe};
 use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
+use shoal_api::policy::{Offline, RestartPolicy, Restarts};
 use shoal_api::service::Backoff;
 use shoal_api::session::{AgentMessage, MasterMessage};
 use shoal_api::site::SiteTask;
-use shoal_api::standing::{Offline, RestartPolicy, Restarts};
 use shoal_api::task::{Assignment, Demand};
 use shoal_api::{
-    AgentId, AgentInfo, Attribute, AttributeValue, ClusterId, Command, Epoch, Exit, Fence,
+    AgentId, AgentInfo, Attribute, AttributeValue, Bugs, ClusterId, Command, Epoch, Exit, Fence,
     FrameworkId, Generation, HostPort, Incarnation, Index, Instant, LaunchIndex, Name, NodeId,
-    Origin, Plants, Resources, Role, ServiceId, TaskId, TaskKey, TaskSpec, TaskState, Timestamp,
+    Origin, Resources, Role, ServiceId, TaskId, TaskKey, TaskSpec, TaskState, Timestamp,
 };
 use shoal_site::note::{self, Datagram, Note};
 use shoal_site::{Plan, State, plan};
@@ -160,7 +160,7 @@ fn machine(now: Instant, generation: u64, boot: u128, records: Vec<Record>) -> A
         boot: BootId(boot),
         seed: generation,
         lends: None,
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
         calendar: |_, _, _| Coming::default(),
     };
     Agent::new(now, config, &Recovered { records })

@@ -119,7 +119,7 @@ impl RuntimeConfig {
             generation: self.generation,
             boot: shoal_agent::BootId(boot.0),
             lends: self.lends,
-            plants: shoal_api::Plants::NONE,
+            bugs: shoal_api::Bugs::NONE,
             calendar: shoal_builtin::jobs::local::coming,
             seed: self.seed,
         }

@@ -125,7 +125,7 @@ pub fn to_wire(constraints: &[RoleConstraints]) -> wire::OfferConstraints {
         }
     };
     // Who only said how much it wants has no constraints for Mesos.
-    let roles = constraints.iter().filter(|of| !of.takes_all());
+    let roles = constraints.iter().filter(|of| !of.matches_all());
     let roles = roles.map(|of| (of.role.as_str().to_owned(), groups(&of.groups)));
     wire::OfferConstraints {
         role_constraints: roles.collect::<BTreeMap<_, _>>(),

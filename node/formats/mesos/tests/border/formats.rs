@@ -6,64 +6,64 @@ use std::sync::Arc;
 use shoal_api::resource::{Amount, Range, Value};
 use shoal_api::terms::Labels;
 use shoal_api::{
-    Dice, Disk, DiskKind, DiskSource, Principal, Reservation, ReservationKind, Resource, Resources,
+    Disk, DiskKind, DiskSource, Principal, Prng, Reservation, ReservationKind, Resource, Resources,
     Role, Terms, Volume,
 };
 use shoal_mesos::codec::Codec;
 use shoal_mesos::proto::v1;
 use shoal_mesos::resources::{Dialect, from_wire, of_nobody, to_wire};
 
-fn labels(dice: &mut Dice) -> Labels {
-    let value = dice.chance(500).then(|| Arc::from("v"));
+fn labels(rng: &mut Prng) -> Labels {
+    let value = rng.chance(500).then(|| Arc::from("v"));
     let label = (Arc::from("k"), value);
-    dice.chance(300).then_some(label).into_iter().collect()
+    rng.chance(300).then_some(label).into_iter().collect()
 }
 
-fn principal(dice: &mut Dice) -> Option<Principal> {
-    dice.chance(500)
+fn principal(rng: &mut Prng) -> Option<Principal> {
+    rng.chance(500)
         .then(|| Principal::new("op").expect("a name"))
 }
 
 /// A stack of so many reservations; only the bottom can be static.
-fn reservations(dice: &mut Dice, height: u64) -> Vec<Reservation> {
+fn reservations(rng: &mut Prng, height: u64) -> Vec<Reservation> {
     let roles = ["web", "web/front", "web/front/a"];
     let stack = roles.iter().take(height as usize).enumerate();
     let stack = stack.map(|(at, role)| {
         let fixed = Reservation::fixed(Role::new(role).expect("a role"));
-        if at == 0 && dice.chance(500) {
+        if at == 0 && rng.chance(500) {
             return fixed;
         }
         Reservation {
             kind: ReservationKind::Dynamic,
-            principal: principal(dice),
-            labels: labels(dice),
+            principal: principal(rng),
+            labels: labels(rng),
             ..fixed
         }
     });
     stack.collect()
 }
 
-fn disk(dice: &mut Dice, reserved: bool) -> Option<Disk> {
+fn disk(rng: &mut Prng, reserved: bool) -> Option<Disk> {
     let kinds = [
         DiskKind::Path,
         DiskKind::Mount,
         DiskKind::Block,
         DiskKind::Raw,
     ];
-    let kind = kinds[dice.below(4) as usize];
+    let kind = kinds[rng.below(4) as usize];
     let rooted = matches!(kind, DiskKind::Path | DiskKind::Mount);
-    let text = |dice: &mut Dice, text: &str| dice.chance(300).then(|| Arc::from(text));
-    let source = dice.chance(500).then(|| DiskSource {
+    let text = |rng: &mut Prng, text: &str| rng.chance(300).then(|| Arc::from(text));
+    let source = rng.chance(500).then(|| DiskSource {
         kind,
         root: rooted.then(|| Arc::from("/mnt/a")),
-        id: text(dice, "i"),
-        metadata: labels(dice),
-        profile: text(dice, "p"),
-        vendor: text(dice, "v"),
+        id: text(rng, "i"),
+        metadata: labels(rng),
+        profile: text(rng, "p"),
+        vendor: text(rng, "v"),
     });
-    let volume = (reserved && dice.chance(500)).then(|| Volume {
+    let volume = (reserved && rng.chance(500)).then(|| Volume {
         id: Arc::from("v"),
-        principal: principal(dice),
+        principal: principal(rng),
         container_path: Arc::from("data"),
         created: 0,
     });
@@ -71,38 +71,38 @@ fn disk(dice: &mut Dice, reserved: bool) -> Option<Disk> {
     (disk != Disk::default()).then_some(disk)
 }
 
-fn value(dice: &mut Dice) -> (&'static str, Value) {
-    match dice.below(5) {
-        0 => ("cpus", Value::Scalar(Amount(1 + dice.below(9_999) as i64))),
+fn value(rng: &mut Prng) -> (&'static str, Value) {
+    match rng.below(5) {
+        0 => ("cpus", Value::Scalar(Amount(1 + rng.below(9_999) as i64))),
         1 => (
             "gpus",
-            Value::Scalar(Amount(1_000 * (1 + dice.below(8) as i64))),
+            Value::Scalar(Amount(1_000 * (1 + rng.below(8) as i64))),
         ),
         2 => {
-            let begin = dice.below(100);
-            let end = begin + dice.below(100);
+            let begin = rng.below(100);
+            let end = begin + rng.below(100);
             ("ports", Value::Ranges(vec![Range { begin, end }]))
         }
         3 => ("words", Value::Set(vec![Arc::from("a"), Arc::from("b")])),
         _ => (
             "disk",
-            Value::Scalar(Amount(1_000 + dice.below(9_000) as i64)),
+            Value::Scalar(Amount(1_000 + rng.below(9_000) as i64)),
         ),
     }
 }
 
-fn one(dice: &mut Dice, most: u64) -> Resources {
-    let (name, value) = value(dice);
-    let height = dice.below(most + 1);
-    let reservations = reservations(dice, height);
-    let disk = (name == "disk").then(|| disk(dice, height > 0)).flatten();
-    let shared = disk.as_ref().is_some_and(|disk| disk.volume.is_some()) && dice.chance(300);
+fn one(rng: &mut Prng, most: u64) -> Resources {
+    let (name, value) = value(rng);
+    let height = rng.below(most + 1);
+    let reservations = reservations(rng, height);
+    let disk = (name == "disk").then(|| disk(rng, height > 0)).flatten();
+    let shared = disk.as_ref().is_some_and(|disk| disk.volume.is_some()) && rng.chance(300);
     let terms = Terms {
-        revocable: height == 0 && disk.is_none() && dice.chance(200),
+        revocable: height == 0 && disk.is_none() && rng.chance(200),
         reservations,
         disk,
         shared,
-        provider: dice.chance(100).then(|| Arc::from("provider")),
+        provider: rng.chance(100).then(|| Arc::from("provider")),
     };
     let resource = Resource::on(Arc::from(name), value, terms);
     Resources::from_list([resource]).expect("it is valid")
@@ -120,11 +120,11 @@ fn carried(wire: &[v1::Resource], codec: Codec) -> Vec<v1::Resource> {
 
 #[test]
 fn every_format_is_read_as_it_was_written() {
-    let mut dice = Dice::new(43);
+    let mut rng = Prng::new(43);
     for _ in 0..shoal_testkit::scaled(300, 3_000) {
         // The old form has room for one reservation, and who reads no other is offered no other.
         for (reservations, most) in [(true, 3), (false, 1)] {
-            let resources = one(&mut dice, most);
+            let resources = one(&mut rng, most);
             for allocation_info in [true, false] {
                 let dialect = Dialect {
                     allocation_info,
@@ -139,7 +139,7 @@ fn every_format_is_read_as_it_was_written() {
             }
         }
         // Listings say both forms at once, and what they say can be sent back.
-        let resources = one(&mut dice, 3);
+        let resources = one(&mut rng, 3);
         let listed = of_nobody(&resources);
         assert_eq!(from_wire(&listed), Ok((resources, None)), "{listed:?}");
     }
@@ -147,9 +147,9 @@ fn every_format_is_read_as_it_was_written() {
 
 #[test]
 fn the_old_form_and_the_stack_mean_the_same() {
-    let mut dice = Dice::new(44);
+    let mut rng = Prng::new(44);
     for _ in 0..1_000 {
-        let resources = one(&mut dice, 1);
+        let resources = one(&mut rng, 1);
         let forms = [true, false].map(|reservations| Dialect {
             allocation_info: false,
             reservations,

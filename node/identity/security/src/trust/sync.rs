@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
-use shoal_api::{Dice, HostPort};
+use shoal_api::{HostPort, Prng};
 use shoal_auth::purpose::Purpose;
 use shoal_host::address::parse_host_port;
 use shoal_peer::masters::backoff;
@@ -30,7 +30,7 @@ pub struct Syncer {
     /// The peer addresses of the masters that gossip reports alive; in a remote site, all known ones.
     pub gossiped: watch::Receiver<Vec<HostPort>>,
     /// Spreads nodes over masters.
-    pub dice: Dice,
+    pub rng: Prng,
 }
 
 impl Syncer {
@@ -125,7 +125,7 @@ impl Syncer {
         let state = self.local.trust().current();
         let stored = state.bundle.masters.iter();
         let mut stored: Vec<_> = stored.filter_map(|it| parse_host_port(it).ok()).collect();
-        self.dice.shuffle(&mut stored);
+        self.rng.shuffle(&mut stored);
         let seeds = peers_of_seeds(&self.join, &stored);
         candidates.extend(stored.into_iter().chain(seeds));
         let mut seen: BTreeSet<HostPort> = self.own.iter().cloned().collect();

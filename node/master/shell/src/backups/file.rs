@@ -5,7 +5,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use shoal_api::Plants;
+use shoal_api::Bugs;
 use shoal_disk::{Backup, BackupBytes, BackupHeader};
 use shoal_host::clock;
 use shoal_ledger::StateHash;
@@ -68,7 +68,7 @@ pub fn encode_verified(header: &BackupHeader, state: &State) -> Result<Vec<Bytes
 /// The file cannot be read, is damaged, or has a newer format.
 pub fn read(path: &Path) -> Result<(BackupHeader, State), String> {
     let (header, chunks) = read_chunks(path)?;
-    let state = State::read(&chunks, Plants::NONE);
+    let state = State::read(&chunks, Bugs::NONE);
     let state = state.map_err(|error| format!("{} is unreadable: {error}", path.display()))?;
     Ok((header, state))
 }

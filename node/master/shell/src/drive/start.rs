@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use shoal_api::Plants;
+use shoal_api::Bugs;
 use shoal_disk::DataDirectory;
 use shoal_gossip_shell::gossip::{Change, Gossip};
 use shoal_host::clock;
@@ -93,7 +93,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         domain: settings.domain,
         seed: parts.seed,
         tuning: settings.tuning,
-        plants: Plants::NONE,
+        bugs: Bugs::NONE,
     };
     let master = Master::new(config, clock::now(), recovered).map_err(|error| {
         Failure::new(

@@ -16,7 +16,7 @@ use tokio::time::sleep;
 
 use super::legacy::{self, LegacyStream};
 use crate::limits::FEED_EVENTS;
-use crate::masters::{Masters, dice};
+use crate::masters::{Masters, rng};
 
 /// An agent's connections for one purpose. Dropping it closes them.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl Follower {
         legacy: fn(&FeedRequest) -> Vec<LegacyStream>,
     ) -> Follower {
         let (sender, events) = mpsc::channel(FEED_EVENTS);
-        let mut client = Client::new(tables, dice());
+        let mut client = Client::new(tables, rng());
         client.step(
             clock::now(),
             Input::Masters(masters.addresses.borrow_and_update().clone()),

@@ -137,7 +137,7 @@ fn agents_of(state: &State, machine: &Machine) -> Vec<(AgentId, String)> {
         let row = offers.agent(id)?;
         Some((id, row.info.name.to_string()))
     });
-    let folded = machine.folded();
+    let folded = machine.canonical();
     let down = offers.down_agents();
     let down = down.filter(|(_, row)| row.machine == folded);
     there
@@ -173,7 +173,7 @@ fn machine_named(state: &State, text: &str) -> Result<Machine, Box<Reply>> {
         .filter(is_it);
     let all = of_agents.chain(down).chain(planned);
     let mut found: BTreeMap<Machine, Machine> =
-        all.map(|machine| (machine.folded(), machine)).collect();
+        all.map(|machine| (machine.canonical(), machine)).collect();
     let text: String = text.chars().take(200).collect();
     match (found.pop_first(), found.len()) {
         (Some((_, machine)), 0) => Ok(machine),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use shoal_agent::image::ImageName;
+use shoal_api::policy::Priority;
 use shoal_api::secret::{Secret, SecretPlace};
-use shoal_api::standing::Priority;
 use shoal_api::task::Demand;
 use shoal_api::{
     AgentId, Command, Image, Resources, Role, RunId, RunRefusal, RunSpec, Slot, SlotState,

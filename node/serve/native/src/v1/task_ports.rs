@@ -29,7 +29,7 @@ fn of_instance(state: &State, task: &Assignment) -> Option<Vec<TaskPort>> {
         let is_tcp = mapping.is_none_or(|it| it.transports.contains(&Transport::Tcp));
         is_tcp.then(|| TaskPort {
             name: declared.name.as_deref().map(str::to_owned),
-            host: declared.is_of_machine().then_some(*assigned),
+            host: declared.has_host_port().then_some(*assigned),
             container: has_network.then(|| inside.unwrap_or(*assigned)),
         })
     };

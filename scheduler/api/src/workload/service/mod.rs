@@ -4,11 +4,11 @@
 //! API layer reads.
 
 pub mod dependencies;
-pub mod holding;
 mod mobility;
 pub mod pod;
+pub mod policy;
+pub mod reservation;
 pub mod scaling;
-pub mod standing;
 pub mod supervision;
 
 use std::fmt;
@@ -26,10 +26,10 @@ use crate::base::time::Timestamp;
 use crate::resource::Resources;
 use crate::workload::container::image::Image;
 use crate::workload::network::{Mapping, Network, Outside};
-use crate::workload::service::holding::Holding;
 use crate::workload::service::pod::Pod;
+use crate::workload::service::policy::{Offline, Priority, RestartPolicy, Restarts};
+use crate::workload::service::reservation::Holding;
 use crate::workload::service::scaling::Scaling;
-use crate::workload::service::standing::{Offline, Priority, RestartPolicy, Restarts};
 use crate::workload::task::{Command, Demand, Uri};
 
 /// A service's name: a path from the root, such as `/shop/web`.
@@ -307,7 +307,7 @@ impl ServicePort {
     }
 
     /// Whether it uses a host port.
-    pub fn is_of_machine(&self) -> bool {
+    pub fn has_host_port(&self) -> bool {
         self.outside() != Outside::Nothing
     }
 }

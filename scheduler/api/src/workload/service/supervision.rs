@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::FormatLevel;
 use crate::workload::container::Settings;
-use crate::workload::service::standing::Finished;
+use crate::workload::service::policy::Finished;
 use crate::workload::service::{Backoff, ServiceSpec};
 use crate::workload::task::check::{Found, Probe};
 use crate::workload::task::{Command, Demand, TaskSpec};

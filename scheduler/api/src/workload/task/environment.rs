@@ -197,7 +197,7 @@ fn shared(variables: &[(Text<'_>, Text<'_>)]) -> Environment {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Dice;
+    use crate::Prng;
 
     fn decoded(variables: &[(&str, &str)]) -> Environment {
         postcard::from_bytes(&postcard::to_allocvec(variables).unwrap()).unwrap()
@@ -218,11 +218,11 @@ mod tests {
     fn earlier_environments_never_affect_the_contents_or_the_encoding() {
         let long = "x".repeat(DIFFERENCE_BYTES);
         let values = ["", "=", "==é", "é", "\0", "a\0=b", &long];
-        let (mut dice, mut previous, mut patches) = (Dice::new(1), Environment::default(), 0);
+        let (mut rng, mut previous, mut patches) = (Prng::new(1), Environment::default(), 0);
         for _ in 0..20_000 {
-            let variables = (0..dice.below(5)).map(|_| {
-                let name = if dice.chance(950) { "A" } else { "B" };
-                (name, values[dice.below(values.len() as u64) as usize])
+            let variables = (0..rng.below(5)).map(|_| {
+                let name = if rng.chance(950) { "A" } else { "B" };
+                (name, values[rng.below(values.len() as u64) as usize])
             });
             let variables = Vec::from_iter(variables);
             let environment = decoded(&variables);

@@ -24,7 +24,7 @@ use crate::workload::container::isolation::{Capabilities, Mounted, ResourceLimit
 use crate::workload::container::linux::{Ipc, Terminal};
 use crate::workload::job::local::{LocalJob, LocalRun};
 use crate::workload::network::Network;
-use crate::workload::service::standing::RestartPolicy;
+use crate::workload::service::policy::RestartPolicy;
 use crate::workload::task::check::{Check, CheckKind, HealthCheck, Pace, Probe};
 use crate::workload::task::demands::{Demands, find_demand};
 use crate::workload::task::environment::Environment;

@@ -11,7 +11,7 @@
 use serde::{Deserialize, Serialize};
 use shoal_api::job::{Delivery, JobName, JobRefusal, JobSpec, Schedule, Step, Switch, Trigger};
 use shoal_api::task::Demand;
-use shoal_api::{Plant, Timestamp};
+use shoal_api::{Bug, Timestamp};
 use shoal_ledger::Proto;
 
 use crate::jobs::row::Demands;
@@ -169,14 +169,14 @@ impl Jobs {
     fn write_spec(&mut self, mut write: JobWrite, now: Moment) -> Result<(), JobRefusal> {
         let Some(old) = self.catalog.get(&write.job) else {
             let start = match write.schedule() {
-                Some(all) if now.plants.has(Plant::NewJobsCatchUp) => (Some(all.first), all.times),
+                Some(all) if now.bugs.has(Bug::NewJobsCatchUp) => (Some(all.first), all.times),
                 Some(_) | None => write.start_of_new(),
             };
             return self.start_schedule(write, start, now);
         };
         write.inherit(old);
         if write.spec.trigger != old.spec.trigger {
-            let start = match now.plants.has(Plant::EditsRunPastTimes) {
+            let start = match now.bugs.has(Bug::EditsRunPastTimes) {
                 true => write.start_of_new(),
                 false => write.start_of_edit(),
             };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use shoal_api::job::{Completion, Delivery, Failure, JobRunId};
 use shoal_api::local::{LocalReport, LocalResult};
-use shoal_api::{Plant, Reason, TaskState};
+use shoal_api::{Bug, Reason, TaskState};
 
 use crate::jobs::{Consequence, EndedRow, Fate, Jobs, Moment, RunRow, Seen, level1};
 use crate::limits::RUN_MOVES;
@@ -102,8 +102,8 @@ impl Jobs {
         // An agent forgets a task whose end the lost part of the ledger acknowledged.
         let may_be_done = self.is_restored(id.number)
             && matches!(how, Interruption::Dropped | Interruption::Lost);
-        let is_allowed = how.allows_restart(spec.delivery, has_started)
-            || now.plants.has(Plant::RestartStartedRuns);
+        let is_allowed =
+            how.allows_restart(spec.delivery, has_started) || now.bugs.has(Bug::RestartStartedRuns);
         let why = match seen.reason == Some(Reason::AgentDraining) {
             true => Arc::from(DRAINED),
             false => Arc::clone(seen.message),
@@ -143,7 +143,7 @@ impl Jobs {
 
     /// Adds the start and the exit status that an agent reports for a run that is in the history without them.
     pub(crate) fn observe_abandoned(&mut self, id: JobRunId, seen: &Seen<'_>, now: Moment) {
-        if level1::forgets_abandoned_runs(now.level) || now.plants.has(Plant::IgnoreLateReports) {
+        if level1::forgets_abandoned_runs(now.level) || now.bugs.has(Bug::IgnoreLateReports) {
             return;
         }
         let is_open = |row: &&EndedRow| {

@@ -159,7 +159,7 @@ impl Jobs {
         };
         let overlap = row.spec.overlap;
         let all = Vec::from_iter(self.runs_of(job).map(|(id, _)| id));
-        let blocks = |(id, row): (_, &RunRow)| row.is_in_the_way() && !unheard.contains(&id);
+        let blocks = |(id, row): (_, &RunRow)| row.is_blocking() && !unheard.contains(&id);
         let is_free = !self.runs_of(job).any(blocks);
         match overlap {
             _ if all.len() >= JOB_RUNS => {
@@ -194,7 +194,7 @@ impl Jobs {
                 for id in all {
                     self.kill_run(id, "replaced by the run that was due next", now, out);
                 }
-                if self.runs_of(job).any(|(_, row)| row.is_in_the_way()) {
+                if self.runs_of(job).any(|(_, row)| row.is_blocking()) {
                     run.stage = Stage::Behind;
                 }
             }
@@ -236,7 +236,7 @@ impl Jobs {
         };
         let overlap = row.spec.overlap;
         loop {
-            let is_held = self.runs_of(job).any(|(_, row)| row.is_in_the_way());
+            let is_held = self.runs_of(job).any(|(_, row)| row.is_blocking());
             if (is_held && overlap != Overlap::Allow) || !self.unblock_next(job) {
                 return;
             }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{AgentId, Instant, Plant, Timestamp};
+use shoal_api::{AgentId, Bug, Instant, Timestamp};
 use shoal_ledger::{Proto, Table};
 
 use crate::limits::{FAILING_AGENTS, FAILURE_MEMORY, FAILURE_STABLE};
@@ -85,7 +85,7 @@ impl Failures {
         let service = row.number;
         let is_counted = row.goal.definition(instance.configured).is_movable()
             && !level2::ignores_failing_agents(now.level)
-            && !now.plants.has(Plant::ForgetFailingAgents);
+            && !now.bugs.has(Bug::ForgetFailingAgents);
         let Some(placed) = instance.placed().filter(|_| is_counted) else {
             return;
         };

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::check::Found;
+use shoal_api::policy::{Attempts, Finished, PROCESS_EXITED};
 use shoal_api::service::Backoff;
-use shoal_api::standing::{Attempts, Finished, PROCESS_EXITED};
-use shoal_api::{AgentId, InstanceId, Instant, Plant, Reason, ServiceId, ServiceSpec, TaskState};
+use shoal_api::{AgentId, Bug, InstanceId, Instant, Reason, ServiceId, ServiceSpec, TaskState};
 
 use crate::services::compat::{level1, level3};
 use crate::services::{
@@ -295,7 +295,7 @@ impl Services {
             self.emit(id, placed, what, ServiceId::of_task(seen.task), out);
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);
-        if now.plants.has(Plant::ForgetVolumeIndex)
+        if now.bugs.has(Bug::ForgetVolumeIndex)
             && let Some(home) = self.volumes.home_of(id)
         {
             self.volumes.clear_home_index(home);
@@ -450,7 +450,7 @@ fn is_ready(spec: &ServiceSpec, found: Option<Found>) -> bool {
 mod tests {
 
     use shoal_api::check::Findings;
-    use shoal_api::standing::Restarts;
+    use shoal_api::policy::Restarts;
 
     use super::*;
     use crate::services::tests::{World, id, spec};

@@ -184,7 +184,7 @@ fn fit_ports(old: &ServiceSpec, new: &ServiceSpec, ports: &[u16]) -> Result<Vec<
         new.ports
             .iter()
             .zip(ports)
-            .filter(|(it, _)| it.is_of_machine()),
+            .filter(|(it, _)| it.has_host_port()),
     );
     let fitted = old.ports.iter().map(|wanted| {
         let at = held.iter().position(|(it, _)| it.name == wanted.name);

@@ -23,8 +23,8 @@ use shoal_api::{
 
 use super::{Claim, Context, ServiceRow, Services, Volumes};
 use crate::placement::FixedPorts;
+use crate::placement::spread::Spread;
 use crate::plan::Placement;
-use crate::spread::Spread;
 use fallback::Delegation;
 
 /// The default address of checks.

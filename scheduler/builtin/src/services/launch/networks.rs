@@ -29,7 +29,7 @@ pub(super) fn demand(spec: &ServiceSpec, ports: &[u16]) -> Option<Demand> {
     }
     let mut networks: Vec<Network> = spec.networks.clone();
     for (wanted, port) in spec.ports.iter().zip(ports) {
-        let Some(mapping) = wanted.mapping.as_ref().filter(|_| wanted.is_of_machine()) else {
+        let Some(mapping) = wanted.mapping.as_ref().filter(|_| wanted.has_host_port()) else {
             continue;
         };
         let named = mapping.network.as_ref();
@@ -55,7 +55,7 @@ impl Placed {
         let (port, own) = (self.ports.get(at).copied(), routed(&self.networks));
         match (own, spec.ports.get(at)) {
             (Some(own), Some(wanted)) => (Some(own), port.map(|port| inside(wanted, port))),
-            (None, Some(wanted)) if !wanted.is_of_machine() => (None, None),
+            (None, Some(wanted)) if !wanted.has_host_port() => (None, None),
             (own, _) => (own, port),
         }
     }
@@ -63,7 +63,7 @@ impl Placed {
     /// Its host ports, without the ports that exist only in container networks.
     pub fn machine_ports(&self, spec: &ServiceSpec) -> Vec<u16> {
         let ports = self.ports.iter().enumerate();
-        let is_there = |at: usize| spec.ports.get(at).is_none_or(ServicePort::is_of_machine);
+        let is_there = |at: usize| spec.ports.get(at).is_none_or(ServicePort::has_host_port);
         let own = ports.filter(|(at, _)| is_there(*at));
         own.map(|(_, port)| *port).collect()
     }

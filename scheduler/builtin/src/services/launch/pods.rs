@@ -118,7 +118,7 @@ fn executor_spec(id: TaskId, instance: &Instance<'_>, resources: Resources) -> T
 /// The host ports among `ports`.
 fn host_ports_of(wanted: &[ServicePort], ports: &[u16]) -> Vec<u16> {
     let all = wanted.iter().zip(ports);
-    let held = all.filter(|(wanted, _)| wanted.is_of_machine());
+    let held = all.filter(|(wanted, _)| wanted.has_host_port());
     held.map(|(_, port)| *port).collect()
 }
 
@@ -143,7 +143,7 @@ fn endpoints(spec: &ServiceSpec, ports: &[u16]) -> Vec<(Arc<str>, Arc<str>)> {
         };
         let inside = networks::inside(wanted, *port);
         push("ENDPOINT", inside);
-        if wanted.is_of_machine() {
+        if wanted.has_host_port() {
             push("EP_HOST", *port);
         }
         if wanted.mapping.is_some() {

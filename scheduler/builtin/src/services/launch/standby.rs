@@ -23,7 +23,7 @@ pub(super) fn demand(
     let spec = definition.spec;
     spec.site()?;
     let on_host = spec.ports.iter().zip(ports);
-    let on_host = on_host.filter(|(wanted, _)| wanted.is_of_machine());
+    let on_host = on_host.filter(|(wanted, _)| wanted.has_host_port());
     let ports = on_host.map(|(wanted, port)| (wanted.name.clone().unwrap_or_default(), *port));
     let statuses = spec.readiness.iter().flat_map(|ready| &ready.statuses);
     Some(Demand::SiteTask(Arc::new(SiteTask {

@@ -7,8 +7,8 @@ use shoal_api::service::Victim;
 use shoal_api::{AgentId, ServiceSpec, TaskState};
 
 use crate::fleet::Fleet;
+use crate::placement::spread::groups_of;
 use crate::services::{InstanceRow, Stage};
-use crate::spread::groups_of;
 
 /// How useful an instance is, and then its order by `killSelection`. The lowest rank stops first.
 pub(super) type Rank = (u8, Reverse<i64>);

@@ -151,7 +151,7 @@ impl Services {
             total: members.len(),
         };
         let mut actions = rollout.decide(Replica::all(self.indexes.rows(row.number), members));
-        if now.plants.has(shoal_api::Plant::StopBeforeReplacement) {
+        if now.bugs.has(shoal_api::Bug::StopBeforeReplacement) {
             let migrating = members.iter().filter(|member| member.is_migrating);
             actions.stop.extend(migrating.map(|member| member.id));
         }

@@ -11,11 +11,11 @@ use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceSpec};
 
 use super::rolling::{Generation, Member, Progress};
 use crate::fleet::Fleet;
+use crate::placement::spread::Spread;
 use crate::placement::{ANY_INSTANCE, Needs};
 use crate::services::instances::indexes::{IndexRow, Readiness};
 use crate::services::scheduling::stateful;
 use crate::services::{Consequence, Context, ServiceRow, Services};
-use crate::spread::Spread;
 
 /// The minimum healthy count among `agents` agents. One instance may always stop, because an agent cannot
 /// run the old and the new instance at once.
@@ -107,7 +107,7 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        if now.plants.has(shoal_api::Plant::IgnoreAgentChanges) {
+        if now.bugs.has(shoal_api::Bug::IgnoreAgentChanges) {
             return;
         }
         for service in services {

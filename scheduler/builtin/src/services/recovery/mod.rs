@@ -7,7 +7,7 @@
 pub(super) mod orphans;
 pub(super) mod unknown;
 
-use shoal_api::{AgentId, InstanceId, Instant, Plant};
+use shoal_api::{AgentId, Bug, InstanceId, Instant};
 use shoal_ledger::{Proto, Table};
 
 use super::compat::level1;
@@ -84,7 +84,7 @@ impl Recovery {
 
     /// Whether reconciliation must wait.
     pub(super) fn is_on_hold(&self, now: Moment) -> bool {
-        self.hold().is_some() && !now.plants.has(Plant::IgnoreRecoveryHold)
+        self.hold().is_some() && !now.bugs.has(Bug::IgnoreRecoveryHold)
     }
 
     /// Records that an agent has reported or was removed. Returns whether it was still awaited.

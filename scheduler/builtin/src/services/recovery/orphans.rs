@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use shoal_api::check::{CheckKind, Findings};
 use shoal_api::{
-    AgentId, InstanceId, Plant, ServiceId, ServiceSpec, TaskSpec, TaskState, Terms, Timestamp,
+    AgentId, Bug, InstanceId, ServiceId, ServiceSpec, TaskSpec, TaskState, Terms, Timestamp,
 };
 
 use crate::Fleet;
@@ -126,7 +126,7 @@ impl Services {
         let Some(path) = first.and_then(|task| ServiceId::of_task(task.id.as_str())) else {
             return;
         };
-        if self.instances.contains(&id) || now.plants.has(Plant::IgnoreOrphans) {
+        if self.instances.contains(&id) || now.bugs.has(Bug::IgnoreOrphans) {
             return;
         }
         self.note_service(id.service, &path, orphan.is_pod());
@@ -140,7 +140,7 @@ impl Services {
         };
         self.instances.insert(id, row);
         let index = orphan.variable(INDEX_VARIABLE);
-        let index = match now.plants.has(Plant::ForgetOrphanIndex) {
+        let index = match now.bugs.has(Bug::ForgetOrphanIndex) {
             true => self.free_indexes(id.service, 1).pop(),
             false => index.and_then(|index| index.parse().ok()),
         };

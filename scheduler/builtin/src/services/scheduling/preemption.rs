@@ -350,8 +350,8 @@ impl HeldAgents {
 #[cfg(test)]
 mod tests {
 
+    use shoal_api::policy::Priority;
     use shoal_api::service::Share;
-    use shoal_api::standing::Priority;
     use shoal_api::{Role, RunId};
 
     use super::*;

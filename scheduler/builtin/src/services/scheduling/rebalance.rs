@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::{AgentId, InstanceId, ServiceSpec};
 
 use crate::fleet::Fleet;
+use crate::placement::spread::groups_of;
 use crate::services::volumes::reserved;
 use crate::services::{Forecast, Move};
-use crate::spread::groups_of;
 
 /// The loads of the agents for one service.
 struct Loads {

@@ -6,7 +6,7 @@ pub(super) mod overrides;
 
 use std::sync::Arc;
 
-use shoal_api::{InstanceId, Instant, Plant, ServiceRefusal, ServiceSpec};
+use shoal_api::{Bug, InstanceId, Instant, ServiceRefusal, ServiceSpec};
 use shoal_ledger::{Proto, Table};
 
 use super::instances::is_inactive;
@@ -46,7 +46,7 @@ impl Sites {
 
     /// Whether the unreachable instances of a service are kept, even those that were already inactive.
     pub(super) fn are_timers_paused(&self, service: u64, now: Moment) -> bool {
-        self.is_dark(service) && !now.plants.has(Plant::TimersRunInTheDark)
+        self.is_dark(service) && !now.bugs.has(Bug::TimersRunInTheDark)
     }
 
     /// When the timers start for an instance that becomes unreachable at `now`.

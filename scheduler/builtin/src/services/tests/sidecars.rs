@@ -2,8 +2,8 @@
 
 use shoal_api::Amount;
 use shoal_api::check::{self, Found};
-use shoal_api::holding::KeptVolume;
 use shoal_api::pod::{Container, Pod};
+use shoal_api::reservation::KeptVolume;
 use shoal_api::service::Readiness;
 use shoal_api::site::SitePolicy;
 use shoal_api::supervision::{ContinuousReadiness, Rule};
@@ -200,7 +200,7 @@ fn supervised(rule: Rule) -> (World, Vec<Arc<str>>) {
         info.version = Arc::from("0.3.0");
     }
     pod.readiness = Some(readiness());
-    pod.restarts.finished = shoal_api::standing::Finished::Done;
+    pod.restarts.finished = shoal_api::policy::Finished::Done;
     pod.pod.as_mut().unwrap().containers[0].demands = vec![rule.into()];
     world.set(&[("/web", pod)]).unwrap();
     let tasks = world.place();

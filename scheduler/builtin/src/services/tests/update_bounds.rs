@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use shoal_api::check::Findings;
 use shoal_api::service::{Share, Trial, Upgrade};
-use shoal_api::{Dice, TaskState};
+use shoal_api::{Prng, TaskState};
 
 use super::*;
 
 /// A cluster that delays and interleaves status updates.
 struct DelayedCluster {
     world: World,
-    dice: Dice,
+    rng: Prng,
     /// Undelivered status updates.
     queued: VecDeque<(Arc<str>, TaskState)>,
 }
@@ -21,8 +21,8 @@ impl DelayedCluster {
     /// Delivers a status update, places instances or advances the time.
     fn step(&mut self) {
         let mut out = Vec::new();
-        if !self.queued.is_empty() && self.dice.chance(700) {
-            let at = self.dice.below(self.queued.len() as u64) as usize;
+        if !self.queued.is_empty() && self.rng.chance(700) {
+            let at = self.rng.below(self.queued.len() as u64) as usize;
             let task = Arc::clone(&self.queued[at].0);
             // The updates of one task stay in order.
             let first = self.queued.iter().position(|(other, _)| *other == task);
@@ -44,7 +44,7 @@ impl DelayedCluster {
                     &mut out,
                 );
             }
-        } else if self.dice.chance(500) {
+        } else if self.rng.chance(500) {
             for task in self.world.claim() {
                 self.queued.push_back((task, TaskState::Running));
             }
@@ -105,7 +105,7 @@ impl DelayedCluster {
             if !self.world.services.deployment(deployment).unwrap().runs() {
                 return;
             }
-            if self.world.services.awaits_promotion(deployment) && self.dice.chance(100) {
+            if self.world.services.awaits_promotion(deployment) && self.rng.chance(100) {
                 let how = Steer::Resume;
                 let command = ServicesCommand::Steer { deployment, how };
                 let (now, mut out) = (self.world.now, Vec::new());
@@ -136,19 +136,19 @@ impl DelayedCluster {
 #[test]
 fn an_update_stays_within_its_bounds_in_any_order_of_events() {
     for seed in 0..200 {
-        let mut dice = Dice::new(seed);
-        let instances = 1 + dice.below(7) as u32;
+        let mut rng = Prng::new(seed);
+        let instances = 1 + rng.below(7) as u32;
         let upgrade = Upgrade {
-            minimum: dice.below(1001) as u16,
-            surplus: dice.below(1001) as u16,
+            minimum: rng.below(1001) as u16,
+            surplus: rng.below(1001) as u16,
         };
         let trial = Trial {
-            watch: Duration::from_secs(dice.below(3)),
-            stops: match dice.chance(500) {
+            watch: Duration::from_secs(rng.below(3)),
+            stops: match rng.chance(500) {
                 true => vec![Share::Count(1), Share::Part(500)],
                 false => Vec::new(),
             },
-            batch: dice.chance(300).then_some(Share::Count(2)),
+            batch: rng.chance(300).then_some(Share::Count(2)),
             ..Trial::default()
         };
         let with = |config| ServiceSpec {
@@ -158,7 +158,7 @@ fn an_update_stays_within_its_bounds_in_any_order_of_events() {
         };
         let mut slow = DelayedCluster {
             world: World::new(4),
-            dice,
+            rng,
             queued: VecDeque::new(),
         };
         let first = slow.set(with(1));

@@ -2,8 +2,8 @@
 
 use std::cmp::Reverse;
 
-use shoal_api::holding::{DiskSelector, Holding};
 use shoal_api::matcher::Pattern;
+use shoal_api::reservation::{DiskSelector, Holding};
 use shoal_api::{Amount, DiskKind, DiskSource, Resource, Resources, Value};
 
 /// Where one volume is created.
@@ -73,7 +73,7 @@ fn matches(selector: &DiskSelector, source: &DiskSource, size: Amount) -> bool {
 pub(crate) mod tests {
     use std::sync::Arc;
 
-    use shoal_api::holding::{Accepts, KeptVolume, PathRule};
+    use shoal_api::reservation::{Accepts, KeptVolume, PathRule};
     use shoal_api::{Disk, Terms};
 
     use super::*;

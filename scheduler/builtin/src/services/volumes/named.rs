@@ -13,10 +13,10 @@ use shoal_ledger::{Proto, Table};
 use super::transfers::Subject;
 use crate::fleet::Fleet;
 use crate::limits::NAMED_VOLUMES;
+use crate::placement::spread::Spread;
 use crate::services::row::AgentRef;
 use crate::services::snapshot::tables;
 use crate::services::{ServiceRow, Volumes, section};
-use crate::spread::Spread;
 
 const TABLE: u16 = 36;
 

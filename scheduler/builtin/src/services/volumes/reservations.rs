@@ -6,7 +6,7 @@
 
 use std::sync::Arc;
 
-use shoal_api::holding::Holding;
+use shoal_api::reservation::Holding;
 use shoal_api::service::{parse_uuid, uuid};
 use shoal_api::{
     Disk, InstanceId, Reservation, ReservationKind, Resource, Resources, ServiceSpec, Terms, Value,
@@ -156,9 +156,9 @@ mod tests {
     use std::time::Duration;
 
     use shoal_api::call::Launch;
-    use shoal_api::holding::{Accepts, KeptVolume};
     use shoal_api::isolation::{Mount, Mounted};
     use shoal_api::offer::Offer;
+    use shoal_api::reservation::{Accepts, KeptVolume};
     use shoal_api::service::Unreachable;
     use shoal_api::task::Demand;
     use shoal_api::{

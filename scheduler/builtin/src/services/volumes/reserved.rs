@@ -2,7 +2,7 @@
 //!
 //! The fit ignores reservations. Their terms are applied to its result.
 
-use shoal_api::holding::{Accepts, Holding};
+use shoal_api::reservation::{Accepts, Holding};
 use shoal_api::{Amount, InstanceId, Range, Resource, Resources, ServiceSpec, Value};
 
 use super::reservations::is_home;

@@ -5,8 +5,8 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::holding::{Accepts, DiskSelector, Holding};
 use shoal_api::operation::Change;
+use shoal_api::reservation::{Accepts, DiskSelector, Holding};
 use shoal_api::service::ServiceKind;
 use shoal_api::{
     AgentId, Amount, FormatLevel, InstanceId, Resource, Resources, ServiceId, ServiceRefusal,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::offer::Offer;
-use shoal_api::{AgentId, Dice, FrameworkId, Instant, OfferId, RequestId, Role};
+use shoal_api::{AgentId, FrameworkId, Instant, OfferId, Prng, RequestId, Role};
 use shoal_offers::allocator::{Allocator, Explanation, NewOffer, limits};
 use shoal_offers::{Effect, MaintenanceCommand, OffersCommand, RescindCause};
 
@@ -27,12 +27,12 @@ pub(crate) struct Allocation {
 }
 
 impl Allocation {
-    pub(crate) fn start(&mut self, config: &Config, state: &State, rng: Dice) {
+    pub(crate) fn start(&mut self, config: &Config, state: &State, rng: Prng) {
         debug_assert!(self.allocator.is_none(), "one allocator per term");
         let region = config.domain.as_ref().map(|it| Arc::clone(&it.region));
         let allocator = Allocator::new(rng, &state.offers).in_region(region);
         let allocator = allocator.without_shares_of(&config.tuning.unshared);
-        self.allocator = Some(allocator.with_plants(config.plants));
+        self.allocator = Some(allocator.with_bugs(config.bugs));
     }
 
     /// Whether the next pass is due at once.

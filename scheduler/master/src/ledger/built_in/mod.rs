@@ -135,7 +135,7 @@ impl Applier<'_> {
             time: self.header.time,
             wall: self.header.wall,
             level: self.header.level(),
-            plants: self.state.plants,
+            bugs: self.state.bugs,
         }
     }
 

@@ -108,7 +108,7 @@ mod tests {
 
     use shoal_api::service::uuid;
     use shoal_api::{
-        Amount, Generation, Index, Instant, Machine, Name, NodeId, Origin, Plants, RequestId,
+        Amount, Bugs, Generation, Index, Instant, Machine, Name, NodeId, Origin, RequestId,
         Reservation, ReservationKind, Resource, Role, Terms, Timestamp, Unavailability, Value,
         Window,
     };
@@ -137,7 +137,7 @@ mod tests {
     impl Ledger {
         fn new() -> Ledger {
             let mut ledger = Ledger {
-                state: State::new(Plants::NONE),
+                state: State::new(Bugs::NONE),
                 agent: AgentId {
                     origin: Origin::default(),
                     number: 0,

@@ -425,14 +425,14 @@ fn join(nodes: &mut [Node], node: u32, member: Member) -> Position {
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::{Dice, Resources};
+    use shoal_api::{Prng, Resources};
 
     use super::*;
 
     /// The tree search and the linear scan agree, and neither changes the order.
     #[test]
     fn tree_search_and_linear_scan_agree() {
-        let mut dice = Dice::new(3);
+        let mut rng = Prng::new(3);
         let mut totals = Totals::default();
         let (all, _) = totals.scalars(&Resources::parse("cpus:1000").unwrap());
         totals.replace(&Scalars::default(), &all);
@@ -440,20 +440,20 @@ mod tests {
         let slots: Vec<u32> = (0..200)
             .map(|i| {
                 let framework = FrameworkId::new(&format!("f{i}")).unwrap();
-                let below = ["", "/a", "/b", "/a/c"][dice.below(4) as usize];
-                let role = Role::new(&format!("r{}{below}", dice.below(9))).unwrap();
+                let below = ["", "/a", "/b", "/a/c"][rng.below(4) as usize];
+                let role = Role::new(&format!("r{}{below}", rng.below(9))).unwrap();
                 sorter.slot(&framework, &role)
             })
             .collect();
         for &slot in &slots {
-            sorter.set_active(slot, dice.chance(800));
+            sorter.set_active(slot, rng.chance(800));
         }
         for _ in 0..1_000 {
             sorter.refresh(&totals);
             let mut eligible = sorter.active().clone();
-            let odds = dice.below(1_000) as u16;
+            let odds = rng.below(1_000) as u16;
             for &slot in &slots {
-                if dice.chance(odds) {
+                if rng.chance(odds) {
                     eligible.remove(slot);
                 }
             }
@@ -463,14 +463,14 @@ mod tests {
             }
             assert_eq!(sorter.first(&eligible), compared);
             if let Some(slot) = compared {
-                let amount = dice.below(3);
+                let amount = rng.below(3);
                 let text = format!("cpus:{amount}.5");
                 let (more, _) = totals.scalars(&Resources::parse(&text).unwrap());
                 sorter.charge(slot, &more, &totals);
             }
-            if dice.chance(50) {
-                let slot = slots[dice.below(200) as usize];
-                sorter.set_active(slot, dice.chance(500));
+            if rng.chance(50) {
+                let slot = slots[rng.below(200) as usize];
+                sorter.set_active(slot, rng.chance(500));
             }
         }
     }

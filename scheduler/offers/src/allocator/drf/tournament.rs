@@ -88,7 +88,7 @@ impl Tournament {
 
 #[cfg(test)]
 mod tests {
-    use shoal_api::Dice;
+    use shoal_api::Prng;
 
     use super::*;
 
@@ -108,20 +108,20 @@ mod tests {
 
     #[test]
     fn the_winner_has_the_smallest_key() {
-        let mut dice = Dice::new(5);
+        let mut rng = Prng::new(5);
         for size in [1_usize, 2, 3, 7, 64, 100] {
-            let mut keys: Vec<Key> = (0..size).map(|_| key(dice.below(20))).collect();
+            let mut keys: Vec<Key> = (0..size).map(|_| key(rng.below(20))).collect();
             let mut tree = Tournament::new(keys.clone());
             for _ in 0..500 {
                 let best = (0..size)
                     .min_by_key(|&i| (keys[i], i))
                     .filter(|&i| keys[i] != Key::OUT);
                 assert_eq!(tree.winner(), best.map(|i| i as u32));
-                let player = dice.below(size as u64) as usize;
-                keys[player] = if dice.chance(200) {
+                let player = rng.below(size as u64) as usize;
+                keys[player] = if rng.chance(200) {
                     Key::OUT
                 } else {
-                    key(dice.below(20))
+                    key(rng.below(20))
                 };
                 tree.set(player as u32, keys[player]);
             }

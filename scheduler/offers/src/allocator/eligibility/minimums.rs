@@ -143,7 +143,7 @@ fn thousands(count: u64) -> i64 {
 mod tests {
     use std::sync::Arc;
 
-    use shoal_api::Dice;
+    use shoal_api::Prng;
 
     use super::*;
     use crate::allocator::Allocator;
@@ -177,7 +177,7 @@ mod tests {
         let mut fake = Fake::default();
         let small = fake.add_agent(1, "cpus:0.005;mem:16");
         let id = fake.add_framework("a", &["*"]);
-        let mut allocator = Allocator::new(Dice::new(1), &fake);
+        let mut allocator = Allocator::new(Prng::new(1), &fake);
         let plan = pass(&mut allocator, seconds(0), &mut fake);
         assert_eq!((plan.offers.len(), plan.report.too_small), (0, 1));
         let cases: [(Wanted, usize); 4] = [
@@ -223,7 +223,7 @@ mod tests {
         fake.add_agent(3, "cpus(b):4;mem:100");
         fake.add_agent(4, "cpus(b):4;mem(b):100");
         let id = fake.add_framework("a", &["a"]);
-        let mut allocator = Allocator::new(Dice::new(1), &fake);
+        let mut allocator = Allocator::new(Prng::new(1), &fake);
         let mut counts = |fake: &Fake| {
             allocator.framework_changed(&id);
             let explained = allocator.explain(&id, seconds(0), fake).unwrap();
@@ -245,7 +245,7 @@ mod tests {
         fake.add_framework("much", &["a"]);
         let little = fake.add_framework("little", &["a"]);
         quota(&mut fake, "a", "", "cpus:0.008;mem:8");
-        let mut allocator = Allocator::new(Dice::new(1), &fake);
+        let mut allocator = Allocator::new(Prng::new(1), &fake);
         assert!(
             pass(&mut allocator, seconds(0), &mut fake)
                 .offers

@@ -64,7 +64,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) {
         let same = |row: &AgentRow| {
-            row.generation == hello.generation && row.info.resources.lasting() == plan.total
+            row.generation == hello.generation && row.info.resources.non_revocable() == plan.total
         };
         let is_valid = self.agents.get(&agent).is_some_and(same);
         if !is_valid && self.agents.set_estimate(agent, Resources::new()).is_some() {
@@ -94,7 +94,7 @@ impl Offers {
 
 /// The plain scalars of an estimate as revocable resources, capped at the agent's total.
 fn capped_estimate(estimate: &Resources, row: &AgentRow) -> Resources {
-    let own = row.info.resources.lasting();
+    let own = row.info.resources.non_revocable();
     let terms = Terms {
         revocable: true,
         ..Terms::default()

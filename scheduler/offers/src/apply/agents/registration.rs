@@ -9,7 +9,7 @@ use std::sync::Arc;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentId, Amount, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, Plants, Reason,
+    AgentId, Amount, Bugs, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, Reason,
     RequestId, Resources, TaskKey, TaskState, Timestamp, Value,
 };
 use shoal_ledger::{Header, Sealed};
@@ -73,7 +73,7 @@ impl Offers {
                 header: &header,
                 incarnation,
                 origin,
-                plants: Plants::NONE,
+                bugs: Bugs::NONE,
             };
             self.plan_hello(&context, hello)
         };
@@ -134,10 +134,10 @@ impl Offers {
         for report in new.filter(|report| !report.state.is_terminal()) {
             hold(&mut held, &report.assignment.spec.resources)?;
         }
-        let configured = &hello.info.resources.lasting();
+        let configured = &hello.info.resources.non_revocable();
         let before = down.map_or(configured, |row| &row.resources);
         let before = row.map_or(before, |row| &row.info.resources);
-        let (lasting, revocable) = (held.lasting(), held.revocable());
+        let (lasting, revocable) = (held.non_revocable(), held.revocable());
         check_amounts(&revocable)?;
         let before = &without_resized(before, &lasting, context.header.level());
         let total = match fit {
@@ -152,7 +152,7 @@ impl Offers {
         let total = total.map_err(|why| SessionRefusal::ResourcesShrunk(why.to_string().into()))?;
         let same = |row: &AgentRow| {
             let (before, after) = (&*row.info, &hello.info);
-            before.resources.lasting() == total
+            before.resources.non_revocable() == total
                 && before.attributes == after.attributes
                 && before.http == after.http
         };

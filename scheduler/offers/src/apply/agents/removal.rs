@@ -123,7 +123,7 @@ impl Offers {
 #[cfg(test)]
 mod tests {
     use shoal_api::{
-        Epoch, Generation, Incarnation, Index, Instant, Name, NodeId, Origin, Plants, RequestId,
+        Bugs, Epoch, Generation, Incarnation, Index, Instant, Name, NodeId, Origin, RequestId,
         Timestamp,
     };
     use shoal_ledger::Header;
@@ -150,7 +150,7 @@ mod tests {
             header: &header,
             incarnation: Incarnation(1),
             origin: Origin(1),
-            plants: Plants::NONE,
+            bugs: Bugs::NONE,
         };
         let result = offers.apply(&context, command, &mut Vec::new());
         result.expect("the command is valid")

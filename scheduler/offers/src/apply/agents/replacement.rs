@@ -24,7 +24,7 @@ impl Offers {
         let duplicates = self.agents.duplicates_of(agent, row);
         let (name, http) = (&row.info.name, &row.info.http);
         // An agent that lost its disk during maintenance returns under a new id, so its old record is obsolete.
-        let machine = row.info.machine().folded();
+        let machine = row.info.machine().canonical();
         let by_node = !level2::ties_maintenance_to_addresses(context.header.level());
         let down = self.agents.down().iter().filter(|(_, own)| {
             (own.machine == machine && own.name == *name && own.http == *http)

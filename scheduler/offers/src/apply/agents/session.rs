@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::Hello;
-use shoal_api::{AgentId, Epoch, NodeId, Plant, Reason, Resources, Room, TaskState};
+use shoal_api::{AgentId, Bug, Epoch, NodeId, Reason, Resources, Room, TaskState};
 use shoal_ledger::Sealed;
 
 use crate::compat::level2;
@@ -89,7 +89,7 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<Outcome, Refusal> {
         self.agents.in_session(agent, epoch)?;
-        if !context.plants.has(Plant::OffersOutliveSession) {
+        if !context.bugs.has(Bug::OffersOutliveSession) {
             self.rescind_offers_on(agent, effects);
         }
         self.agents.update(agent, |row| {

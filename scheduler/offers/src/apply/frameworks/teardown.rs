@@ -1,7 +1,7 @@
 //! Framework removal. The tasks are killed, and hold their resources until their agents confirm. The id cannot
 //! subscribe again.
 
-use shoal_api::{FrameworkId, Plant, TaskKey};
+use shoal_api::{Bug, FrameworkId, TaskKey};
 
 use crate::model::{
     CompletedFramework, Connection, Context, Effect, Outcome, Refusal, RemovalCause, Standing,
@@ -40,7 +40,7 @@ impl Offers {
         self.operations.remove_framework(framework);
         self.inverse.remove_framework(framework);
         let row = self.frameworks.remove(framework).expect("it was found");
-        if !context.plants.has(Plant::TasksOutliveFramework) {
+        if !context.bugs.has(Bug::TasksOutliveFramework) {
             self.abandon_tasks(context, framework, effects);
         }
         if let Some((stream, holder)) = row.stream() {

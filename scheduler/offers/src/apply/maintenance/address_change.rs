@@ -15,7 +15,7 @@ use crate::state::agents::Agents;
 /// The key of an agent's parked entry.
 fn parked(agent: AgentId) -> Machine {
     let (hostname, ip) = (Arc::from(agent.to_string()), Arc::from(""));
-    Machine { hostname, ip }.folded()
+    Machine { hostname, ip }.canonical()
 }
 
 /// Where the ledger last saw the sender of a hello.
@@ -34,7 +34,7 @@ impl Offers {
         };
         let current = hello.info.machine();
         if let Some(other) = displaced(&self.agents, hello, &previous) {
-            self.rename_machine(&current.folded(), &parked(other), effects);
+            self.rename_machine(&current.canonical(), &parked(other), effects);
         }
         let is_successor = |id: AgentId| {
             let row = self.agents.get(&id).filter(|_| id != previous.agent);
@@ -46,7 +46,7 @@ impl Offers {
             .into_iter()
             .chain((!is_taken).then_some(previous.machine))
         {
-            if !self.machines.contains(&current.folded()) {
+            if !self.machines.contains(&current.canonical()) {
                 self.rename_machine(&from, &current, effects);
             }
         }
@@ -66,7 +66,7 @@ fn last_seen(agents: &Agents, hello: &Hello) -> Option<Previous> {
     let (agent, machine, http) = match agents.on_node(node) {
         Some(agent) => {
             let info = &agents.get(&agent)?.info;
-            (agent, info.machine().folded(), info.http.clone())
+            (agent, info.machine().canonical(), info.http.clone())
         }
         None => {
             let (agent, row) = agents.down().iter().find(|(_, row)| row.node == node)?;
@@ -82,7 +82,7 @@ fn last_seen(agents: &Agents, hello: &Hello) -> Option<Previous> {
 
 /// The agent whose address the sender of a hello has taken.
 fn displaced(agents: &Agents, hello: &Hello, previous: &Previous) -> Option<AgentId> {
-    let machine = Some(hello.info.machine().folded()).filter(|it| *it != previous.machine)?;
+    let machine = Some(hello.info.machine().canonical()).filter(|it| *it != previous.machine)?;
     let has_address = |id: &AgentId| {
         agents
             .get(id)
@@ -101,7 +101,7 @@ fn displaced(agents: &Agents, hello: &Hello, previous: &Previous) -> Option<Agen
 
 /// The keys under which the schedule may have an entry for the sender of a hello.
 pub(crate) fn schedule_keys(agents: &Agents, hello: &Hello) -> Vec<Machine> {
-    let current = hello.info.machine().folded();
+    let current = hello.info.machine().canonical();
     let Some(previous) = last_seen(agents, hello) else {
         return vec![current];
     };

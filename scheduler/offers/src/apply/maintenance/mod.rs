@@ -99,7 +99,7 @@ impl Offers {
     ) -> Result<Outcome, Refusal> {
         self.machines
             .check_mode(machines, MachineMode::Draining, &self.agents)?;
-        for machine in machines.iter().map(Machine::folded) {
+        for machine in machines.iter().map(Machine::canonical) {
             self.machines.mark_down(&machine);
             let agents: Vec<AgentId> = self.agents_at(&machine).collect();
             for agent in agents {
@@ -119,7 +119,7 @@ impl Offers {
                         true => row.epoch,
                         false => Epoch(0),
                     },
-                    resources: row.info.resources.lasting(),
+                    resources: row.info.resources.non_revocable(),
                     since: context.wall(),
                     order: self.counters.take(1, |next| &mut next.completed),
                 };
@@ -153,7 +153,7 @@ impl Offers {
     /// lost when it went down.
     pub fn must_wait(&self, hello: &Hello, level: FormatLevel) -> bool {
         let keys = match level2::ties_maintenance_to_addresses(level) {
-            true => vec![hello.info.machine().folded()],
+            true => vec![hello.info.machine().canonical()],
             false => schedule_keys(&self.agents, hello),
         };
         let mut rows = keys.iter().filter_map(|key| self.machines.get(key));

@@ -106,7 +106,7 @@ impl Offers {
             return;
         };
         for volume in volumes {
-            if !volume.is_used_up() {
+            if !volume.is_consumable() {
                 let has_volume = |it: &Offer| it.resources.iter().any(|r| r.terms == volume.terms);
                 for id in offer_ids(self.offers_on(agent), has_volume) {
                     self.rescind_one(id, effects);

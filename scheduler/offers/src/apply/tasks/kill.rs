@@ -6,7 +6,7 @@ use std::time::Duration;
 use shoal_api::call::{AgentName, ReconcileTask};
 use shoal_api::executor::Dismissal;
 use shoal_api::notice::Notice;
-use shoal_api::{FrameworkId, Plant, StreamId, TaskId, TaskState};
+use shoal_api::{Bug, FrameworkId, StreamId, TaskId, TaskState};
 
 use crate::model::{Context, Dropped, Effect, Outcome, Refusal};
 use crate::state::Offers;
@@ -43,7 +43,7 @@ impl Offers {
         }
         if !found.row.holds() {
             let key = found.key.clone();
-            if context.plants.has(Plant::KillOverwritesEnd) {
+            if context.bugs.has(Bug::KillOverwritesEnd) {
                 self.update_task(&key, |row| row.reported = TaskState::Killed);
             }
             return Ok(Outcome::Dropped(Dropped::AlreadyEnded));

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use shoal_api::call::AgentName;
 use shoal_api::notice::Notice;
 use shoal_api::{
-    AgentId, Capability, Epoch, Exit, FrameworkId, Plant, Reason, Source, StatusUpdate, StreamId,
+    AgentId, Bug, Capability, Epoch, Exit, FrameworkId, Reason, Source, StatusUpdate, StreamId,
     TaskId, TaskKey, TaskState, UpdateId,
 };
 use shoal_ledger::StateHash;
@@ -125,13 +125,13 @@ impl Offers {
 
     /// Injected bugs: releases a terminal task's resources twice, or never.
     fn inject_accounting_bug(&mut self, context: &Context<'_>, key: &TaskKey) {
-        let plants = context.plants;
-        if !plants.has(Plant::FreeTwice) && !plants.has(Plant::NeverFree) {
+        let bugs = context.bugs;
+        if !bugs.has(Bug::FreeTwice) && !bugs.has(Bug::NeverFree) {
             return;
         }
         let row = self.tasks.get(key).expect("the caller found the task");
         let (agent, held) = (row.assignment.agent, row.assignment.spec.resources.clone());
-        if plants.has(Plant::FreeTwice) {
+        if bugs.has(Bug::FreeTwice) {
             self.agents.release(agent, &held);
         } else {
             let taken = self.agents.allocate(agent, &held);
@@ -205,7 +205,7 @@ impl Offers {
         let (mut ended, mut waits) = (false, false);
         self.update_task(&key, |row| {
             let head = row.pending.remove(0);
-            if context.plants.has(Plant::AcknowledgeAll) {
+            if context.bugs.has(Bug::AcknowledgeAll) {
                 row.pending.clear();
             }
             // Most tasks are long-running, so the spare capacity is worth freeing.

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use shoal_api::check::{Findings, Found};
-use shoal_api::{Instant, Plant, Source, TaskKey, TaskState};
+use shoal_api::{Bug, Instant, Source, TaskKey, TaskState};
 use shoal_site::overrides::Followed;
 use shoal_site::volumes::Access;
 
@@ -266,7 +266,7 @@ impl Agent {
     }
 
     pub(crate) fn is_suspended(&self, task: &TaskKey) -> bool {
-        let is_forgotten = self.config.plants.has(Plant::ForgetOverrides) && self.is_connected();
+        let is_forgotten = self.config.bugs.has(Bug::ForgetOverrides) && self.is_connected();
         !is_forgotten && self.followers.is_suspended(&self.store, &self.site, task)
     }
 

@@ -3,7 +3,7 @@
 //! A lane's pin is a task without a process. The agent launches a lane task itself, and never reports it to masters. It
 //! is otherwise an ordinary task, and stays in the store until its result is acknowledged.
 
-use shoal_api::{Plant, Room, Source, TaskKey, TaskState};
+use shoal_api::{Bug, Room, Source, TaskKey, TaskState};
 use shoal_lanes::worker::{LaneView, Order, Readiness, is_lane_task};
 
 use crate::agent::{Agent, Keeper};
@@ -50,8 +50,7 @@ impl Agent {
             Order::Launch(assignment) => {
                 let task = assignment.key.clone();
                 self.launch(self.store.fence, assignment);
-                if self.config.plants.has(Plant::LaneSpawnBeforeSync)
-                    && self.tasks.get(&task).is_some()
+                if self.config.bugs.has(Bug::LaneSpawnBeforeSync) && self.tasks.get(&task).is_some()
                 {
                     self.tasks[&task].launched = Ticket(0);
                     self.advance_process(&task);

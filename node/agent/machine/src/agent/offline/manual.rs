@@ -3,7 +3,7 @@
 //! A pause is not stored. After a restart the agent finds that the processes have ended, and starts them again.
 
 use shoal_api::local::manual_due;
-use shoal_api::{Plant, Source, TaskKey, TaskState};
+use shoal_api::{Bug, Source, TaskKey, TaskState};
 
 use crate::agent::Agent;
 use crate::io::{Manual, Timer};
@@ -43,7 +43,7 @@ impl Agent {
         let mut progress = self.site_jobs.progress(&self.store, &self.jobs, pin);
         let now = self.clock.best(self.io.now);
         progress.again = None;
-        if self.config.plants.has(Plant::ManualRunTakesTime) {
+        if self.config.bugs.has(Bug::ManualRunTakesTime) {
             progress.taken = (self.config.calendar)(job, &progress, now).next;
         }
         self.begin_run(pin, (manual_due(now), 0), progress);

@@ -10,7 +10,7 @@
 //! Nothing here is checkpointed. After a restart of the agent, the keeper reports the exit again.
 
 use shoal_api::check::Findings;
-use shoal_api::standing::{Finished, PROCESS_EXITED, RestartPolicy};
+use shoal_api::policy::{Finished, PROCESS_EXITED, RestartPolicy};
 use shoal_api::{Source, TaskKey, TaskState, Timestamp};
 
 use crate::agent::{Agent, Keeper};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use shoal_api::check::Found;
 use shoal_api::site::SiteTask;
-use shoal_api::{Fence, Instant, Plant, TaskKey, TaskSpec, TaskState, Timestamp};
+use shoal_api::{Bug, Fence, Instant, TaskKey, TaskSpec, TaskState, Timestamp};
 use shoal_site::note::{Port, Process};
 use shoal_site::{Local, Site, State, View};
 
@@ -122,7 +122,7 @@ impl Agent {
         if !pins.any(|pin| pin.name.as_str() == job) {
             return;
         }
-        if !self.config.plants.has(Plant::ForgetJobMarks) {
+        if !self.config.bugs.has(Bug::ForgetJobMarks) {
             self.record(Record::SiteMark { job, taken });
         }
         self.evaluate_jobs();

@@ -18,9 +18,9 @@ use shoal_api::executor::{ExecutorUpdate, Group, Host, Told, Words as FrameworkM
 use shoal_api::lifecycle::Lifecycle;
 use shoal_api::local::Coming;
 use shoal_api::network::Joined;
+use shoal_api::policy::{Attempts, Finished, Offline, RestartPolicy, Restarts};
 use shoal_api::service::Backoff;
 use shoal_api::session::{FilePiece, FileRead, MasterMessage, SessionRefusal, Tunnel};
-use shoal_api::standing::{Attempts, Finished, Offline, RestartPolicy, Restarts};
 use shoal_api::task::{Assignment, Command, Demand, Exit, Uri};
 use shoal_api::{
     AgentId, AgentInfo, Amount, ClusterId, Epoch, ExecutorId, Fence, FrameworkId, Generation,
@@ -139,7 +139,7 @@ impl Script {
             lends: words
                 .get("lends")
                 .and_then(|part| Share::new(part.parse().unwrap())),
-            plants: shoal_api::Plants::NONE,
+            bugs: shoal_api::Bugs::NONE,
             calendar: |_, _, _| Coming::default(),
             seed: self.generation,
         };

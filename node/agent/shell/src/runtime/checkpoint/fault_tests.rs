@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use shoal_agent::frames::Frames;
 use shoal_agent::{BootId, Record, Ticket};
-use shoal_api::Dice;
+use shoal_api::Prng;
 use shoal_disk::faulty::{Faulty, Supply};
 use tokio::sync::mpsc;
 
@@ -78,7 +78,7 @@ fn run_store(
     path: &Path,
     io: Arc<Faulty>,
     model: &mut Model,
-    dice: &mut Dice,
+    source_rng: &mut Prng,
     seed: u64,
 ) -> RunResult {
     let (events, mut reports) = mpsc::channel(limits::EVENTS);
@@ -89,15 +89,15 @@ fn run_store(
         Err(error) => panic!("seed {seed}: {error}"),
     };
     model.find(&numbers(&found), seed);
-    for _ in 0..1 + dice.below(12) {
-        let batch = model.batch(1 + dice.below(30));
+    for _ in 0..1 + source_rng.below(12) {
+        let batch = model.batch(1 + source_rng.below(30));
         let last = Ticket(model.next);
         model.submitted.extend(&batch);
-        if dice.chance(150) {
+        if source_rng.chance(150) {
             store.rewrite(frames(&model.submitted), last);
         } else {
             // A large batch spans several frames.
-            let (first, second) = batch.split_at(dice.below(batch.len() as u64) as usize);
+            let (first, second) = batch.split_at(source_rng.below(batch.len() as u64) as usize);
             store.append([frames(first), frames(second)].concat(), last);
         }
         let report = std::iter::from_fn(|| reports.blocking_recv())
@@ -120,19 +120,22 @@ fn run_store(
 fn power_cuts_lose_nothing_that_was_on_disk() {
     let mut failed = 0;
     for seed in 0..40 {
-        let dice = Dice::new(seed);
-        let mut rng = dice.child("moves");
+        let source_rng = Prng::new(seed);
+        let mut rng = source_rng.child("moves");
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
         for run in 0..6 {
             let supply = Supply::fails_after(1 + rng.below(24));
-            let io = Arc::new(Faulty::new(dice.child(&format!("life {run}")), supply));
+            let io = Arc::new(Faulty::new(
+                source_rng.child(&format!("life {run}")),
+                supply,
+            ));
             let result = run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
             failed += u32::from(result == RunResult::Failed);
             io.cut(directory.path());
         }
-        let io = Arc::new(Faulty::new(dice.child("last"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("last"), Supply::GOOD));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
@@ -146,8 +149,8 @@ fn power_cuts_lose_nothing_that_was_on_disk() {
 fn a_failed_sync_is_reported_and_never_acknowledged() {
     let mut failed = 0;
     for seed in 0..40 {
-        let dice = Dice::new(1_000 + seed);
-        let mut rng = dice.child("moves");
+        let source_rng = Prng::new(1_000 + seed);
+        let mut rng = source_rng.child("moves");
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
@@ -156,7 +159,10 @@ fn a_failed_sync_is_reported_and_never_acknowledged() {
                 broken: 120,
                 ..Supply::GOOD
             };
-            let io = Arc::new(Faulty::new(dice.child(&format!("life {run}")), supply));
+            let io = Arc::new(Faulty::new(
+                source_rng.child(&format!("life {run}")),
+                supply,
+            ));
             let result = run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
             if result == RunResult::Failed {
                 failed += 1;
@@ -170,18 +176,18 @@ fn a_failed_sync_is_reported_and_never_acknowledged() {
 #[test]
 fn an_intermittently_full_disk_loses_nothing() {
     for seed in 0..2 {
-        let dice = Dice::new(2_000 + seed);
-        let mut rng = dice.child("moves");
+        let source_rng = Prng::new(2_000 + seed);
+        let mut rng = source_rng.child("moves");
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        let io = Arc::new(Faulty::new(dice.child("life"), Supply::FULL_AT_TIMES));
+        let io = Arc::new(Faulty::new(source_rng.child("life"), Supply::FULL_AT_TIMES));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
         );
         assert_eq!(model.durable, model.submitted.len());
-        let io = Arc::new(Faulty::new(dice.child("last"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("last"), Supply::GOOD));
         assert_eq!(
             run_store(&path, io, &mut model, &mut rng, seed),
             RunResult::Completed
@@ -193,12 +199,12 @@ fn an_intermittently_full_disk_loses_nothing() {
 #[test]
 fn corruption_is_always_detected() {
     for seed in 0..80 {
-        let dice = Dice::new(3_000 + seed);
-        let mut rng = dice.child("moves");
+        let source_rng = Prng::new(3_000 + seed);
+        let mut rng = source_rng.child("moves");
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("checkpoint");
         let mut model = Model::default();
-        let io = Arc::new(Faulty::new(dice.child("life"), Supply::GOOD));
+        let io = Arc::new(Faulty::new(source_rng.child("life"), Supply::GOOD));
         run_store(&path, Arc::clone(&io), &mut model, &mut rng, seed);
         let mut bytes = std::fs::read(&path).unwrap();
         let (_, used) = shoal_agent::frames::read(&bytes, 0).unwrap();

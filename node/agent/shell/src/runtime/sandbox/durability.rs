@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use shoal_agent::{Record, Spawn, Start};
 use shoal_api::TaskSpec;
-use shoal_api::standing::Offline;
+use shoal_api::policy::Offline;
 use shoal_api::task::{Assignment, Uri};
 
 /// Whether a task that is not a standby restarts in the same sandbox after a reboot.

@@ -12,7 +12,7 @@ use std::{fmt, io};
 
 use rustix::net::{netdevice, sockopt};
 use shoal_api::member::{Member, MemberStatus};
-use shoal_api::{Dice, HostPort, NodeId};
+use shoal_api::{HostPort, NodeId, Prng};
 use shoal_membership::{Label, Locator, Policy};
 use socket2::{Domain, InterfaceIndexOrAddress, Protocol, Type};
 use tokio::net::UdpSocket;
@@ -51,7 +51,7 @@ pub async fn serve_site(
     gossip: Gossip,
     mut neighbours: watch::Receiver<Vec<NodeId>>,
     label: Label,
-    dice: Dice,
+    rng: Prng,
 ) {
     let scope = match gossip.me().gossip.ip() {
         IpAddr::V4(own) if !own.is_loopback() => Scope::Site(own, neighbours.clone()),
@@ -61,7 +61,7 @@ pub async fn serve_site(
         let mut complete = std::pin::pin!(until(&gossip, &mut neighbours, |missing| missing == 0));
         if timeout(limits::MDNS_MISSING, &mut complete).await.is_err() {
             tokio::select! {
-                () = serve(gossip.clone(), scope.clone(), label.clone(), dice.child("site")) => return,
+                () = serve(gossip.clone(), scope.clone(), label.clone(), rng.child("site")) => return,
                 _ = complete => info!("stopped mDNS discovery"),
             }
         }
@@ -97,7 +97,7 @@ fn alive_at(gossip: &Gossip, node: NodeId) -> Option<SocketAddr> {
 }
 
 /// Queries and answers on one interface, until gossip stops.
-pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut dice: Dice) {
+pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut rng: Prng) {
     let interface = scope.to_string();
     let mut said = false;
     loop {
@@ -109,7 +109,7 @@ pub async fn serve(gossip: Gossip, scope: Scope, label: Label, mut dice: Dice) {
                     socket,
                     scope: &scope,
                     label: &label,
-                    dice: &mut dice,
+                    rng: &mut rng,
                     challenged: BTreeMap::new(),
                 };
                 tokio::select! {
@@ -162,7 +162,7 @@ struct Life<'a> {
     socket: UdpSocket,
     scope: &'a Scope,
     label: &'a Label,
-    dice: &'a mut Dice,
+    rng: &'a mut Prng,
     /// When each running challenge ends; at most [`limits::MDNS_CHALLENGES`].
     challenged: BTreeMap<SocketAddr, Instant>,
 }
@@ -182,7 +182,7 @@ impl Life<'_> {
                         true => {
                             // Not at once, as many may answer; and not often, whoever asks.
                             let earliest = told.map_or(Instant::now(), |at| at + limits::MDNS_TELL);
-                            let wait = Duration::from_millis(20 + self.dice.below(100));
+                            let wait = Duration::from_millis(20 + self.rng.below(100));
                             let at = (Instant::now() + wait).max(earliest);
                             tell = Some(tell.map_or(at, |due| due.min(at)));
                             Ok(())
@@ -317,7 +317,7 @@ mod tests {
             socket: UdpSocket::bind((local, 0)).await.unwrap(),
             scope: &Scope::Site(local, watch::channel(vec![NodeId(2)]).1),
             label: &Label::new("driver").unwrap(),
-            dice: &mut Dice::new(1),
+            rng: &mut Prng::new(1),
             challenged: BTreeMap::new(),
         };
         let mut announce = |from: Ipv4Addr, node, address| {

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use shoal_api::Role;
-use shoal_api::standing::Priority;
+use shoal_api::policy::Priority;
 use shoal_auth::prefix::Prefix;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};

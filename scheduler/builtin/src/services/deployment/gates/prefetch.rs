@@ -13,12 +13,12 @@ use shoal_api::{AgentId, Image, ServiceSpec, Timestamp};
 
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
+use crate::placement::spread::Spread;
 use crate::services::instances::is_inactive;
 use crate::services::reconcile::system;
 use crate::services::{
     Consequence, Context, Fate, Gates, Goal, Placed, ServiceRow, Services, keeps_layers,
 };
-use crate::spread::Spread;
 
 /// Something that an instance downloads before it starts.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::container::Setting;
-use shoal_api::standing::Finished;
+use shoal_api::policy::Finished;
 use shoal_api::supervision::Rule;
 use shoal_api::task::Demand;
 use shoal_api::{FormatLevel, InstanceId, ServiceId, ServiceSpec, TaskState};

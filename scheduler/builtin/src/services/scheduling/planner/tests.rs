@@ -1,7 +1,7 @@
 //! The size of accepts, the work of a step, and plans that the ledger overtakes.
 
+use shoal_api::policy::Priority;
 use shoal_api::service::{Constraint, Field, Rule, Share};
-use shoal_api::standing::Priority;
 use shoal_api::{
     AgentInfo, FrameworkId, HostPort, Name, NodeId, OfferId, Origin, Role, ServiceSpec,
 };

@@ -3,19 +3,19 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use shoal_api::holding::KeptVolume;
 use shoal_api::operation::Change;
+use shoal_api::reservation::KeptVolume;
 use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, Amount, FormatLevel, InstanceId, ServiceRefusal, ServiceSpec, Value};
 
 use super::{Start, Subject, Transfer};
 use crate::Fleet;
+use crate::placement::spread::Spread;
 use crate::placement::{ANY_INSTANCE, Affinity, Filter, Needs, Obstacle, Target};
 use crate::services::volumes::reservations::NewHome;
 use crate::services::{
     Context, ServiceChange, ServiceRow, Services, Volumes, kept, level2, supports_level,
 };
-use crate::spread::Spread;
 
 impl Volumes {
     /// The homes of a service, each with its agent once the active transfers have finished.

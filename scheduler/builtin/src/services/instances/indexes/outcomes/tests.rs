@@ -1,6 +1,6 @@
 //! Indexes through scaling, failures and batches.
 
-use shoal_api::standing::{Attempts, Finished};
+use shoal_api::policy::{Attempts, Finished};
 use shoal_api::supervision::Rule;
 use shoal_api::{InstanceId, TaskState};
 

@@ -1,10 +1,10 @@
-//! Planted bugs: defects that a simulator with teeth must find. Off unless a run asks for one.
+//! Injected bugs: defects that a simulator with teeth must find. Off unless a run asks for one.
 //!
 //! What a machine does wrong by itself is a [`Defect`]; everything else is done to it at its edge, where
 //! its inputs and outputs pass.
 
-pub use shoal_api::Plant as Defect;
-use shoal_api::Plants;
+pub use shoal_api::Bug as Defect;
+use shoal_api::Bugs;
 
 use crate::feed::{CHANGES_ARE_CHEAP, REPORTS_MOVE_FORWARD, TABLES_MOVE_FORWARD};
 use crate::floating::ONE_ADDRESS_HOLDER;
@@ -31,7 +31,7 @@ use crate::worlds::World;
 
 /// One deliberate defect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plant {
+pub enum Bug {
     /// Of a machine itself. The world of the replicas has no master around its quorum and does the
     /// same with its own clients and its own ledger.
     Machine(Defect),
@@ -127,21 +127,17 @@ pub enum Plant {
 
 /// A bug in a world, and the promises that it breaks: it must be found as what it is.
 #[derive(Clone, Copy, Debug)]
-pub struct Planted {
+pub struct Injection {
     /// Where it can show itself.
     pub world: World,
     /// Which.
-    pub plant: Plant,
+    pub bug: Bug,
     /// It is found by one of these.
     pub breaks: &'static [&'static str],
 }
 
-const fn planted(world: World, plant: Plant, breaks: &'static [&'static str]) -> Planted {
-    Planted {
-        world,
-        plant,
-        breaks,
-    }
+const fn injection(world: World, bug: Bug, breaks: &'static [&'static str]) -> Injection {
+    Injection { world, bug, breaks }
 }
 
 const LOST: &[&str] = &[
@@ -158,281 +154,281 @@ const STARTED_TWICE: &[&str] = &[ATTEMPTS_START_ONCE, RESULTS_ARE_TRUE];
 const CONSERVED: &[&str] = &[OFFERS_CONSERVE, NO_FAILED_ASSERTION];
 
 /// All of them.
-pub const PLANTED: &[Planted] = {
+pub const INJECTIONS: &[Injection] = {
+    use Bug::*;
     use Defect::*;
-    use Plant::*;
     use World::{Alone as A, Cluster as C, Lanes as L, Replicas as R, Services as S};
     &[
-        planted(R, ForgetSync, LOST),
-        planted(R, SyncLate, LOST),
-        planted(R, VoteWithoutSync, &[VOTES_ARE_KEPT, ONE_LEADER]),
-        planted(R, CutTail, LOST),
-        planted(R, WipedKeepsId, LOST),
-        planted(
+        injection(R, ForgetSync, LOST),
+        injection(R, SyncLate, LOST),
+        injection(R, VoteWithoutSync, &[VOTES_ARE_KEPT, ONE_LEADER]),
+        injection(R, CutTail, LOST),
+        injection(R, WipedKeepsId, LOST),
+        injection(
             R,
             Machine(AcknowledgeEarly),
             &[ACKNOWLEDGED_IS_DURABLE, APPLIED_ONCE],
         ),
-        planted(R, Machine(ApplyRetries), &[APPLIED_ONCE]),
-        planted(R, Machine(ForgetOutcomes), &[EQUAL_HASHES, APPLIED_ONCE]),
-        planted(R, ReadLocally, &[READS_ARE_CURRENT]),
-        planted(R, ReadAnywhere, &[READS_ARE_CURRENT]),
-        planted(R, SnapshotIndexWrong, &[EQUAL_HASHES, NO_FAILED_ASSERTION]),
-        planted(L, Machine(TicketOutlivesStream), STARTED_TWICE),
-        planted(L, Machine(LaneSpawnBeforeSync), STARTED_TWICE),
-        planted(L, Machine(PinFreedBeforeTasks), &[SLOTS_ARE_RESERVED]),
-        planted(
+        injection(R, Machine(ApplyRetries), &[APPLIED_ONCE]),
+        injection(R, Machine(ForgetOutcomes), &[EQUAL_HASHES, APPLIED_ONCE]),
+        injection(R, ReadLocally, &[READS_ARE_CURRENT]),
+        injection(R, ReadAnywhere, &[READS_ARE_CURRENT]),
+        injection(R, SnapshotIndexWrong, &[EQUAL_HASHES, NO_FAILED_ASSERTION]),
+        injection(L, Machine(TicketOutlivesStream), STARTED_TWICE),
+        injection(L, Machine(LaneSpawnBeforeSync), STARTED_TWICE),
+        injection(L, Machine(PinFreedBeforeTasks), &[SLOTS_ARE_RESERVED]),
+        injection(
             World::Floating,
             Machine(RenewExpiredAddress),
             &[ONE_ADDRESS_HOLDER],
         ),
-        planted(World::Feed, FeedSkipsRead, &[TABLES_MOVE_FORWARD]),
-        planted(
+        injection(World::Feed, FeedSkipsRead, &[TABLES_MOVE_FORWARD]),
+        injection(
             World::Feed,
             FeedNumbersByArrival,
             &[REPORTS_MOVE_FORWARD, CONVERGENCE],
         ),
-        planted(World::Feed, FeedForgetsHistory, &[CHANGES_ARE_CHEAP]),
-        planted(World::Feed, FeedKeepsFrozenMaster, &[CONVERGENCE]),
-        planted(World::Floating, ProbesUnanswered, &[ONE_ADDRESS_HOLDER]),
-        planted(C, ForgetSync, LOST),
-        planted(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),
-        planted(C, Machine(ApplyRetries), &[APPLIED_ONCE, RESCINDS_ARE_TOLD]),
+        injection(World::Feed, FeedForgetsHistory, &[CHANGES_ARE_CHEAP]),
+        injection(World::Feed, FeedKeepsFrozenMaster, &[CONVERGENCE]),
+        injection(World::Floating, ProbesUnanswered, &[ONE_ADDRESS_HOLDER]),
+        injection(C, ForgetSync, LOST),
+        injection(C, Machine(AcknowledgeEarly), &[ACKNOWLEDGED_IS_DURABLE]),
+        injection(C, Machine(ApplyRetries), &[APPLIED_ONCE, RESCINDS_ARE_TOLD]),
         // An agent's hello that is applied again ends its session.
-        planted(C, Machine(ForgetRequestIds), &[APPLIED_ONCE, CONVERGENCE]),
-        planted(C, Machine(IgnoreSessions), &[NO_STALE_COMMAND, CONVERGENCE]),
-        planted(C, Machine(ForgetOutcomes), &[EQUAL_HASHES, APPLIED_ONCE]),
-        planted(C, SnapshotIndexWrong, &[EQUAL_HASHES, NO_FAILED_ASSERTION]),
-        planted(
+        injection(C, Machine(ForgetRequestIds), &[APPLIED_ONCE, CONVERGENCE]),
+        injection(C, Machine(IgnoreSessions), &[NO_STALE_COMMAND, CONVERGENCE]),
+        injection(C, Machine(ForgetOutcomes), &[EQUAL_HASHES, APPLIED_ONCE]),
+        injection(C, SnapshotIndexWrong, &[EQUAL_HASHES, NO_FAILED_ASSERTION]),
+        injection(
             C,
             GenerationNotRaised,
             // Whatever such a master says may be taken for something that was said before.
             &[ACKNOWLEDGED_IS_DURABLE, CONVERGENCE, LOSSES_ARE_NOTICED],
         ),
-        planted(C, Machine(LeasesForever), &[LOSSES_ARE_NOTICED]),
-        planted(C, FailuresUnheard, &[LOSSES_ARE_NOTICED]),
-        planted(C, Machine(IgnoreRefutations), &[THE_LIVING_ARE_NOT_FAILED]),
-        planted(C, Machine(ReconcileStale), &[RECONCILIATIONS_ARE_CURRENT]),
-        planted(C, RescindLost, &[RESCINDS_ARE_TOLD]),
-        planted(C, Machine(OffersOutliveSession), &[OFFERS_HAVE_OWNERS]),
-        planted(C, Machine(OfferWithoutReserving), CONSERVED),
-        planted(C, Machine(DeclineTwice), CONSERVED),
-        planted(C, Machine(FreeTwice), CONSERVED),
-        planted(C, Machine(NeverFree), CONSERVED),
-        planted(C, Machine(TasksOutliveFramework), &[TASKS_HAVE_OWNERS]),
-        planted(C, Machine(KillOverwritesEnd), &[ONE_END]),
-        planted(C, Machine(AcknowledgeAll), &[CONVERGENCE, OFFERS_CONSERVE]),
-        planted(C, Machine(FiltersOutliveFramework), &[CONVERGENCE]),
-        planted(C, FencesLackIndex, &[NO_STALE_COMMAND, CONVERGENCE]),
-        planted(
+        injection(C, Machine(LeasesForever), &[LOSSES_ARE_NOTICED]),
+        injection(C, FailuresUnheard, &[LOSSES_ARE_NOTICED]),
+        injection(C, Machine(IgnoreRefutations), &[THE_LIVING_ARE_NOT_FAILED]),
+        injection(C, Machine(ReconcileStale), &[RECONCILIATIONS_ARE_CURRENT]),
+        injection(C, RescindLost, &[RESCINDS_ARE_TOLD]),
+        injection(C, Machine(OffersOutliveSession), &[OFFERS_HAVE_OWNERS]),
+        injection(C, Machine(OfferWithoutReserving), CONSERVED),
+        injection(C, Machine(DeclineTwice), CONSERVED),
+        injection(C, Machine(FreeTwice), CONSERVED),
+        injection(C, Machine(NeverFree), CONSERVED),
+        injection(C, Machine(TasksOutliveFramework), &[TASKS_HAVE_OWNERS]),
+        injection(C, Machine(KillOverwritesEnd), &[ONE_END]),
+        injection(C, Machine(AcknowledgeAll), &[CONVERGENCE, OFFERS_CONSERVE]),
+        injection(C, Machine(FiltersOutliveFramework), &[CONVERGENCE]),
+        injection(C, FencesLackIndex, &[NO_STALE_COMMAND, CONVERGENCE]),
+        injection(
             C,
             ForgetCheckpoints,
             &[NO_TASK_TWICE, ONE_END, NO_OVERCOMMIT],
         ),
-        planted(
+        injection(
             C,
             Machine(SpawnBeforeCheckpoint),
             &[NO_TASK_TWICE, NO_OVERCOMMIT, CONVERGENCE],
         ),
-        planted(C, Machine(IgnoreFences), &[NO_STALE_COMMAND, NO_TASK_TWICE]),
-        planted(
+        injection(C, Machine(IgnoreFences), &[NO_STALE_COMMAND, NO_TASK_TWICE]),
+        injection(
             C,
             Machine(IgnoreIncarnations),
             &[NO_STALE_COMMAND, NO_TASK_TWICE],
         ),
-        planted(C, KeeperForgets, &[NO_TASK_TWICE, NO_OVERCOMMIT]),
-        planted(C, ConfirmUpdatesEarly, &[UPDATES_ARE_KEPT]),
-        planted(C, Machine(ReportBeforeCheckpoint), &[REPORTS_ARE_DURABLE]),
-        planted(C, Machine(StopBeforeReplacement), &[DRAINS_KEEP_MINIMUM]),
-        planted(C, Machine(NewJobsCatchUp), &[PAST_TIMES_STAY_PAST]),
-        planted(C, Machine(EditsRunPastTimes), &[PAST_TIMES_STAY_PAST]),
-        planted(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),
-        planted(C, Machine(IgnoreLateReports), &[STARTED_RUNS_ARE_RECORDED]),
-        planted(A, Machine(ForgetTimes), &[TIMES_RUN_ONCE, TIMES_ARE_TOLD]),
-        planted(
+        injection(C, KeeperForgets, &[NO_TASK_TWICE, NO_OVERCOMMIT]),
+        injection(C, ConfirmUpdatesEarly, &[UPDATES_ARE_KEPT]),
+        injection(C, Machine(ReportBeforeCheckpoint), &[REPORTS_ARE_DURABLE]),
+        injection(C, Machine(StopBeforeReplacement), &[DRAINS_KEEP_MINIMUM]),
+        injection(C, Machine(NewJobsCatchUp), &[PAST_TIMES_STAY_PAST]),
+        injection(C, Machine(EditsRunPastTimes), &[PAST_TIMES_STAY_PAST]),
+        injection(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),
+        injection(C, Machine(IgnoreLateReports), &[STARTED_RUNS_ARE_RECORDED]),
+        injection(A, Machine(ForgetTimes), &[TIMES_RUN_ONCE, TIMES_ARE_TOLD]),
+        injection(
             World::Sites,
             Machine(TimersRunInTheDark),
             &[DARK_SITES_ARE_SPARED],
         ),
-        planted(
+        injection(
             World::Sites,
             Machine(DecideRightAfterBoot),
             &[STANDBYS_START_WHEN_NEEDED],
         ),
-        planted(
+        injection(
             World::Sites,
             Machine(ForgetJobMarks),
             &[SITE_TIMES_RUN_ONCE],
         ),
-        planted(
+        injection(
             World::Sites,
             Machine(ManualRunTakesTime),
             &[SITE_JOBS_KEEP_FIRING],
         ),
-        planted(
+        injection(
             World::SiteData,
-            Machine(shoal_api::Plant::IgnoreNeighbourGenerations),
+            Machine(shoal_api::Bug::IgnoreNeighbourGenerations),
             &[crate::invariants::SITE_VOLUMES_HAVE_ONE_HISTORY],
         ),
-        planted(
+        injection(
             World::Exclusive,
             KeeperIgnoresLeases,
             &[EXCLUSIVE_RUNS_ONCE],
         ),
-        planted(
+        injection(
             World::Exclusive,
             Machine(ForgetPromises),
             &[EXCLUSIVE_RUNS_ONCE],
         ),
-        planted(
+        injection(
             World::Exclusive,
             Machine(IgnoreClockDrift),
             &[EXCLUSIVE_RUNS_ONCE],
         ),
-        planted(
+        injection(
             World::Sites,
-            Machine(shoal_api::Plant::ForgetOverrides),
+            Machine(shoal_api::Bug::ForgetOverrides),
             &[crate::invariants::OVERRIDES_HOLD],
         ),
-        planted(World::Sites, Machine(CountFailingProcesses), &[SITES_HEAL]),
+        injection(World::Sites, Machine(CountFailingProcesses), &[SITES_HEAL]),
         // A standby that keeps taking over is held for an hour, so its service does not converge either.
-        planted(
+        injection(
             World::Sites,
             Machine(StopFailingStandbys),
             &[SITES_HEAL, CONVERGENCE],
         ),
-        planted(World::Sites, Machine(ForgetFailingAgents), &[SITES_HEAL]),
-        planted(World::Sites, Machine(LastBoxStaysIdle), &[SITES_HEAL]),
-        planted(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
-        planted(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
-        planted(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
-        planted(
+        injection(World::Sites, Machine(ForgetFailingAgents), &[SITES_HEAL]),
+        injection(World::Sites, Machine(LastBoxStaysIdle), &[SITES_HEAL]),
+        injection(World::Kv, KvRenewLocally, &[ONE_LOCK_HOLDER]),
+        injection(World::Kv, KvSyncLocally, &[WRITES_ARE_LINEARIZABLE]),
+        injection(World::Kv, KvAnswerBeforeChange, &[SESSIONS_KEEP_ORDER]),
+        injection(
             World::Controllers,
             ControllersIgnoreConflicts,
             &[ROLLOUTS_KEEP_THEIR_WAVES],
         ),
-        planted(
+        injection(
             World::Controllers,
             SecretRestartsTwice,
             &[crate::invariants::SECRETS_RESTART_ONCE],
         ),
-        planted(
+        injection(
             World::Controllers,
             RolloutRemovesFailedSites,
             &[crate::invariants::ROLLOUTS_REMOVE_ON_REQUEST],
         ),
-        planted(
+        injection(
             World::Controllers,
             RolloutIgnoresPorts,
             &[crate::invariants::PORTS_HAVE_ONE_PUBLISHER],
         ),
-        planted(
+        injection(
             World::Whole,
             UpgradeIgnoresSites,
             &[UPGRADES_KEEP_THEIR_ORDER],
         ),
-        planted(World::Whole, FinalPassCopiesNothing, &[ONE_CURRENT_COPY]),
-        planted(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),
-        planted(World::Controllers, ControllersUseCalendar, &[KEYS_OVERLAP]),
-        planted(
+        injection(World::Whole, FinalPassCopiesNothing, &[ONE_CURRENT_COPY]),
+        injection(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),
+        injection(World::Controllers, ControllersUseCalendar, &[KEYS_OVERLAP]),
+        injection(
             World::Controllers,
             UpgradeIgnoresSites,
             &[UPGRADES_KEEP_THEIR_ORDER],
         ),
-        planted(
+        injection(
             World::Controllers,
             UpgradeIgnoresMasters,
             &[UPGRADES_KEEP_THEIR_ORDER],
         ),
-        planted(
+        injection(
             World::Controllers,
             RefusedRestartCountsAsDone,
             &[SECRETS_REACH_INSTANCES],
         ),
-        planted(
+        injection(
             World::Controllers,
             FinalPassCopiesNothing,
             &[ONE_CURRENT_COPY],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::SilentAgentHasNoOutput,
+            Bug::SilentAgentHasNoOutput,
             &[crate::invariants::OUTPUTS_ARE_COLLECTED],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::SilentAgentIsIdle,
+            Bug::SilentAgentIsIdle,
             &[crate::invariants::SCALING_KEEPS_CAPACITY],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::FailedSendCountsAsDelivered,
+            Bug::FailedSendCountsAsDelivered,
             &[crate::invariants::NOTIFICATIONS_ARRIVE],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::PendingServiceNeedsNoCertificate,
+            Bug::PendingServiceNeedsNoCertificate,
             &[crate::invariants::CERTIFICATES_ARE_KEPT],
         ),
-        planted(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
-        planted(
+        injection(World::Whole, Machine(ShareSection), &[SNAPSHOTS_READ_BACK]),
+        injection(
             World::Whole,
-            Plant::SubnetGivenTwice,
+            Bug::SubnetGivenTwice,
             &[crate::invariants::ADDRESSES_ARE_UNIQUE],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::KillsByWrongSubnet,
+            Bug::KillsByWrongSubnet,
             &[crate::invariants::addressed_tasks_survive::NAME],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::RefusedSnapshotReplacesOlder,
+            Bug::RefusedSnapshotReplacesOlder,
             &[crate::invariants::snapshots_are_retained::NAME],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::ImageUsersIgnored,
+            Bug::ImageUsersIgnored,
             &[crate::invariants::used_images_stay::NAME],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::RevokeBeforeRemoval,
+            Bug::RevokeBeforeRemoval,
             &[crate::invariants::evictions_keep_their_order::NAME],
         ),
-        planted(
+        injection(
             World::Whole,
-            Plant::ServersetsForgetInstances,
+            Bug::ServersetsForgetInstances,
             &[crate::invariants::serving_members_stay::NAME],
         ),
-        planted(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
-        planted(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
-        planted(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),
-        planted(S, Machine(IgnoreRecoveryHold), &[RESTORES_WAIT_AND_ADOPT]),
-        planted(S, Machine(IgnoreOrphans), &[RESTORES_WAIT_AND_ADOPT]),
+        injection(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
+        injection(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
+        injection(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),
+        injection(S, Machine(IgnoreRecoveryHold), &[RESTORES_WAIT_AND_ADOPT]),
+        injection(S, Machine(IgnoreOrphans), &[RESTORES_WAIT_AND_ADOPT]),
     ]
 };
 
-impl Plant {
+impl Bug {
     /// As it is spelled on a command line.
     pub fn name(self) -> String {
         match self {
-            Plant::Machine(defect) => format!("{defect:?}"),
+            Bug::Machine(defect) => format!("{defect:?}"),
             around => format!("{around:?}"),
         }
     }
 
     /// The bug of that name.
-    pub fn named(name: &str) -> Option<Plant> {
-        let plants = PLANTED.iter().map(|planted| planted.plant);
-        plants.into_iter().find(|plant| plant.name() == name)
+    pub fn named(name: &str) -> Option<Bug> {
+        let bugs = INJECTIONS.iter().map(|injection| injection.bug);
+        bugs.into_iter().find(|bug| bug.name() == name)
     }
 
     /// What a machine is handed of a run's bug.
-    pub fn machine(plant: Option<Plant>) -> Plants {
-        match plant {
-            Some(Plant::Machine(defect)) => Plants::of(defect),
-            Some(_) | None => Plants::NONE,
+    pub fn machine(bug: Option<Bug>) -> Bugs {
+        match bug {
+            Some(Bug::Machine(defect)) => Bugs::of(defect),
+            Some(_) | None => Bugs::NONE,
         }
     }
 }

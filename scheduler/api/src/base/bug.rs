@@ -1,12 +1,12 @@
 //! Injected bugs: deliberate defects in the state machines, which the simulator must detect.
 //!
-//! A state machine receives its [`Plants`] at construction. Without the feature "plants" that type is zero-sized, and
+//! A state machine receives its [`Bugs`] at construction. Without the feature `plants` that type is zero-sized, and
 //! every test for a bug is a compile-time constant. Only the simulator enables a bug; a node always passes
-//! [`Plants::NONE`].
+//! [`Bugs::NONE`].
 
 /// A defect inside a state machine. The simulator defines those that it injects around one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Plant {
+pub enum Bug {
     /// A master answers a caller when its command is queued, not when it is committed.
     AcknowledgeEarly,
     /// A master commands agents whatever session the ledger names.
@@ -109,29 +109,29 @@ pub enum Plant {
 
 /// The enabled bugs: none in production, and at most one in a simulation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Plants(#[cfg(feature = "plants")] Option<Plant>);
+pub struct Bugs(#[cfg(feature = "plants")] Option<Bug>);
 
-impl Plants {
-    pub const NONE: Plants = Plants(
+impl Bugs {
+    pub const NONE: Bugs = Bugs(
         #[cfg(feature = "plants")]
         None,
     );
 
     /// Enables one bug.
     #[cfg(feature = "plants")]
-    pub const fn of(plant: Plant) -> Plants {
-        Plants(Some(plant))
+    pub const fn of(bug: Bug) -> Bugs {
+        Bugs(Some(bug))
     }
 
     /// Whether that bug is enabled.
     #[cfg(feature = "plants")]
-    pub fn has(self, plant: Plant) -> bool {
-        self.0 == Some(plant)
+    pub fn has(self, bug: Bug) -> bool {
+        self.0 == Some(bug)
     }
 
     /// Always false, so the compiler removes the faulty branch.
     #[cfg(not(feature = "plants"))]
-    pub const fn has(self, _: Plant) -> bool {
+    pub const fn has(self, _: Bug) -> bool {
         false
     }
 }

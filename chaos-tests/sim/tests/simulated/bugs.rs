@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use shoal_sim::plant::PLANTED;
+use shoal_sim::bug::INJECTIONS;
 use shoal_sim::worlds::World;
 
 /// How long faults are injected in each run.
@@ -20,15 +20,16 @@ const FROM_SEED_2: [&str; 3] = [
 
 fn find_all(world: World, names: &[&str]) {
     for name in names {
-        let mut all = PLANTED.iter();
-        let planted = all.find(|planted| planted.world == world && planted.plant.name() == *name);
-        let planted = planted.unwrap_or_else(|| panic!("{name} is not a bug of this world"));
+        let mut all = INJECTIONS.iter();
+        let injection =
+            all.find(|injection| injection.world == world && injection.bug.name() == *name);
+        let injection = injection.unwrap_or_else(|| panic!("{name} is not a bug of this world"));
         let first = 1 + u64::from(FROM_SEED_2.contains(name));
         let found =
-            (first..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(planted.plant)).violation);
+            (first..=SEEDS).find_map(|seed| world.run(seed, FAULTY, Some(injection.bug)).violation);
         let found = found.unwrap_or_else(|| panic!("{name} was not found in {SEEDS} seeds"));
         assert!(
-            planted.breaks.contains(&found.invariant),
+            injection.breaks.contains(&found.invariant),
             "{name} was found as {found}"
         );
     }

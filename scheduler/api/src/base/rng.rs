@@ -5,29 +5,29 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 /// A deterministic generator: equal seeds give equal sequences.
 ///
-/// Each purpose takes its own [`Dice::child`], so that a new consumer does not shift the draws of the others. Not
+/// Each purpose takes its own [`Prng::child`], so that a new consumer does not shift the draws of the others. Not
 /// cryptographically secure. Source: xoshiro256++.
 #[derive(Clone, Debug)]
-pub struct Dice {
+pub struct Prng {
     seed: u64,
     generator: Xoshiro256PlusPlus,
 }
 
-impl Dice {
-    pub fn new(seed: u64) -> Dice {
-        Dice {
+impl Prng {
+    pub fn new(seed: u64) -> Prng {
+        Prng {
             seed,
             generator: Xoshiro256PlusPlus::seed_from_u64(seed),
         }
     }
 
     /// An independent generator that depends only on this one's seed and on `purpose`.
-    pub fn child(&self, purpose: &str) -> Dice {
+    pub fn child(&self, purpose: &str) -> Prng {
         let mut hash = 0xcbf2_9ce4_8422_2325_u64 ^ self.seed;
         for byte in purpose.bytes() {
             hash = (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
-        Dice::new(hash.rotate_left(29).wrapping_mul(0x9e37_79b9_7f4a_7c15))
+        Prng::new(hash.rotate_left(29).wrapping_mul(0x9e37_79b9_7f4a_7c15))
     }
 
     /// 64 uniform bits.
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn equal_seeds_agree_and_children_differ() {
-        let (mut a, mut b) = (Dice::new(7), Dice::new(7));
+        let (mut a, mut b) = (Prng::new(7), Prng::new(7));
         assert_eq!(a.next_u128(), b.next_u128());
         let (mut x, mut y) = (a.child("probe"), a.child("gossip"));
         assert_ne!(x.next_u64(), y.next_u64());
@@ -75,9 +75,9 @@ mod tests {
 
     #[test]
     fn draws_stay_below_their_bound() {
-        let mut dice = Dice::new(1);
+        let mut rng = Prng::new(1);
         for bound in 1..200 {
-            assert!(dice.below(bound) < bound);
+            assert!(rng.below(bound) < bound);
         }
     }
 }
