@@ -14,8 +14,8 @@ use shoal_api::{Generation, Instant, Name, NodeId};
 use crate::limits;
 use crate::wire::{Carrier, Cipher, Life, Section, Writer, kind, proto};
 use crate::{
-    Config, EventBody, EventName, Input, Key, Keyring, Label, Membership, Output, Policy,
-    QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,
+    Config, EncryptionConfig, EventBody, EventName, Input, Key, Keyring, Label, Membership, Output,
+    Policy, QueryOptions, QueryRequest, QueryToken, StreamId,
 };
 
 /// The number of section types for events and queries, starting at `kind::BROADCASTS`.
@@ -30,9 +30,9 @@ fn address(number: u8) -> SocketAddr {
 }
 
 /// All nodes share one key.
-fn secrecy(policy: Policy) -> Secrecy {
+fn secrecy(policy: Policy) -> EncryptionConfig {
     let key = Keyring::new(Key::new([7; 32]));
-    Secrecy::new(policy, Some(key)).expect("there is a key")
+    EncryptionConfig::new(policy, Some(key)).expect("there is a key")
 }
 
 fn machine(number: u8, policy: Policy) -> Membership {

@@ -7,8 +7,8 @@ use shoal_api::member::MemberEvent;
 use shoal_api::{Generation, Name, NodeId, Timestamp};
 
 use crate::wire::{
-    AnswerBody, EventBody, KeyId, NodeTags, Query, QueryEnd, QueryKey, QueryRequest, QueryToken,
-    Reply, Secrecy, UserEvent,
+    AnswerBody, EncryptionConfig, EventBody, KeyId, NodeTags, Query, QueryEnd, QueryKey,
+    QueryRequest, QueryToken, Reply, UserEvent,
 };
 
 /// Identifies a stream between the machine and its shell.
@@ -54,7 +54,7 @@ pub enum Input {
     /// Replaces this node's tags.
     SetTags(NodeTags),
     /// Replaces the encryption policy and the keys.
-    SetSecrecy(Secrecy),
+    SetSecrecy(EncryptionConfig),
     /// Broadcasts a user event to all members, including this node. It is ignored while this node leaves.
     PublishEvent(EventBody),
     /// Queries the matching members, which may include this node. Each [`Output::Reply`] and the final

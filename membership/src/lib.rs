@@ -60,8 +60,8 @@ pub use machine::Membership;
 pub use shoal_api::member::{Member, MemberEvent, MemberStatus, Tags};
 pub use stats::{DropReason, Stats, TRIP_MICROS, Traffic, Volume};
 pub use wire::{
-    AnswerBody, Clocks, EventBody, EventError, EventName, Filter, FilterError, KEY_BYTES, Key,
-    KeyId, Keyring, KeyringError, Label, LabelError, LamportTime, NoKey, NodeTags, Policy, Query,
-    QueryEnd, QueryError, QueryKey, QueryOptions, QueryRequest, QueryToken, Reply, Secrecy,
+    AnswerBody, Clocks, EncryptionConfig, EventBody, EventError, EventName, Filter, FilterError,
+    KEY_BYTES, Key, KeyId, Keyring, KeyringError, Label, LabelError, LamportTime, NoKey, NodeTags,
+    Policy, Query, QueryEnd, QueryError, QueryKey, QueryOptions, QueryRequest, QueryToken, Reply,
     TagsError, UserEvent,
 };

@@ -7,7 +7,7 @@ use shoal_gossip_shell::gossip::join_file;
 use shoal_gossip_shell::gossip::memory::Memory;
 use shoal_gossip_shell::limits::DUPLICATE_ROUND_IN_PLACE;
 use shoal_host::failure::{Exit, Failure};
-use shoal_membership::Secrecy;
+use shoal_membership::EncryptionConfig;
 use tokio::time::timeout;
 
 use crate::address::restart;
@@ -17,7 +17,7 @@ use crate::address::restart;
 ///
 /// # Errors
 /// Another process runs as this node or may do so, or the directory cannot be used.
-pub async fn refuse(config: &NodeConfig, secrecy: Secrecy) -> Result<(), Failure> {
+pub async fn refuse(config: &NodeConfig, secrecy: EncryptionConfig) -> Result<(), Failure> {
     if DataDirectory::look(&config.data)
         .map_err(Failure::of_storage)?
         .is_none()

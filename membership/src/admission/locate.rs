@@ -11,7 +11,7 @@ use shoal_api::{Generation, NodeId, Prng};
 
 use crate::members::Table;
 use crate::runtime::{Runtime, Via};
-use crate::wire::{Carrier, Cipher, Identity, Label, Life, Secrecy, Writer, kind, proto};
+use crate::wire::{Carrier, Cipher, EncryptionConfig, Identity, Label, Life, Writer, kind, proto};
 
 /// A member's answer about the sought node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +41,7 @@ pub struct Locator {
 
 impl Locator {
     /// A locator of `sought`. `entropy` must come from the operating system, because it determines the nonces.
-    pub fn new(label: Label, secrecy: Secrecy, sought: NodeId, entropy: u128) -> Locator {
+    pub fn new(label: Label, secrecy: EncryptionConfig, sought: NodeId, entropy: u128) -> Locator {
         let mut rng = Prng::new((entropy >> 64) as u64);
         Locator {
             cipher: Cipher::new(label, secrecy, entropy as u64),

@@ -10,7 +10,7 @@ use shoal_api::{Bugs, Generation, Name, NodeId};
 use thiserror::Error;
 
 use crate::limits;
-use crate::wire::{Clocks, Label, NodeTags, Secrecy};
+use crate::wire::{Clocks, EncryptionConfig, Label, NodeTags};
 
 pub(crate) use timing::{Timing, jittered};
 
@@ -133,7 +133,7 @@ pub struct Config {
     /// The RNG seed. The same seed and inputs give the same outputs.
     pub seed: u64,
     /// The encryption policy and keys. Default: plaintext, which a production node should override.
-    pub secrecy: Secrecy,
+    pub secrecy: EncryptionConfig,
     /// The start of the nonce counter: 64 bits from the operating system, drawn at each start. Default: the
     /// seed, which is safe only in a simulation.
     pub entropy: u64,
@@ -165,7 +165,7 @@ impl Config {
             tuning: Tuning::default(),
             keep_failed: Config::KEEP,
             keep_left: Config::KEEP,
-            secrecy: Secrecy::default(),
+            secrecy: EncryptionConfig::default(),
             entropy: seed,
             clocks: Clocks::default(),
             replay_events: false,

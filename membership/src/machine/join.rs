@@ -11,7 +11,7 @@ use crate::io::Output;
 use crate::members::{NameClaim, Row};
 use crate::runtime::{Timer, Via};
 use crate::sync;
-use crate::wire::{Identity, Life, Secrecy, kind, proto};
+use crate::wire::{EncryptionConfig, Identity, Life, kind, proto};
 
 impl Membership {
     /// Adds seeds, and starts a round of hellos immediately.
@@ -33,7 +33,7 @@ impl Membership {
     }
 
     /// Replaces the keys. A silent seed may accept one of the new ones, so a joining node retries.
-    pub(super) fn set_secrecy(&mut self, secrecy: Secrecy) {
+    pub(super) fn set_secrecy(&mut self, secrecy: EncryptionConfig) {
         self.rt.cipher.set_secrecy(secrecy);
         if !self.is_joined() {
             self.seeds.retry(&mut self.rt, Duration::ZERO);

@@ -26,7 +26,7 @@ use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use thiserror::Error;
 
-use super::{Key, KeyId, Secrecy};
+use super::{EncryptionConfig, Key, KeyId};
 use crate::limits;
 use crate::stats::DropReason;
 
@@ -136,7 +136,7 @@ impl Sequence {
 pub(crate) struct Cipher {
     label: Label,
     hash: u32,
-    secrecy: Secrecy,
+    secrecy: EncryptionConfig,
     /// The index of the encryption key, modulo the size of the keyring. 0 is the primary key.
     key_index: u32,
     next: Sequence,
@@ -152,7 +152,7 @@ pub(crate) struct Opened {
 
 impl Cipher {
     /// `entropy` must come from the operating system, and be drawn for this process.
-    pub fn new(label: Label, secrecy: Secrecy, entropy: u64) -> Cipher {
+    pub fn new(label: Label, secrecy: EncryptionConfig, entropy: u64) -> Cipher {
         let hash = crc32fast::hash(label.as_str().as_bytes());
         Cipher {
             label,
@@ -163,7 +163,7 @@ impl Cipher {
         }
     }
 
-    pub fn set_secrecy(&mut self, secrecy: Secrecy) {
+    pub fn set_secrecy(&mut self, secrecy: EncryptionConfig) {
         self.secrecy = secrecy;
     }
 
@@ -415,13 +415,13 @@ mod tests {
 
     fn plain(label: &str) -> Cipher {
         let label = Label::new(label).expect("a short label");
-        Cipher::new(label, Secrecy::default(), 0)
+        Cipher::new(label, EncryptionConfig::default(), 0)
     }
 
     fn encrypted(label: &str, key: u8) -> Cipher {
         let ring = Keyring::new(Key::new([key; 32]));
         let mut cipher = plain(label);
-        cipher.set_secrecy(Secrecy::required(ring));
+        cipher.set_secrecy(EncryptionConfig::required(ring));
         cipher.next = Sequence::first(u64::from(key) << 40);
         cipher
     }
@@ -530,7 +530,7 @@ mod tests {
         let mut numbers = Vec::new();
         for key in [1, 1, 2, 2, 1] {
             let ring = Keyring::new(Key::new([key; 32]));
-            ours.set_secrecy(Secrecy::required(ring));
+            ours.set_secrecy(EncryptionConfig::required(ring));
             let datagram = sample(&mut ours);
             numbers.push(
                 ours.open(Carrier::Datagram, &datagram)
@@ -555,7 +555,7 @@ mod tests {
         let ring = Keyring::of([1, 2].map(|byte| Key::new([byte; 32]))).expect("two keys");
         let [one, two] = [1, 2].map(|byte| Key::new([byte; 32]).id());
         let mut ours = encrypted("a", 1);
-        ours.set_secrecy(Secrecy::required(ring));
+        ours.set_secrecy(EncryptionConfig::required(ring));
         let mut keys = Vec::new();
         for key_index in 0..3 {
             ours.select_key(key_index);
@@ -582,7 +582,7 @@ mod tests {
         let mut ciphers = steps.map(|policy| {
             let keyring = (policy != Policy::Off).then(|| ring.clone());
             let mut cipher = plain("a");
-            cipher.set_secrecy(Secrecy::new(policy, keyring).expect("it has a key"));
+            cipher.set_secrecy(EncryptionConfig::new(policy, keyring).expect("it has a key"));
             cipher
         });
         for (from, to, accepts) in [(0, 1, true), (1, 0, true), (1, 2, true), (2, 1, true)]

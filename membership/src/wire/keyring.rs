@@ -222,27 +222,27 @@ pub struct NoKey;
 
 /// A policy, and the keys that it needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Secrecy {
+pub struct EncryptionConfig {
     policy: Policy,
     keyring: Option<Keyring>,
 }
 
-impl Secrecy {
+impl EncryptionConfig {
     /// Every policy except [`Policy::Off`] needs a keyring. [`Policy::Off`] still decrypts with one if it
     /// is given.
     ///
     /// # Errors
     /// [`NoKey`].
-    pub fn new(policy: Policy, keyring: Option<Keyring>) -> Result<Secrecy, NoKey> {
+    pub fn new(policy: Policy, keyring: Option<Keyring>) -> Result<EncryptionConfig, NoKey> {
         match (policy, &keyring) {
-            (Policy::Off, _) | (_, Some(_)) => Ok(Secrecy { policy, keyring }),
+            (Policy::Off, _) | (_, Some(_)) => Ok(EncryptionConfig { policy, keyring }),
             (Policy::Incoming | Policy::Outgoing | Policy::Required, None) => Err(NoKey),
         }
     }
 
     /// Uses [`Policy::Required`].
-    pub fn required(keyring: Keyring) -> Secrecy {
-        Secrecy {
+    pub fn required(keyring: Keyring) -> EncryptionConfig {
+        EncryptionConfig {
             policy: Policy::Required,
             keyring: Some(keyring),
         }
@@ -327,10 +327,10 @@ mod tests {
 
     #[test]
     fn only_plain_gossip_needs_no_key() {
-        assert!(Secrecy::new(Policy::Off, None).is_ok());
+        assert!(EncryptionConfig::new(Policy::Off, None).is_ok());
         for policy in [Policy::Incoming, Policy::Outgoing, Policy::Required] {
-            assert_eq!(Secrecy::new(policy, None), Err(NoKey));
-            assert!(Secrecy::new(policy, Some(Keyring::new(key(1)))).is_ok());
+            assert_eq!(EncryptionConfig::new(policy, None), Err(NoKey));
+            assert!(EncryptionConfig::new(policy, Some(Keyring::new(key(1)))).is_ok());
         }
     }
 }

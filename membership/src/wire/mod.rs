@@ -21,7 +21,7 @@ pub(crate) use codec::{SwimCodec, SwimPacket, third_party};
 pub(crate) use envelope::{Carrier, Cipher, Section, Sequence, Writer};
 pub use envelope::{Label, LabelError};
 pub(crate) use identity::Identity;
-pub use keyring::{KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy, Secrecy};
+pub use keyring::{EncryptionConfig, KEY_BYTES, Key, KeyId, Keyring, KeyringError, NoKey, Policy};
 pub use lamport::{Clocks, LamportTime};
 pub(crate) use message::{Doubt, Entry, Life, Meta, Packet, Part, Report, kind};
 pub use query::{

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use shoal_api::{Generation, Name, NodeId};
 use shoal_membership::limits::{ADMISSION_BURST, ADMISSION_GRACE, DATAGRAM_BYTES};
 use shoal_membership::{
-    DropReason, EventBody, EventName, Input, Key, Keyring, Member, MemberStatus, NodeTags, Profile,
-    Secrecy,
+    DropReason, EncryptionConfig, EventBody, EventName, Input, Key, Keyring, Member, MemberStatus,
+    NodeTags, Profile,
 };
 
 use crate::garbage::{LABEL, with_checksum};
@@ -18,8 +18,8 @@ use crate::network::{Network, address, id, joined, numbers};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn secrecy(byte: u8) -> Secrecy {
-    Secrecy::required(Keyring::new(Key::new([byte; 32])))
+fn secrecy(byte: u8) -> EncryptionConfig {
+    EncryptionConfig::required(Keyring::new(Key::new([byte; 32])))
 }
 
 /// Three members with a key, and the datagrams that node 1 received.

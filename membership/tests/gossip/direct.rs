@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_api::NodeId;
 use shoal_membership::limits::DIRECT_BYTES;
-use shoal_membership::{Input, Key, Keyring, MemberStatus, Output, Profile, Secrecy};
+use shoal_membership::{EncryptionConfig, Input, Key, Keyring, MemberStatus, Output, Profile};
 
 use crate::network::{Network, address, id, joined};
 
@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 fn start(network: &mut Network, number: u8, generation: u64, seeds: &[u8]) {
     let mut config = network.config(number, generation);
-    config.secrecy = Secrecy::required(Keyring::new(Key::new([5; 32])));
+    config.secrecy = EncryptionConfig::required(Keyring::new(Key::new([5; 32])));
     config.entropy = generation << 8 | u64::from(number) << 1;
     let seeds: Vec<_> = seeds.iter().copied().map(address).collect();
     network.start(config, &seeds);

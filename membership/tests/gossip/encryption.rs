@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shoal_membership::{
-    DropReason, Input, Key, Keyring, Member, MemberStatus, Membership, Output, Policy, Profile,
-    Secrecy,
+    DropReason, EncryptionConfig, Input, Key, Keyring, Member, MemberStatus, Membership, Output,
+    Policy, Profile,
 };
 
 use crate::network::{Network, address, id, numbers, tags};
@@ -15,18 +15,18 @@ fn key(byte: u8) -> Key {
     Key::new([byte; shoal_membership::KEY_BYTES])
 }
 
-fn required(bytes: &[u8]) -> Secrecy {
+fn required(bytes: &[u8]) -> EncryptionConfig {
     let ring = Keyring::of(bytes.iter().map(|byte| key(*byte))).expect("a few keys");
-    Secrecy::required(ring)
+    EncryptionConfig::required(ring)
 }
 
-fn start(network: &mut Network, number: u8, generation: u64, secrecy: Secrecy) {
+fn start(network: &mut Network, number: u8, generation: u64, secrecy: EncryptionConfig) {
     let mut config = network.config(number, generation);
     config.secrecy = secrecy;
     network.start(config, &[address(1)]);
 }
 
-fn cluster(seed: u64, count: u8, secrecy: &Secrecy) -> Network {
+fn cluster(seed: u64, count: u8, secrecy: &EncryptionConfig) -> Network {
     let mut network = Network::new(seed, Profile::Local);
     for number in 1..=count {
         start(&mut network, number, 1, secrecy.clone());
@@ -38,7 +38,7 @@ fn cluster(seed: u64, count: u8, secrecy: &Secrecy) -> Network {
     network
 }
 
-fn set_all(network: &mut Network, count: u8, secrecy: &Secrecy) {
+fn set_all(network: &mut Network, count: u8, secrecy: &EncryptionConfig) {
     for number in 1..=count {
         network.input(id(number), Input::SetSecrecy(secrecy.clone()));
         // One node at a time, so that each step must interoperate with the previous one.
@@ -142,7 +142,7 @@ fn replayed_acks_do_not_revive_a_failed_member() {
 fn a_node_without_the_key_cannot_join() {
     let mut network = cluster(13, 3, &required(&[1]));
     start(&mut network, 4, 1, required(&[2]));
-    start(&mut network, 5, 1, Secrecy::default());
+    start(&mut network, 5, 1, EncryptionConfig::default());
     network.run(Duration::from_secs(10));
     assert!(network.agree_alive(&[1, 2, 3]));
     for outsider in [4, 5] {
@@ -204,9 +204,10 @@ fn a_node_that_missed_a_rotation_rejoins_with_the_new_key() {
 
 #[test]
 fn the_migration_to_encryption_fails_no_member() {
-    let mut network = cluster(15, 5, &Secrecy::default());
+    let mut network = cluster(15, 5, &EncryptionConfig::default());
     for policy in [Policy::Incoming, Policy::Outgoing, Policy::Required] {
-        let secrecy = Secrecy::new(policy, Some(Keyring::new(key(1)))).expect("it has a key");
+        let secrecy =
+            EncryptionConfig::new(policy, Some(Keyring::new(key(1)))).expect("it has a key");
         set_all(&mut network, 5, &secrecy);
         network.run(Duration::from_secs(5));
         assert!(network.agree_alive(&numbers(5)), "{policy:?}");

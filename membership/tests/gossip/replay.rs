@@ -9,8 +9,8 @@ use chacha20poly1305::aead::{AeadInOut, KeyInit};
 use chacha20poly1305::{ChaCha20Poly1305, Nonce};
 use shoal_api::Instant;
 use shoal_membership::{
-    Clocks, DropReason, EventName, Input, Key, Keyring, Member, MemberEvent, MemberStatus,
-    Membership, Output, Profile, QueryOptions, QueryRequest, QueryToken, Secrecy, StreamId,
+    Clocks, DropReason, EncryptionConfig, EventName, Input, Key, Keyring, Member, MemberEvent,
+    MemberStatus, Membership, Output, Profile, QueryOptions, QueryRequest, QueryToken, StreamId,
 };
 
 use crate::garbage::{ENVELOPE_BYTES, LABEL, kinds, recorded};
@@ -18,8 +18,8 @@ use crate::network::{Network, address, id, numbers};
 
 const KEY: [u8; 32] = [5; 32];
 
-fn secrecy() -> Secrecy {
-    Secrecy::required(Keyring::new(Key::new(KEY)))
+fn secrecy() -> EncryptionConfig {
+    EncryptionConfig::required(Keyring::new(Key::new(KEY)))
 }
 
 /// Encrypts the sections of a plaintext datagram with the given sequence number.

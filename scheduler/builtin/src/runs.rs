@@ -228,7 +228,7 @@ impl Runs {
 
     /// Begins a new incarnation of the cluster. Runs are numbered above `last`, so that their task ids differ from
     /// those of runs that a restore lost.
-    pub fn begin_life(&mut self, last: u64) {
+    pub fn begin_incarnation(&mut self, last: u64) {
         let last = last.max(self.counter(Counter::LastRun));
         self.set(Counter::LastRun, last);
     }

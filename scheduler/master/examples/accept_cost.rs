@@ -137,7 +137,7 @@ impl Cluster {
                         | Output::CloseStream(_)
                         | Output::Answer { .. }
                         | Output::Status(_)
-                        | Output::Book(_)
+                        | Output::MasterAddresses(_)
                         | Output::Events(_)
                         | Output::EventsSkipped(_)
                         | Output::KvAnswer { .. }

@@ -297,7 +297,7 @@ pub enum Output {
     /// The leader, the term or the membership has changed.
     Status(Leadership),
     /// The address book of all masters, whenever it changes.
-    Book(Vec<MasterInfo>),
+    MasterAddresses(Vec<MasterInfo>),
     /// The events of an entry, in log order and after the entry's other outputs.
     Events(EntryEvents),
     /// A snapshot has replaced the ledger, so there are no events up to this index.

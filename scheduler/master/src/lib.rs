@@ -38,7 +38,7 @@ pub use ledger::built_in::placed;
 pub use ledger::built_in::usage::is_within_quota;
 pub use ledger::built_in::{is_built_in, jobs_framework, runs_framework, services_framework};
 pub use ledger::events::{
-    EntryEvents, Event, KilledBy, OfServices, Ordered, Position, Reported, What,
+    EntryEvents, Event, EventKind, KilledBy, OfServices, Ordered, Position, Reported,
 };
 pub use ledger::metadata::{Charter, CharterChange, CharterCommand, Identity};
 pub use ledger::networking::{hostnames, listeners, networks};

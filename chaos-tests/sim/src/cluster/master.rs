@@ -437,7 +437,7 @@ impl Cluster {
                 self.tell(&Fact::Leads { replica, term });
             }
             Output::Status(_)
-            | Output::Book(_)
+            | Output::MasterAddresses(_)
             | Output::EventsSkipped(_)
             | Output::LevelRaised(_)
             | Output::CommandSkipped { .. }

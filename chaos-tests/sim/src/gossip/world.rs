@@ -11,8 +11,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_api::{Generation, Instant, Name, NodeId, Prng};
 use shoal_membership::{
-    Config, EventBody, EventName, Input, KEY_BYTES, Key, Keyring, Label, Member, MemberEvent,
-    MemberStatus, Membership, Output, Profile, Secrecy, Stats, StreamId, Traffic,
+    Config, EncryptionConfig, EventBody, EventName, Input, KEY_BYTES, Key, Keyring, Label, Member,
+    MemberEvent, MemberStatus, Membership, Output, Profile, Stats, StreamId, Traffic,
 };
 
 use crate::queue::Queue;
@@ -265,7 +265,7 @@ impl World {
         );
         let config = Config {
             profile: self.profile,
-            secrecy: Secrecy::required(Keyring::new(Key::new([7; KEY_BYTES]))),
+            secrecy: EncryptionConfig::required(Keyring::new(Key::new([7; KEY_BYTES]))),
             ..config
         };
         Membership::new(config, self.now()).expect("a good configuration")

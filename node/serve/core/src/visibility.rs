@@ -12,8 +12,8 @@ use shoal_api::{FrameworkId, RunId, ServiceId, TaskId};
 use shoal_auth::authorize::{List, Sight};
 use shoal_auth::prefix::Prefix;
 use shoal_builtin::jobs::JobRow;
-use shoal_builtin::services::{DeploymentRow, GroupChange, GroupWanted, Story};
-use shoal_master::{OfServices, State, What};
+use shoal_builtin::services::{DeploymentEvent, DeploymentRow, GroupChange, GroupWanted};
+use shoal_master::{EventKind, OfServices, State};
 
 /// The ledger at one moment, as one caller sees it.
 #[derive(Debug)]
@@ -81,7 +81,7 @@ impl<'a> Seen<'a> {
     }
 
     /// Whether it sees all services that a deployment changes.
-    fn deployment(&self, story: &Story) -> bool {
+    fn deployment(&self, story: &DeploymentEvent) -> bool {
         let mut services = story.steps.iter().flatten().map(|action| &action.service);
         let mut changed = story.before.iter().map(|(id, _)| id.as_str());
         let is_anonymous = story.steps.is_empty() && story.before.is_empty();
@@ -112,11 +112,11 @@ impl<'a> Seen<'a> {
     }
 
     /// Whether it is told an event.
-    pub fn event(&self, what: &What) -> bool {
+    pub fn event(&self, what: &EventKind) -> bool {
         if !self.sight.is_limited() {
             return true;
         }
-        if let What::RunCreated { run, .. } | What::RunKillOrdered { run } = what {
+        if let EventKind::RunCreated { run, .. } | EventKind::RunKillOrdered { run } = what {
             return self.run(*run);
         }
         match what.of_services() {

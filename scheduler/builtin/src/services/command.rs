@@ -10,7 +10,10 @@ use shoal_api::service::DeploymentId;
 use shoal_api::trash::VolumeKey;
 use shoal_api::{AgentId, InstanceId, Reason, ServiceId, ServiceSpec, Slot, TaskState, Timestamp};
 
-use super::{Attribution, Eviction, Measurement, News, Prefetched, Story, Verified, transfers};
+use super::{
+    Attribution, DeploymentEvent, Eviction, InstanceEvent, Measurement, Prefetched, Verified,
+    transfers,
+};
 
 /// A command to this module.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,9 +207,9 @@ pub enum Consequence {
     /// Kill the task with this id, with an optional grace period.
     Kill(Arc<str>, Option<Duration>),
     /// Publish a deployment event.
-    Told(Story),
+    DeploymentEvent(DeploymentEvent),
     /// Publish an instance event.
-    Heard(News),
+    InstanceEvent(InstanceEvent),
     /// Destroy the volumes of this home and release its reservation.
     Wipe(InstanceId, AgentId),
     /// Kill a preempted task of a run.

@@ -19,17 +19,20 @@ impl Services {
         }
         let mut scales = self.scales.iter();
         if let Some((number, _)) = scales.find(|(id, _)| !self.definitions.has_number(id)) {
-            return violation("who scales itself is there", format!("{number}"));
+            return violation("autoscaling rows have a service", format!("{number}"));
         }
         for (id, row) in self.instances.iter().filter(|it| it.1.is_pending()) {
             let service = self.numbered(id.service);
             if !service.is_some_and(|service| self.indexes.wants(service, row.configured)) {
-                return violation("who waits is wanted", format!("{id:?}"));
+                return violation(
+                    "pending instances have a current configuration",
+                    format!("{id:?}"),
+                );
             }
         }
         let mut tenants = self.volumes.homes().filter_map(|(_, row)| row.tenant);
         if let Some(id) = tenants.find(|id| !self.instances.contains(id)) {
-            return violation("who is in a home is there", format!("{id:?}"));
+            return violation("volumes are used by existing instances", format!("{id:?}"));
         }
         if let Some(deployment) = self.stray_gate() {
             return violation(

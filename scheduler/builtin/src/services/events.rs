@@ -10,7 +10,7 @@ use super::{Action, Consequence, DeploymentRow};
 
 /// An event about an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct News {
+pub struct InstanceEvent {
     pub service: ServiceId,
     pub instance: InstanceId,
     pub part: Part,
@@ -22,9 +22,9 @@ pub struct News {
     pub ports: Vec<u16>,
     /// The container networks that it has joined.
     pub networks: Vec<Joined>,
-    pub what: Heard,
+    pub what: InstanceEventKind,
     pub message: Arc<str>,
-    /// The definition with the failed check. Set only for [`Heard::CheckFailed`].
+    /// The definition with the failed check. Set only for [`InstanceEventKind::CheckFailed`].
     pub definition: Option<Arc<ServiceSpec>>,
 }
 
@@ -41,7 +41,7 @@ pub enum Part {
 
 /// The kind of an instance event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum InstanceEventKind {
     /// The task changed its state.
     State(TaskState),
     /// Its health changed.
@@ -56,7 +56,7 @@ pub enum Heard {
 
 /// An event about a deployment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Story {
+pub struct DeploymentEvent {
     pub deployment: DeploymentId,
     /// The version that the deployment gives to every changed service.
     pub version: Timestamp,
@@ -94,11 +94,11 @@ impl Turn {
 
 impl DeploymentRow {
     pub(super) fn event(&self, number: u64, turn: Turn) -> Consequence {
-        Consequence::Told(self.story(number, turn))
+        Consequence::DeploymentEvent(self.story(number, turn))
     }
 
-    pub(super) fn story(&self, number: u64, turn: Turn) -> Story {
-        Story {
+    pub(super) fn story(&self, number: u64, turn: Turn) -> DeploymentEvent {
+        DeploymentEvent {
             deployment: DeploymentId(number),
             version: self.version,
             steps: Arc::clone(&self.steps),

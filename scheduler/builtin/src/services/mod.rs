@@ -70,7 +70,7 @@ pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient,
 pub use deployment::table::Deployments;
 use deployment::verify::Verifications;
 pub use deployment::verify::{Defect, JudgedUpdate, Path, Verified};
-pub use events::{Heard, MigrationEvent, News, Part, Story, Turn};
+pub use events::{DeploymentEvent, InstanceEvent, InstanceEventKind, MigrationEvent, Part, Turn};
 pub use instances::containers::ContainerRow;
 pub use instances::failures::{AgentFailures, Failures};
 pub use instances::indexes::Indexes;
@@ -93,7 +93,7 @@ use row::{Due, Mark};
 pub use scheduling::filter::obstacles;
 pub use scheduling::forecast::{Forecast, NoPlacement};
 pub use scheduling::planner::{Backlog, Planner};
-pub use scheduling::preemption::{Crowd, Eviction, RoomGiven, RoomMade, make_room};
+pub use scheduling::preemption::{Eviction, Occupancy, RoomGiven, RoomMade, make_room};
 pub use sites::Sites;
 use snapshot::tables;
 pub use timers::Timers;

@@ -202,9 +202,9 @@ impl World {
         self.services.check().unwrap();
         for consequence in out {
             match consequence {
-                Consequence::Told(story) => self.events.push(story.turn),
+                Consequence::DeploymentEvent(story) => self.events.push(story.turn),
                 Consequence::Kill(task, _) => self.status(&task, TaskState::Killed),
-                Consequence::Heard(_) => {}
+                Consequence::InstanceEvent(_) => {}
                 Consequence::Wipe(home, _) => self.services.volumes.remove_home(home),
                 Consequence::EndSlot(_) => {}
             }
@@ -347,7 +347,7 @@ impl World {
                 let mut out = Vec::new();
                 self.services
                     .placed(claim, offer.agent, &host, self.now, &mut out);
-                assert!(matches!(&out[..], [Consequence::Heard(_)]));
+                assert!(matches!(&out[..], [Consequence::InstanceEvent(_)]));
                 let (service, _) = self.services.service_of(claim.instance).unwrap();
                 let row = self.services.instance(claim.instance).unwrap();
                 tasks.extend(row.placed().unwrap().tasks(claim.instance, service));

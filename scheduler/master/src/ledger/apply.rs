@@ -14,7 +14,7 @@ use shoal_offers::{AgentOrder, Context, DisconnectCause, OffersCommand, Refusal}
 use super::built_in::{Claims, RUNS_STREAM, runs_framework, targets_built_in};
 use super::compat::level1;
 use super::events::offers::{EventSink, Summary};
-use super::events::{Event, What};
+use super::events::{Event, EventKind};
 use super::incarnation::last_run;
 use super::metadata::{CharterChange, CharterCommand};
 use super::state::{AppliedCommand, LedgerCommand, Outcome, State};
@@ -112,7 +112,7 @@ impl Applier<'_> {
         self.sync_job_demand(before.jobs, before.job_queue);
     }
 
-    pub(crate) fn emit(&mut self, what: What) {
+    pub(crate) fn emit(&mut self, what: EventKind) {
         let wall = Some(self.header.wall);
         self.events.push(Event { wall, what });
     }
@@ -216,7 +216,7 @@ impl Applier<'_> {
                 let (name, count) = (Arc::clone(&spec.name), spec.count);
                 let created = self.state.runs.create(wall, *spec);
                 if let Ok(run) = created {
-                    self.emit(What::RunCreated { run, name, count });
+                    self.emit(EventKind::RunCreated { run, name, count });
                 }
                 Outcome::RunCreated(created)
             }
@@ -240,7 +240,7 @@ impl Applier<'_> {
                     Ok(placed) => placed,
                     Err(refusal) => return Outcome::RunKilled(Err(refusal)),
                 };
-                self.emit(What::RunKillOrdered { run });
+                self.emit(EventKind::RunKillOrdered { run });
                 for slot in placed {
                     self.end_slot(slot);
                 }
@@ -253,29 +253,29 @@ impl Applier<'_> {
         let change = self.state.charter.apply(command);
         match &change {
             CharterChange::Founded => {
-                self.emit(What::ClusterFounded);
+                self.emit(EventKind::ClusterFounded);
                 self.subscribe(runs_framework(), "shoal runs", RUNS_STREAM);
             }
             CharterChange::Restarted(node) => {
-                self.emit(What::MasterRestarted { node: *node });
+                self.emit(EventKind::MasterRestarted { node: *node });
                 self.close_previous_generation(*node);
             }
             CharterChange::LifeBegan(nodes) => {
-                self.emit(What::MastersChanged);
+                self.emit(EventKind::MastersChanged);
                 for node in nodes {
                     self.close_previous_generation(*node);
                 }
                 let incarnation = self.state.incarnation();
                 let last = last_run(incarnation);
-                self.state.runs.begin_life(last);
+                self.state.runs.begin_incarnation(last);
                 self.fail_waiting_runs();
                 (self.state.kv).begin_incarnation(incarnation, &mut self.applied.kv);
                 self.state.services.counters.begin_incarnation(last);
                 self.begin_recovery(last);
                 let now = self.moment();
-                self.state.jobs.begin_life(last, now);
+                self.state.jobs.begin_incarnation(last, now);
             }
-            CharterChange::Masters => self.emit(What::MastersChanged),
+            CharterChange::Masters => self.emit(EventKind::MastersChanged),
             CharterChange::Nothing | CharterChange::Ring => {}
         }
         self.enable_regions();

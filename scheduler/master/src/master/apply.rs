@@ -10,7 +10,7 @@ use super::Master;
 use crate::input::{Answer, Leadership, Output};
 use crate::leader::Leader;
 use crate::ledger::compat::level1;
-use crate::ledger::events::{EntryEvents, Event, What};
+use crate::ledger::events::{EntryEvents, Event, EventKind};
 use crate::ledger::metadata::CharterChange;
 use crate::ledger::refusal::Refused;
 use crate::ledger::state::{AppliedCommand, Outcome, State};
@@ -69,7 +69,7 @@ impl Master {
         match kind {
             Applied::Data(data) => self.apply(index, &data),
             Applied::Empty => {
-                let what = What::LeaderElected { term };
+                let what = EventKind::LeaderElected { term };
                 self.emit_event(index, what);
             }
             Applied::Membership(membership) => {
@@ -78,7 +78,7 @@ impl Master {
                 if begins && self.leader.is_some() {
                     self.replica.stats.voters_replaced += 1;
                 }
-                let what = What::QuorumChanged {
+                let what = EventKind::QuorumChanged {
                     voters: membership.voters.clone(),
                     learners: membership.learners.clone(),
                 };
@@ -159,7 +159,7 @@ impl Master {
     }
 
     /// The one event of an entry that carries no commands.
-    fn emit_event(&mut self, index: Index, what: What) {
+    fn emit_event(&mut self, index: Index, what: EventKind) {
         let events = vec![Event { wall: None, what }];
         self.replica
             .emit(Output::Events(EntryEvents { index, events }));

@@ -151,7 +151,7 @@ impl Replica {
         if let Some(own) = book.iter_mut().find(|row| row.raft == self.config.raft) {
             *own = self.own_row();
         }
-        self.emit(Output::Book(book));
+        self.emit(Output::MasterAddresses(book));
     }
 
     /// Whether the ledger has this master's current generation. Until then it accepts no session or stream.

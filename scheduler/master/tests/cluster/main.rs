@@ -13,8 +13,8 @@ use shoal_api::notice::Notice;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage};
 use shoal_api::*;
 use shoal_master::{
-    Answer, Ask, Config, Conn, EntryEvents, Forwarded, Input, LedgerCommand, LedgerMessage, Master,
-    Output, PeerMessage, Refused, Request, Tuning, What, runs_framework,
+    Answer, Ask, Config, Conn, EntryEvents, EventKind, Forwarded, Input, LedgerCommand,
+    LedgerMessage, Master, Output, PeerMessage, Refused, Request, Tuning, runs_framework,
 };
 use shoal_offers::{OffersCommand, RemovalCause};
 
@@ -194,7 +194,7 @@ impl Cluster {
                     | Output::CloseSession(_)
                     | Output::CloseStream(_)
                     | Output::Status(_)
-                    | Output::Book(_)
+                    | Output::MasterAddresses(_)
                     | Output::EventsSkipped(_)
                     | Output::KvAnswer { .. }
                     | Output::KvApplied(_)
@@ -500,7 +500,7 @@ fn check_events(cluster: &Cluster, key: &TaskKey) {
         assert_eq!(other, first);
     }
     assert!(first.windows(2).all(|pair| pair[0].index < pair[1].index));
-    let all: Vec<&What> = first
+    let all: Vec<&EventKind> = first
         .iter()
         .flat_map(|entry| entry.events.iter().map(|event| &event.what))
         .collect();
@@ -512,12 +512,12 @@ fn check_events(cluster: &Cluster, key: &TaskKey) {
         .filter(|what| what.task() == Some(key.task.as_str()));
     let names: Vec<String> = of_task
         .map(|what| match what {
-            What::TaskStatus {
+            EventKind::TaskStatus {
                 state,
                 report: Some(report),
                 ..
             } => format!("{state} {}", report.update.0),
-            What::TaskAcknowledged { update, .. } => format!("acknowledged {}", update.0),
+            EventKind::TaskAcknowledged { update, .. } => format!("acknowledged {}", update.0),
             other => other.name().to_owned(),
         })
         .collect();
@@ -532,7 +532,7 @@ fn check_events(cluster: &Cluster, key: &TaskKey) {
         ]
     );
     let accepted = all.iter().find_map(|what| match what {
-        What::OffersAccepted {
+        EventKind::OffersAccepted {
             offers, launched, ..
         } => Some((offers, launched)),
         _ => None,
@@ -541,7 +541,7 @@ fn check_events(cluster: &Cluster, key: &TaskKey) {
     assert_eq!((offers.len(), *launched), (1, 1));
     let made = all
         .iter()
-        .any(|what| matches!(what, What::OfferMade(offer) if offer.id == offers[0]));
+        .any(|what| matches!(what, EventKind::OfferMade(offer) if offer.id == offers[0]));
     assert!(made, "the accepted offer has an event");
 }
 

@@ -109,7 +109,7 @@ impl Offers {
         })?;
         ensure(
             row.free.revocable() == self.agents.free_revocable(id, row),
-            "what an agent lends is free unless somebody has it",
+            "unallocated revocable resources are free",
             || format!("agent {id}: {} free", row.free),
         )
     }
@@ -153,7 +153,7 @@ impl Offers {
             let bad = own.find(|offer| has_any(&offer.resources, &over));
             ensure(
                 bad.is_none(),
-                "a role that exceeds a limit has no offer of what is limited",
+                "a role that exceeds a limit has no offer of that resource",
                 || format!("role {role}: {consumed} of {}", quota.limits),
             )?;
         }

@@ -414,7 +414,7 @@ impl Machine {
             }
             Output::KvApplied(applied) => self.board.publish_kv(applied),
             Output::Status(leadership) => self.status(leadership),
-            Output::Book(masters) => {
+            Output::MasterAddresses(masters) => {
                 self.addresses.book(&masters);
                 self.board.set_masters(masters.into());
             }

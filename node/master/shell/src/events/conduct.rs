@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use shoal_api::notice::Notice;
 use shoal_api::operation::{OperationKind, OperationState};
 use shoal_api::{FrameworkId, Reason};
-use shoal_master::{Event, KilledBy, What};
+use shoal_master::{Event, EventKind, KilledBy};
 use shoal_mesos::proto::v1::scheduler::call::Type;
 use shoal_offers::RemovalCause;
 use shoal_offers::limits::COMPLETED_FRAMEWORKS;
@@ -200,7 +200,9 @@ impl Frameworks {
                 self.by_id.insert(id.clone(), Conduct::default());
             }
             let own = self.by_id.get_mut(id).expect("it was just put there");
-            let offered = run.iter().any(|e| matches!(e.what, What::OfferMade(_)));
+            let offered = run
+                .iter()
+                .any(|e| matches!(e.what, EventKind::OfferMade(_)));
             own.count(Deed::Offers, u64::from(offered));
             for event in run {
                 own.take(&event.what, self.lost);
@@ -208,7 +210,7 @@ impl Frameworks {
             // Its tasks are told to end after that.
             if run
                 .iter()
-                .any(|event| matches!(event.what, What::FrameworkRemoved { .. }))
+                .any(|event| matches!(event.what, EventKind::FrameworkRemoved { .. }))
             {
                 if self.completed.len() == COMPLETED_FRAMEWORKS {
                     self.completed.pop_front();
@@ -262,24 +264,26 @@ impl Frameworks {
 }
 
 /// Whether every framework is told that an agent is lost.
-fn is_loss(what: &What) -> bool {
+fn is_loss(what: &EventKind) -> bool {
     matches!(
         what,
-        What::AgentUnreachable { .. } | What::AgentRemoved { .. } | What::AgentGone { .. }
+        EventKind::AgentUnreachable { .. }
+            | EventKind::AgentRemoved { .. }
+            | EventKind::AgentGone { .. }
     )
 }
 
 /// Whether it happens to frameworks that are there only.
-fn shows_life(what: &What) -> bool {
+fn shows_life(what: &EventKind) -> bool {
     matches!(
         what,
-        What::FrameworkSubscribed { .. }
-            | What::FrameworkUpdated { .. }
-            | What::FrameworkRevived { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::OfferMade(_)
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
+        EventKind::FrameworkSubscribed { .. }
+            | EventKind::FrameworkUpdated { .. }
+            | EventKind::FrameworkRevived { .. }
+            | EventKind::FrameworkSuppressed { .. }
+            | EventKind::OfferMade(_)
+            | EventKind::OffersAccepted { .. }
+            | EventKind::OffersDeclined { .. }
     )
 }
 
@@ -288,23 +292,23 @@ impl Conduct {
         self.deeds[deed as usize] += by;
     }
 
-    fn take(&mut self, what: &What, lost: u64) {
+    fn take(&mut self, what: &EventKind, lost: u64) {
         match what {
-            What::FrameworkSubscribed { .. } => {
+            EventKind::FrameworkSubscribed { .. } => {
                 self.since.get_or_insert(lost);
                 self.count(Deed::Subscribe, 1);
                 self.count(Deed::Subscribed, 1);
             }
-            What::FrameworkDisconnected { .. } => {
+            EventKind::FrameworkDisconnected { .. } => {
                 self.failures += self.since.take().map_or(0, |since| lost - since);
             }
-            What::FrameworkRemoved { cause, .. } => {
+            EventKind::FrameworkRemoved { cause, .. } => {
                 self.failures += self.since.take().map_or(0, |since| lost - since);
                 let is_own_call = matches!(cause, RemovalCause::Teardown { .. });
                 self.count(Deed::Teardown, u64::from(is_own_call));
             }
-            What::OfferMade(_) => self.count(Deed::OffersSent, 1),
-            What::OffersAccepted {
+            EventKind::OfferMade(_) => self.count(Deed::OffersSent, 1),
+            EventKind::OffersAccepted {
                 offers,
                 launched,
                 groups,
@@ -316,46 +320,48 @@ impl Conduct {
                 self.count(Deed::Launch, u64::from(launched - grouped));
                 self.count(Deed::LaunchGroup, u64::from(*groups));
             }
-            What::OffersDeclined { offers, .. } => {
+            EventKind::OffersDeclined { offers, .. } => {
                 self.count(Deed::Decline, 1);
                 self.count(Deed::OffersDeclined, offers.len() as u64);
             }
-            What::OfferRescinded { .. } => {
+            EventKind::OfferRescinded { .. } => {
                 self.count(Deed::Rescind, 1);
                 self.count(Deed::OffersRescinded, 1);
             }
-            What::FrameworkRevived { .. } => self.count(Deed::Revive, 1),
-            What::FrameworkSuppressed { .. } => self.count(Deed::Suppress, 1),
-            What::FrameworkUpdated { .. } => self.count(Deed::UpdateFramework, 1),
-            What::TaskKillOrdered { by, .. } => {
+            EventKind::FrameworkRevived { .. } => self.count(Deed::Revive, 1),
+            EventKind::FrameworkSuppressed { .. } => self.count(Deed::Suppress, 1),
+            EventKind::FrameworkUpdated { .. } => self.count(Deed::UpdateFramework, 1),
+            EventKind::TaskKillOrdered { by, .. } => {
                 self.count(Deed::Kill, u64::from(*by == KilledBy::Framework));
             }
-            What::TaskAcknowledged { .. } => self.count(Deed::Acknowledge, 1),
-            What::TaskStatus { .. } | What::TaskRefused { .. } => self.count(Deed::Update, 1),
-            What::Operation(operated) => {
+            EventKind::TaskAcknowledged { .. } => self.count(Deed::Acknowledge, 1),
+            EventKind::TaskStatus { .. } | EventKind::TaskRefused { .. } => {
+                self.count(Deed::Update, 1)
+            }
+            EventKind::Operation(operated) => {
                 let has_id = operated.id.is_some();
                 self.count(Deed::UpdateOperationStatus, u64::from(has_id));
                 if operated.refused.is_none() {
                     self.operations[operated.kind as usize] += 1;
                 }
             }
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::AgentConnected { .. }
-            | What::AgentDisconnected { .. }
-            | What::AgentUnreachable { .. }
-            | What::AgentRoom { .. }
-            | What::AgentRemoved { .. }
-            | What::AgentGone { .. }
-            | What::AgentOrdered { .. }
-            | What::TaskLaunched { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_) => {}
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::MasterRestarted { .. }
+            | EventKind::AgentConnected { .. }
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::AgentUnreachable { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentRemoved { .. }
+            | EventKind::AgentGone { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::TaskLaunched { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_) => {}
         }
     }
 }
@@ -378,13 +384,13 @@ mod tests {
         "d57482ac-1e1d-44cb-912a-2e916fc1add9-S0".parse().unwrap()
     }
 
-    fn take(frameworks: &mut Frameworks, happened: impl IntoIterator<Item = What>) {
+    fn take(frameworks: &mut Frameworks, happened: impl IntoIterator<Item = EventKind>) {
         let events = happened.into_iter().map(|what| Event { wall: None, what });
         frameworks.take(&events.collect::<Vec<_>>());
     }
 
-    fn subscribed() -> What {
-        What::FrameworkSubscribed {
+    fn subscribed() -> EventKind {
+        EventKind::FrameworkSubscribed {
             framework: framework(),
             name: Arc::from("f"),
             holder: NodeId(1),
@@ -415,7 +421,7 @@ mod tests {
     #[test]
     fn what_leaves_no_event_is_noted_and_a_group_is_one_operation() {
         let mut frameworks = Frameworks::default();
-        let accepted = What::OffersAccepted {
+        let accepted = EventKind::OffersAccepted {
             framework: framework(),
             offers: Vec::new().into(),
             launched: 5,
@@ -453,13 +459,13 @@ mod tests {
     #[test]
     fn what_a_framework_did_is_counted_until_it_is_removed() {
         let mut frameworks = Frameworks::default();
-        let declined = || What::OffersDeclined {
+        let declined = || EventKind::OffersDeclined {
             framework: framework(),
             offers: Vec::new().into(),
             refuse: Duration::ZERO,
         };
         let operated = |refused: Option<&str>| {
-            What::Operation(Operated {
+            EventKind::Operation(Operated {
                 framework: Some(framework()),
                 agent: Some(agent()),
                 kind: OperationKind::Create,
@@ -467,9 +473,9 @@ mod tests {
                 refused: refused.map(Arc::from),
             })
         };
-        let lost = || What::AgentUnreachable { agent: agent() };
+        let lost = || EventKind::AgentUnreachable { agent: agent() };
         let cause = DisconnectCause::StreamClosed;
-        let disconnected = What::FrameworkDisconnected {
+        let disconnected = EventKind::FrameworkDisconnected {
             framework: framework(),
             cause,
         };
@@ -493,7 +499,7 @@ mod tests {
                 ("operations/create", 1),
             ],
         );
-        let removed = What::FrameworkRemoved {
+        let removed = EventKind::FrameworkRemoved {
             framework: framework(),
             cause: RemovalCause::Operator,
         };

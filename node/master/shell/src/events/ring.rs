@@ -6,8 +6,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use shoal_api::{FrameworkId, Index, Resource, Resources, Value};
-use shoal_builtin::services::{Action, News, Story as DeploymentStory};
-use shoal_master::{EntryEvents, Event, Position, What};
+use shoal_builtin::services::{Action, DeploymentEvent, InstanceEvent};
+use shoal_master::{EntryEvents, Event, EventKind, Position};
 use tokio::sync::watch;
 
 use super::conduct::Deed;
@@ -163,48 +163,47 @@ pub fn start_of(index: Index) -> Position {
 /// About what an event costs, in bytes. Ids are shared with the ledger's rows, messages may not be.
 fn weight(event: &Event) -> usize {
     let more = match &event.what {
-        What::TaskRefused { message, task, .. } => message.len() + task.len(),
-        What::TaskStatus { report, .. } => report
+        EventKind::TaskRefused { message, task, .. } => message.len() + task.len(),
+        EventKind::TaskStatus { report, .. } => report
             .as_ref()
             .map_or(0, |report| report.message.len() + 96),
-        What::OfferMade(offer) => 256 + pieces(&offer.resources) * 16,
-        What::TaskAcknowledged { task, .. } => task.len(),
-        What::OffersAccepted { offers, .. }
-        | What::OffersDeclined { offers, .. }
-        | What::TaskLaunched { offers, .. } => offers.len() * 16,
-        What::FrameworkSuppressed { roles, .. } | What::FrameworkRevived { roles, .. } => {
-            roles.len() * 32
-        }
-        What::LeaderElected { .. }
-        | What::QuorumChanged { .. }
-        | What::ClusterFounded
-        | What::MastersChanged
-        | What::MasterRestarted { .. }
-        | What::AgentConnected { .. }
-        | What::AgentDisconnected { .. }
-        | What::AgentUnreachable { .. }
-        | What::AgentRoom { .. }
-        | What::AgentRemoved { .. }
-        | What::AgentGone { .. }
-        | What::AgentOrdered { .. }
-        | What::FrameworkSubscribed { .. }
-        | What::FrameworkDisconnected { .. }
-        | What::FrameworkRemoved { .. }
-        | What::FrameworkUpdated { .. }
-        | What::OfferRescinded { .. }
-        | What::TaskKillOrdered { .. }
-        | What::RunCreated { .. }
-        | What::RunKillOrdered { .. } => 0,
-        What::Deployment(story) => {
+        EventKind::OfferMade(offer) => 256 + pieces(&offer.resources) * 16,
+        EventKind::TaskAcknowledged { task, .. } => task.len(),
+        EventKind::OffersAccepted { offers, .. }
+        | EventKind::OffersDeclined { offers, .. }
+        | EventKind::TaskLaunched { offers, .. } => offers.len() * 16,
+        EventKind::FrameworkSuppressed { roles, .. }
+        | EventKind::FrameworkRevived { roles, .. } => roles.len() * 32,
+        EventKind::LeaderElected { .. }
+        | EventKind::QuorumChanged { .. }
+        | EventKind::ClusterFounded
+        | EventKind::MastersChanged
+        | EventKind::MasterRestarted { .. }
+        | EventKind::AgentConnected { .. }
+        | EventKind::AgentDisconnected { .. }
+        | EventKind::AgentUnreachable { .. }
+        | EventKind::AgentRoom { .. }
+        | EventKind::AgentRemoved { .. }
+        | EventKind::AgentGone { .. }
+        | EventKind::AgentOrdered { .. }
+        | EventKind::FrameworkSubscribed { .. }
+        | EventKind::FrameworkDisconnected { .. }
+        | EventKind::FrameworkRemoved { .. }
+        | EventKind::FrameworkUpdated { .. }
+        | EventKind::OfferRescinded { .. }
+        | EventKind::TaskKillOrdered { .. }
+        | EventKind::RunCreated { .. }
+        | EventKind::RunKillOrdered { .. } => 0,
+        EventKind::Deployment(story) => {
             let actions = story.steps.iter().map(Vec::len).sum::<usize>();
             let written = story.written.iter().map(|(_, spec)| spec);
             let before = story.before.iter().filter_map(|(_, spec)| spec.as_ref());
             let definitions = written.chain(before).map(|spec| spec.definition.len());
             let definitions = definitions.sum::<usize>();
-            size_of::<DeploymentStory>() + actions * size_of::<Action>() + definitions
+            size_of::<DeploymentEvent>() + actions * size_of::<Action>() + definitions
         }
-        What::Instance(news) => size_of::<News>() + news.message.len(),
-        What::Operation(operated) => operated.refused.as_ref().map_or(0, |why| why.len()),
+        EventKind::Instance(news) => size_of::<InstanceEvent>() + news.message.len(),
+        EventKind::Operation(operated) => operated.refused.as_ref().map_or(0, |why| why.len()),
     };
     size_of::<Event>() + more
 }
@@ -228,7 +227,7 @@ mod tests {
     fn entry(index: u64, events: u64) -> EntryEvents {
         let event = |run| Event {
             wall: None,
-            what: What::RunKillOrdered { run: RunId(run) },
+            what: EventKind::RunKillOrdered { run: RunId(run) },
         };
         EntryEvents {
             index: Index(index),
@@ -282,7 +281,7 @@ mod tests {
             index: Index(index),
             events: vec![Event {
                 wall: None,
-                what: What::TaskRefused {
+                what: EventKind::TaskRefused {
                     framework: shoal_api::FrameworkId::new("f").unwrap(),
                     task: Arc::from("t"),
                     state: shoal_api::TaskState::Error,

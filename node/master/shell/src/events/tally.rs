@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use shoal_api::operation::OperationKind;
 use shoal_api::{FrameworkId, Source};
-use shoal_master::{Event, KilledBy, What};
+use shoal_master::{Event, EventKind, KilledBy};
 use shoal_offers::RemovalCause;
 
 use super::conduct::{Deed, Frameworks};
@@ -58,7 +58,7 @@ struct Calls {
 impl Tally {
     /// Counts what an entry did.
     pub fn take(&mut self, events: &[Event]) {
-        let offers = |event: &Event| matches!(event.what, What::OfferMade(_));
+        let offers = |event: &Event| matches!(event.what, EventKind::OfferMade(_));
         self.allocations += u64::from(events.iter().any(offers));
         for event in events {
             if let Some(count) = self.count_of(&event.what) {
@@ -78,31 +78,31 @@ impl Tally {
         self.frameworks.forget();
     }
 
-    fn count_of(&mut self, what: &What) -> Option<&mut u64> {
+    fn count_of(&mut self, what: &EventKind) -> Option<&mut u64> {
         let (agents, calls) = (&mut self.agents, &mut self.calls);
         Some(match what {
-            What::AgentConnected { again: false, .. } => &mut agents.registered,
-            What::AgentConnected { again: true, .. } => &mut agents.reregistered,
-            What::AgentUnreachable { .. } => &mut agents.unreachable,
-            What::AgentRemoved { by: Some(_), .. } => &mut agents.replaced,
-            What::AgentRemoved { by: None, .. } => &mut agents.down,
-            What::AgentGone { .. } => &mut agents.gone,
-            What::FrameworkSubscribed { again: false, .. } => &mut calls.registered,
-            What::FrameworkSubscribed { again: true, .. } => &mut calls.reregistered,
-            What::FrameworkRemoved {
+            EventKind::AgentConnected { again: false, .. } => &mut agents.registered,
+            EventKind::AgentConnected { again: true, .. } => &mut agents.reregistered,
+            EventKind::AgentUnreachable { .. } => &mut agents.unreachable,
+            EventKind::AgentRemoved { by: Some(_), .. } => &mut agents.replaced,
+            EventKind::AgentRemoved { by: None, .. } => &mut agents.down,
+            EventKind::AgentGone { .. } => &mut agents.gone,
+            EventKind::FrameworkSubscribed { again: false, .. } => &mut calls.registered,
+            EventKind::FrameworkSubscribed { again: true, .. } => &mut calls.reregistered,
+            EventKind::FrameworkRemoved {
                 cause: RemovalCause::Teardown { .. },
                 ..
             } => &mut calls.removed,
-            What::OffersAccepted { .. } => &mut calls.accepted,
-            What::OffersDeclined { .. } => &mut calls.declined,
-            What::TaskKillOrdered {
+            EventKind::OffersAccepted { .. } => &mut calls.accepted,
+            EventKind::OffersDeclined { .. } => &mut calls.declined,
+            EventKind::TaskKillOrdered {
                 by: KilledBy::Framework,
                 ..
             } => &mut calls.killed,
-            What::FrameworkRevived { .. } => &mut calls.revived,
-            What::FrameworkSuppressed { .. } => &mut calls.suppressed,
-            What::TaskAcknowledged { .. } => &mut calls.acknowledged,
-            What::TaskStatus {
+            EventKind::FrameworkRevived { .. } => &mut calls.revived,
+            EventKind::FrameworkSuppressed { .. } => &mut calls.suppressed,
+            EventKind::TaskAcknowledged { .. } => &mut calls.acknowledged,
+            EventKind::TaskStatus {
                 state,
                 report: Some(report),
                 ..
@@ -112,7 +112,7 @@ impl Tally {
                 let end = (state.as_str(), report.source.as_str(), reason.as_str());
                 self.ends.entry(end).or_default()
             }
-            What::TaskRefused {
+            EventKind::TaskRefused {
                 state,
                 reason: Some(reason),
                 ..
@@ -120,31 +120,31 @@ impl Tally {
                 let end = (state.as_str(), Source::Master.as_str(), reason.as_str());
                 self.ends.entry(end).or_default()
             }
-            What::Operation(operated) => {
+            EventKind::Operation(operated) => {
                 let counts = self.operations.entry(operated.kind).or_default();
                 &mut counts[usize::from(operated.refused.is_some())]
             }
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::AgentDisconnected { .. }
-            | What::AgentRoom { .. }
-            | What::AgentOrdered { .. }
-            | What::FrameworkDisconnected { .. }
-            | What::FrameworkRemoved { .. }
-            | What::FrameworkUpdated { .. }
-            | What::OfferMade(_)
-            | What::OfferRescinded { .. }
-            | What::TaskLaunched { .. }
-            | What::TaskRefused { reason: None, .. }
-            | What::TaskStatus { report: None, .. }
-            | What::TaskKillOrdered { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_) => return None,
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::MasterRestarted { .. }
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::FrameworkDisconnected { .. }
+            | EventKind::FrameworkRemoved { .. }
+            | EventKind::FrameworkUpdated { .. }
+            | EventKind::OfferMade(_)
+            | EventKind::OfferRescinded { .. }
+            | EventKind::TaskLaunched { .. }
+            | EventKind::TaskRefused { reason: None, .. }
+            | EventKind::TaskStatus { report: None, .. }
+            | EventKind::TaskKillOrdered { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_) => return None,
         })
     }
 
@@ -268,12 +268,12 @@ mod tests {
     fn what_happened_is_counted_by_the_names_of_mesos() {
         let agent: AgentId = "d57482ac-1e1d-44cb-912a-2e916fc1add9-S0".parse().unwrap();
         let framework = FrameworkId::new("f").unwrap();
-        let connected = |again| What::AgentConnected {
+        let connected = |again| EventKind::AgentConnected {
             agent,
             master: NodeId(1),
             again,
         };
-        let refused = What::TaskRefused {
+        let refused = EventKind::TaskRefused {
             framework: framework.clone(),
             task: Arc::from("t"),
             state: TaskState::Error,
@@ -284,13 +284,13 @@ mod tests {
             connected(false),
             connected(true),
             connected(true),
-            What::AgentUnreachable { agent },
-            What::AgentRemoved { agent, by: None },
-            What::AgentRemoved {
+            EventKind::AgentUnreachable { agent },
+            EventKind::AgentRemoved { agent, by: None },
+            EventKind::AgentRemoved {
                 agent,
                 by: Some(agent),
             },
-            What::FrameworkRemoved {
+            EventKind::FrameworkRemoved {
                 framework,
                 cause: RemovalCause::Operator,
             },
@@ -306,7 +306,7 @@ mod tests {
                 role: Role::any(),
                 resources: Resources::new(),
             };
-            let what = What::OfferMade(Arc::new(offer));
+            let what = EventKind::OfferMade(Arc::new(offer));
             Event { wall: None, what }
         };
         let mut tally = Tally::default();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shoal_api::member::{Member, MemberEvent};
 use shoal_api::{Instant, NodeId, Timestamp};
-use shoal_membership::{Input, KeyId, Membership, Output, Query, Secrecy};
+use shoal_membership::{EncryptionConfig, Input, KeyId, Membership, Output, Query};
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, info, warn};
@@ -58,7 +58,7 @@ pub(super) struct Drive {
     clock: Clock,
     socket: Socket,
     requests: mpsc::Receiver<Request>,
-    secrecy: watch::Receiver<Secrecy>,
+    secrecy: watch::Receiver<EncryptionConfig>,
     resolving: Resolving,
     waiting: Waiting,
     streams: Streams,
@@ -82,7 +82,7 @@ impl Drive {
         clock: Clock,
         mut socket: Socket,
         requests: mpsc::Receiver<Request>,
-        secrecy: watch::Receiver<Secrecy>,
+        secrecy: watch::Receiver<EncryptionConfig>,
         shown: Shown,
         tags: TagBook,
     ) -> Drive {

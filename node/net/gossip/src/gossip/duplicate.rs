@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use bytes::Bytes;
 use shoal_api::{HostPort, NodeId};
 use shoal_membership::limits::{DATAGRAM_BYTES, SEEDS};
-use shoal_membership::{Label, Location, Locator, Secrecy};
+use shoal_membership::{EncryptionConfig, Label, Location, Locator};
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpStream, UdpSocket, lookup_host};
 use tokio::task::JoinSet;
@@ -28,7 +28,7 @@ pub struct Search {
     /// The cluster label.
     pub label: Label,
     /// The gossip keys.
-    pub secrecy: Secrecy,
+    pub secrecy: EncryptionConfig,
     /// The gossip address that this process will advertise.
     pub own: SocketAddr,
     /// The gossip address of the directory's last start, if it is known.
@@ -311,7 +311,7 @@ mod tests {
             let search = Search {
                 node: NodeId(1),
                 label: Label::new("").unwrap(),
-                secrecy: Secrecy::default(),
+                secrecy: EncryptionConfig::default(),
                 own: at(own),
                 previous: Some(at(1)),
                 members: vec![HostPort::new("10.0.0.9", 7946)],

@@ -28,8 +28,8 @@ use bytes::Bytes;
 use shoal_api::member::{Member, MemberEvent, Tags};
 use shoal_api::{Generation, HostPort, Name, NodeId, Timestamp};
 use shoal_membership::{
-    AnswerBody, Clocks, Config, ConfigError, Coordinate, EventBody, KeyId, Membership, NodeTags,
-    Query, QueryKey, QueryRequest, Secrecy, Stats, TagsError,
+    AnswerBody, Clocks, Config, ConfigError, Coordinate, EncryptionConfig, EventBody, KeyId,
+    Membership, NodeTags, Query, QueryKey, QueryRequest, Stats, TagsError,
 };
 use thiserror::Error;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
@@ -161,7 +161,7 @@ pub struct Gossip {
     answers: broadcast::Sender<SocketAddr>,
     times: broadcast::Sender<(NodeId, Timestamp)>,
     direct: broadcast::Sender<(NodeId, Bytes)>,
-    secrecy: watch::Sender<Secrecy>,
+    secrecy: watch::Sender<EncryptionConfig>,
 }
 
 /// A started gossip.
@@ -437,7 +437,7 @@ impl Gossip {
     }
 
     /// Seals and opens with these keys from soon on; the newest ones win.
-    pub fn set_secrecy(&self, secrecy: Secrecy) {
+    pub fn set_secrecy(&self, secrecy: EncryptionConfig) {
         self.secrecy.send_replace(secrecy);
     }
 

@@ -156,7 +156,7 @@ async fn a_running_node_is_found_through_a_member_and_a_crashed_one_is_not() {
     let search = Search {
         node: NodeId(2),
         label: Label::new("driver").expect("a label"),
-        secrecy: Secrecy::default(),
+        secrecy: EncryptionConfig::default(),
         own: "127.0.0.1:1".parse().expect("an address"),
         previous: None,
         members: vec![seed],

@@ -1,7 +1,7 @@
 //! The gossip keys that the masters of a TLS cluster distribute.
 
 use shoal_membership::limits::KEYS;
-use shoal_membership::{Key, Keyring, Policy, Secrecy};
+use shoal_membership::{EncryptionConfig, Key, Keyring, Policy};
 
 /// One place in a [`Managed`] keyring.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Managed {
     }
 
     /// The keys and the policy of a node whose own ones are `own`.
-    pub fn secrecy(&self, own: &Secrecy) -> Secrecy {
+    pub fn secrecy(&self, own: &EncryptionConfig) -> EncryptionConfig {
         if !self.is_active() {
             return own.clone();
         }
@@ -49,7 +49,7 @@ impl Managed {
         } else {
             Policy::Outgoing
         };
-        Secrecy::new(policy, Some(ring)).expect("it has a key")
+        EncryptionConfig::new(policy, Some(ring)).expect("it has a key")
     }
 }
 
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     /// Whether `to` accepts what `from` sends.
-    fn reaches(from: &Secrecy, to: &Secrecy) -> bool {
+    fn reaches(from: &EncryptionConfig, to: &EncryptionConfig) -> bool {
         match from.keyring().filter(|_| from.policy().encrypts()) {
             Some(ring) => to.keyring().is_some_and(|own| own.has(ring.primary())),
             None => to.policy().accepts_plaintext(),
@@ -84,11 +84,15 @@ mod tests {
             Policy::Outgoing,
             Policy::Required,
         ];
-        let keyed = policies.map(|policy| Secrecy::new(policy, Some(full.clone())).unwrap());
-        for own in keyed.into_iter().chain([Secrecy::default()]) {
+        let keyed =
+            policies.map(|policy| EncryptionConfig::new(policy, Some(full.clone())).unwrap());
+        for own in keyed.into_iter().chain([EncryptionConfig::default()]) {
             let seen = stages.clone().map(|slots| Managed(slots).secrecy(&own));
             assert_eq!(seen[0], own);
-            assert_eq!(seen[3], Secrecy::required(Keyring::new(fresh.clone())));
+            assert_eq!(
+                seen[3],
+                EncryptionConfig::required(Keyring::new(fresh.clone()))
+            );
             for pair in seen.windows(2) {
                 assert!(reaches(&pair[0], &pair[1]), "{pair:?}");
                 assert!(reaches(&pair[1], &pair[0]), "{pair:?}");

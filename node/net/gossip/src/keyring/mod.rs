@@ -14,7 +14,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use shoal_auth::key_text;
 use shoal_host::failure::{Exit, Failure};
-use shoal_membership::{Key, KeyId, Keyring, KeyringError, Policy, Secrecy};
+use shoal_membership::{EncryptionConfig, Key, KeyId, Keyring, KeyringError, Policy};
 
 use crate::gossip::Gossip;
 use crate::limits::KEYS_FORGOTTEN_TOLD;
@@ -42,9 +42,9 @@ pub struct Given {
 #[derive(Clone, Debug)]
 pub struct Found {
     /// Them.
-    pub secrecy: Secrecy,
+    pub secrecy: EncryptionConfig,
     /// The node's own keys and policy. They equal `secrecy` unless the masters prescribe keys.
-    own: Secrecy,
+    own: EncryptionConfig,
     managed: Managed,
     fresh: bool,
 }
@@ -80,10 +80,16 @@ pub fn find_managed(data: &Path, given: &Given, managed: Managed) -> Result<Foun
         Some(Ok(found)) => (found.own, found.fresh),
         Some(Err(failure)) if !managed.is_active() => return Err(failure),
         Some(Err(_)) => {
-            let ring = managed.secrecy(&Secrecy::default()).keyring().cloned();
-            (Secrecy::required(ring.expect("it is active")), false)
+            let ring = managed
+                .secrecy(&EncryptionConfig::default())
+                .keyring()
+                .cloned();
+            (
+                EncryptionConfig::required(ring.expect("it is active")),
+                false,
+            )
         }
-        None => (Secrecy::default(), false),
+        None => (EncryptionConfig::default(), false),
     };
     Ok(Found {
         secrecy: managed.secrecy(&own),
@@ -117,7 +123,7 @@ fn find_beside(
             "there is a key, but gossip_encryption is off: gossip is sent in plain text"
         );
     }
-    let secrecy = Secrecy::new(given.policy, ring).map_err(|_| no_key())?;
+    let secrecy = EncryptionConfig::new(given.policy, ring).map_err(|_| no_key())?;
     Ok(Found {
         own: secrecy.clone(),
         secrecy,
@@ -235,7 +241,7 @@ fn apply(ring: &mut Keyring, change: &Change) -> Result<bool, KeyringError> {
 pub struct Keys {
     file: PathBuf,
     /// The node's own keys and policy.
-    secrecy: Mutex<Secrecy>,
+    secrecy: Mutex<EncryptionConfig>,
     /// Locked after `secrecy`.
     managed: Mutex<Managed>,
     gossip: Gossip,
@@ -253,7 +259,7 @@ impl Keys {
     }
 
     /// As they are.
-    pub fn secrecy(&self) -> Secrecy {
+    pub fn secrecy(&self) -> EncryptionConfig {
         let own = self.lock();
         self.managed().secrecy(&own)
     }
@@ -300,7 +306,7 @@ impl Keys {
             }
             file::store(&self.file, &ring).map_err(|why| ChangeError::Disk(why.error))?;
             tracing::info!(primary = %ring.primary().id(), keys = ring.keys().len(), "keyring changed");
-            let new = Secrecy::new(secrecy.policy(), Some(ring)).expect("it has a key");
+            let new = EncryptionConfig::new(secrecy.policy(), Some(ring)).expect("it has a key");
             self.gossip.set_secrecy(new.clone());
             *secrecy = new;
         }
@@ -368,7 +374,7 @@ impl Keys {
         self.managed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Secrecy> {
+    fn lock(&self) -> MutexGuard<'_, EncryptionConfig> {
         // It is whole at any time: it is replaced, never changed in place.
         self.secrecy.lock().unwrap_or_else(PoisonError::into_inner)
     }

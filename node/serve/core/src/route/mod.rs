@@ -452,7 +452,7 @@ mod tests {
             let word = format!("`/{route}`");
             assert!(page.contains(&word), "docs/api.md does not mention {word}");
         }
-        for kind in shoal_master::What::NAMES {
+        for kind in shoal_master::EventKind::NAMES {
             let word = format!("`{kind}`");
             assert!(page.contains(&word), "docs/api.md does not list {kind}");
         }

@@ -115,8 +115,8 @@ mod tests {
     use shoal_api::agent::HostPort;
     use shoal_api::service::DeploymentId;
     use shoal_api::{ServiceId, Timestamp};
-    use shoal_builtin::services::{Action, ActionKind, Story, Turn};
-    use shoal_master::{EntryEvents, Event, What};
+    use shoal_builtin::services::{Action, ActionKind, DeploymentEvent, Turn};
+    use shoal_master::{EntryEvents, Event, EventKind};
     use tokio::sync::Semaphore;
 
     use super::*;
@@ -131,7 +131,7 @@ mod tests {
             number,
             pod: false,
         };
-        let story = Story {
+        let story = DeploymentEvent {
             deployment: DeploymentId(number),
             version: Timestamp::default(),
             steps: Arc::new(vec![vec![action]]),
@@ -142,7 +142,7 @@ mod tests {
         };
         Event {
             wall: None,
-            what: What::Deployment(Box::new(story)),
+            what: EventKind::Deployment(Box::new(story)),
         }
     }
 

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use shoal_api::{ServiceId, ServiceSpec, TaskState, Timestamp};
-use shoal_builtin::services::{ActionKind, Heard, News, Part, Story, Turn};
+use shoal_builtin::services::{
+    ActionKind, DeploymentEvent, InstanceEvent, InstanceEventKind, Part, Turn,
+};
 use shoal_marathon::{show, stored, with_defaults};
 use shoal_master::{Event, OfServices};
 
@@ -38,11 +40,13 @@ fn with(kind: &str, at: Timestamp, more: Value) -> Value {
     told
 }
 
-fn instance(news: &News, at: Timestamp) -> Vec<Value> {
+fn instance(news: &InstanceEvent, at: Timestamp) -> Vec<Value> {
     let state = match news.what {
-        Heard::State(state) => state,
-        Heard::Migration(_) => return Vec::new(),
-        Heard::Health { .. } | Heard::CheckFailed | Heard::Condemned => return health(news, at),
+        InstanceEventKind::State(state) => state,
+        InstanceEventKind::Migration(_) => return Vec::new(),
+        InstanceEventKind::Health { .. }
+        | InstanceEventKind::CheckFailed
+        | InstanceEventKind::Condemned => return health(news, at),
     };
     let (app, name) = (news.service.as_str(), news.instance.name(&news.service));
     let version = news.version.to_string();
@@ -75,7 +79,7 @@ fn instance(news: &News, at: Timestamp) -> Vec<Value> {
 }
 
 /// The id of the task that news are of; all containers of a pod together have none.
-fn task_of(news: &News, instance: &str) -> Option<String> {
+fn task_of(news: &InstanceEvent, instance: &str) -> Option<String> {
     match &news.part {
         Part::Alone => Some(format!("{instance}._app.1")),
         Part::Container(container) => Some(format!("{instance}.{container}.1")),
@@ -84,12 +88,12 @@ fn task_of(news: &News, instance: &str) -> Option<String> {
 }
 
 /// What is heard of the health of an instance.
-fn health(news: &News, at: Timestamp) -> Vec<Value> {
+fn health(news: &InstanceEvent, at: Timestamp) -> Vec<Value> {
     let (app, name) = (news.service.as_str(), news.instance.name(&news.service));
     let (task, version) = (task_of(news, &name), news.version.to_string());
     match news.what {
-        Heard::State(_) | Heard::Migration(_) => Vec::new(),
-        Heard::Health { healthy } => {
+        InstanceEventKind::State(_) | InstanceEventKind::Migration(_) => Vec::new(),
+        InstanceEventKind::Health { healthy } => {
             let changed = json!({
                 "appId": app,
                 "taskId": task,
@@ -112,7 +116,7 @@ fn health(news: &News, at: Timestamp) -> Vec<Value> {
                 None => vec![of_instance],
             }
         }
-        Heard::CheckFailed => {
+        InstanceEventKind::CheckFailed => {
             // Which of several it was is said by the message only: the first stands for all.
             let checks = news.definition.as_ref().map(|spec| health_checks(spec));
             let failed = json!({
@@ -124,7 +128,7 @@ fn health(news: &News, at: Timestamp) -> Vec<Value> {
             });
             vec![with("failed_health_check_event", at, failed)]
         }
-        Heard::Condemned => {
+        InstanceEventKind::Condemned => {
             let killed = json!({
                 "appId": app,
                 "taskId": task,
@@ -148,7 +152,7 @@ fn health_checks(spec: &ServiceSpec) -> Vec<Value> {
 }
 
 /// The health checks that go and come with a deployment.
-fn changed_checks(story: &Story, at: Timestamp) -> Vec<Value> {
+fn changed_checks(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     let written: BTreeMap<&ServiceId, &ServiceSpec> = story
         .written
         .iter()
@@ -188,7 +192,7 @@ fn condition(state: TaskState) -> String {
     words.collect()
 }
 
-fn deployment(story: &Story, at: Timestamp, plans: Plans) -> Vec<Value> {
+fn deployment(story: &DeploymentEvent, at: Timestamp, plans: Plans) -> Vec<Value> {
     let id = story.deployment.to_string();
     let mut plan = json!({
         "id": id,
@@ -231,7 +235,7 @@ fn deployment(story: &Story, at: Timestamp, plans: Plans) -> Vec<Value> {
 }
 
 /// The requests that wrote, or removed, what a deployment changes. The ledger does not record a client's address.
-fn posted(story: &Story, at: Timestamp) -> Vec<Value> {
+fn posted(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     let of_pod = |kind: &str, id: &ServiceId| {
         let mut posted = event(kind, at);
         posted["clientIp"] = json!("");
@@ -264,7 +268,7 @@ fn posted(story: &Story, at: Timestamp) -> Vec<Value> {
 }
 
 /// The apps that the step which is done has ended.
-fn ended(story: &Story, at: Timestamp) -> Vec<Value> {
+fn ended(story: &DeploymentEvent, at: Timestamp) -> Vec<Value> {
     let step = story.steps.get(story.current as usize);
     let step = step.into_iter().flatten();
     let ended = step.filter(|action| action.kind == ActionKind::Stop && !action.pod);
@@ -277,7 +281,7 @@ fn ended(story: &Story, at: Timestamp) -> Vec<Value> {
 }
 
 /// The deepest group that everything is in which a deployment changes.
-fn group_of(story: &Story) -> String {
+fn group_of(story: &DeploymentEvent) -> String {
     let mut touched = story.steps.iter().flatten().map(|action| &action.service);
     let first = touched.next().and_then(ServiceId::parent);
     let mut group = first.map_or(String::new(), |group| group.to_string());
@@ -301,7 +305,7 @@ mod tests {
     use shoal_api::{AgentId, InstanceId, Origin};
     use shoal_builtin::services::Action;
     use shoal_marathon::App;
-    use shoal_master::What;
+    use shoal_master::EventKind;
 
     use super::*;
 
@@ -314,7 +318,7 @@ mod tests {
         let news = |what| {
             let event = Event {
                 wall: Some(Timestamp::from_nanos(0)),
-                what: What::Instance(Box::new(News {
+                what: EventKind::Instance(Box::new(InstanceEvent {
                     service: id("/shop/web-1"),
                     instance: InstanceId {
                         service: 1,
@@ -336,18 +340,18 @@ mod tests {
             };
             tell(&event, Plans::Whole)
         };
-        let told = news(Heard::State(TaskState::GoneByOperator));
+        let told = news(InstanceEventKind::State(TaskState::GoneByOperator));
         assert_eq!(told[0]["appId"], "/shop/web-1");
         assert_eq!(told[0]["version"], "1970-01-01T00:00:00.001Z");
         assert_eq!(told[0]["ports"], json!([31_000]));
         assert_eq!(told[0]["ipAddresses"][0]["ipAddress"], "10.0.0.1");
         assert_eq!(told[1]["condition"], "GoneByOperator");
-        let told = news(Heard::Health { healthy: false });
+        let told = news(InstanceEventKind::Health { healthy: false });
         assert_eq!(told[0]["eventType"], "health_status_changed_event");
         assert_eq!(told[0]["alive"], false);
-        let told = news(Heard::CheckFailed);
+        let told = news(InstanceEventKind::CheckFailed);
         assert_eq!(told[0]["eventType"], "failed_health_check_event");
-        let told = news(Heard::Condemned);
+        let told = news(InstanceEventKind::Condemned);
         assert_eq!(told[0]["eventType"], "unhealthy_instance_kill_event");
         assert_eq!(told[0]["reason"], "x");
     }
@@ -360,7 +364,7 @@ mod tests {
         };
         let (none, one) = (app(json!([])), app(json!([{ "protocol": "TCP" }])));
         let told = |before: Option<&Arc<ServiceSpec>>, written: Option<&Arc<ServiceSpec>>| {
-            let story = Story {
+            let story = DeploymentEvent {
                 deployment: DeploymentId(1),
                 version: Timestamp::default(),
                 steps: Arc::default(),
@@ -393,7 +397,7 @@ mod tests {
                 number: 0,
                 pod: false,
             };
-            group_of(&Story {
+            group_of(&DeploymentEvent {
                 deployment: DeploymentId(1),
                 version: Timestamp::default(),
                 steps: Arc::new(vec![paths.iter().map(action).collect()]),

@@ -14,7 +14,7 @@ use shoal_api::{
     TaskState,
 };
 use shoal_auth::authorize::{List, Sight};
-use shoal_master::{Event, Reported, State, What};
+use shoal_master::{Event, EventKind, Reported, State};
 use shoal_mesos::listing::StatusEntry;
 use shoal_mesos::operator::events;
 use shoal_mesos::operator::show::{self, Whose};
@@ -134,39 +134,39 @@ impl Translator {
     /// Whether an event cannot be told without a look at the ledger.
     pub fn needs_rows(&self, event: &Event) -> bool {
         match &event.what {
-            What::TaskLaunched { .. }
-            | What::AgentConnected { .. }
-            | What::FrameworkSubscribed { .. }
-            | What::FrameworkUpdated { .. }
-            | What::FrameworkDisconnected { .. }
-            | What::MasterRestarted { .. } => true,
+            EventKind::TaskLaunched { .. }
+            | EventKind::AgentConnected { .. }
+            | EventKind::FrameworkSubscribed { .. }
+            | EventKind::FrameworkUpdated { .. }
+            | EventKind::FrameworkDisconnected { .. }
+            | EventKind::MasterRestarted { .. } => true,
             // As whom it runs and which executor has it is in its row.
-            What::TaskStatus { .. } => true,
-            What::AgentUnreachable { .. }
-            | What::AgentRoom { .. }
-            | What::AgentRemoved { .. }
-            | What::AgentGone { .. }
-            | What::AgentOrdered { .. }
-            | What::FrameworkRemoved { .. }
-            | What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::AgentDisconnected { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::FrameworkRevived { .. }
-            | What::OfferMade(_)
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
-            | What::OfferRescinded { .. }
-            | What::TaskRefused { .. }
-            | What::TaskAcknowledged { .. }
-            | What::TaskKillOrdered { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_)
-            | What::Operation(_) => false,
+            EventKind::TaskStatus { .. } => true,
+            EventKind::AgentUnreachable { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentRemoved { .. }
+            | EventKind::AgentGone { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::FrameworkRemoved { .. }
+            | EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::FrameworkSuppressed { .. }
+            | EventKind::FrameworkRevived { .. }
+            | EventKind::OfferMade(_)
+            | EventKind::OffersAccepted { .. }
+            | EventKind::OffersDeclined { .. }
+            | EventKind::OfferRescinded { .. }
+            | EventKind::TaskRefused { .. }
+            | EventKind::TaskAcknowledged { .. }
+            | EventKind::TaskKillOrdered { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_)
+            | EventKind::Operation(_) => false,
         }
     }
 
@@ -181,38 +181,38 @@ impl Translator {
     /// What a client is told of an event; `rows` are there if the event needs them.
     pub fn tell(&mut self, event: &Event, rows: Option<&Rows<'_>>, told: &mut Vec<Told>) {
         match &event.what {
-            What::TaskLaunched { task, .. } => {
+            EventKind::TaskLaunched { task, .. } => {
                 told.extend(rows.and_then(|rows| rows.added(task, &self.sight)));
             }
-            What::AgentConnected { agent, .. } => {
+            EventKind::AgentConnected { agent, .. } => {
                 told.extend(rows.and_then(|rows| self.agent(*agent, rows)));
             }
-            What::FrameworkSubscribed { framework, .. }
-            | What::FrameworkUpdated { framework }
-            | What::FrameworkDisconnected { framework, .. } => {
+            EventKind::FrameworkSubscribed { framework, .. }
+            | EventKind::FrameworkUpdated { framework }
+            | EventKind::FrameworkDisconnected { framework, .. } => {
                 told.extend(rows.and_then(|rows| self.framework(framework, rows)));
             }
-            What::MasterRestarted { .. } => {
+            EventKind::MasterRestarted { .. } => {
                 rows.into_iter().for_each(|rows| self.cut_off(rows, told));
             }
             // An agent that only cannot be reached is not removed, in Mesos either.
             // Nor is one that an operator said to be gone: Mesos tells of its tasks only.
-            What::AgentUnreachable { agent } | What::AgentGone { agent } => {
+            EventKind::AgentUnreachable { agent } | EventKind::AgentGone { agent } => {
                 self.agents.remove(agent);
             }
-            What::AgentRemoved { agent, .. } => {
+            EventKind::AgentRemoved { agent, .. } => {
                 self.agents.remove(agent);
                 self.addresses.remove(agent);
                 told.push(events::agent_removed(*agent));
             }
-            What::FrameworkRemoved { framework, .. } => {
+            EventKind::FrameworkRemoved { framework, .. } => {
                 if let Some(info) = self.frameworks.remove(framework) {
                     told.push(events::framework_removed(framework, &info));
                 }
             }
-            What::TaskStatus { state, .. } if *state == TaskState::Staging => {}
-            What::TaskStatus { task, .. } if !self.sees(task, rows) => {}
-            What::TaskStatus {
+            EventKind::TaskStatus { state, .. } if *state == TaskState::Staging => {}
+            EventKind::TaskStatus { task, .. } if !self.sees(task, rows) => {}
+            EventKind::TaskStatus {
                 task,
                 agent,
                 state,
@@ -222,27 +222,27 @@ impl Translator {
                 let whose = whose(task, *agent, known);
                 told.push(self.updated(event, task, &whose, *state, report.as_deref()));
             }
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::AgentDisconnected { .. }
-            | What::AgentRoom { .. }
-            | What::AgentOrdered { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::FrameworkRevived { .. }
-            | What::OfferMade(_)
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
-            | What::OfferRescinded { .. }
-            | What::TaskRefused { .. }
-            | What::TaskAcknowledged { .. }
-            | What::TaskKillOrdered { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_)
-            | What::Operation(_) => {}
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::FrameworkSuppressed { .. }
+            | EventKind::FrameworkRevived { .. }
+            | EventKind::OfferMade(_)
+            | EventKind::OffersAccepted { .. }
+            | EventKind::OffersDeclined { .. }
+            | EventKind::OfferRescinded { .. }
+            | EventKind::TaskRefused { .. }
+            | EventKind::TaskAcknowledged { .. }
+            | EventKind::TaskKillOrdered { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_)
+            | EventKind::Operation(_) => {}
         }
     }
 

@@ -7,7 +7,7 @@ use http::StatusCode;
 use shoal_api::{AgentId, FrameworkId, OfferId, RunId, Slot, TaskId, TaskKey, Timestamp, UpdateId};
 use shoal_http::reply;
 use shoal_master::{
-    EntryEvents, Event, Position, Refused, Reported, State, View, What, runs_framework,
+    EntryEvents, Event, EventKind, Position, Refused, Reported, State, View, runs_framework,
 };
 use shoal_offers::{CompletedTask, Report, TaskRow};
 use shoal_serve_core::visibility::Seen;
@@ -171,7 +171,7 @@ impl Story<'_> {
         let state = self.state;
         let events = self.events();
         let launched =
-            (events.iter()).any(|(_, event)| matches!(event.what, What::TaskLaunched { .. }));
+            (events.iter()).any(|(_, event)| matches!(event.what, EventKind::TaskLaunched { .. }));
         let mut timeline = self.of_the_row(&events, launched);
         timeline.extend(events.iter().map(|(at, event)| TimelineEntry::Event {
             event: Box::new(object(*at, event)),
@@ -200,13 +200,13 @@ impl Story<'_> {
 
     /// The events of this use of the task's id, with what led to it, in order.
     fn events(&self) -> Vec<Told<'_>> {
-        let about = |what: &What| {
+        let about = |what: &EventKind| {
             what.task() == Some(self.task.as_str()) && what.framework() == Some(&self.framework)
         };
         let mut own: Vec<Told<'_>> = self.all().filter(|(_, event)| about(&event.what)).collect();
-        let launches = |what: &What| matches!(what, What::TaskLaunched { .. });
+        let launches = |what: &EventKind| matches!(what, EventKind::TaskLaunched { .. });
         if let Some(key) = self.found.key() {
-            let this = |(_, event): &Told<'_>| matches!(&event.what, What::TaskLaunched { task, .. } if task == key);
+            let this = |(_, event): &Told<'_>| matches!(&event.what, EventKind::TaskLaunched { task, .. } if task == key);
             if let Some(at) = own.iter().position(this) {
                 own.drain(..at);
             }
@@ -229,11 +229,11 @@ impl Story<'_> {
         let agent = self.found.agent();
         let around = self.all().filter(|(at, event)| {
             let what = &event.what;
-            let offered = matches!(what, What::OfferMade(offer) if offers.contains(&offer.id));
-            let accepted = matches!(what, What::OffersAccepted { offers: used, .. }
+            let offered = matches!(what, EventKind::OfferMade(offer) if offers.contains(&offer.id));
+            let accepted = matches!(what, EventKind::OffersAccepted { offers: used, .. }
                 if !used.is_empty() && at.index == first.index && used[..] == offers[..]);
             let of_run = matches!(what,
-                What::RunCreated { run: one, .. } | What::RunKillOrdered { run: one }
+                EventKind::RunCreated { run: one, .. } | EventKind::RunKillOrdered { run: one }
                 if run == Some(*one));
             let of_agent = what.name().starts_with("agent_")
                 && what.agent() == agent
@@ -358,15 +358,15 @@ impl Story<'_> {
     }
 }
 
-fn offers_of(what: &What) -> Option<&[OfferId]> {
-    let What::TaskLaunched { offers, .. } = what else {
+fn offers_of(what: &EventKind) -> Option<&[OfferId]> {
+    let EventKind::TaskLaunched { offers, .. } = what else {
         return None;
     };
     Some(offers)
 }
 
-fn reported(what: &What) -> Option<UpdateId> {
-    let What::TaskStatus { report, .. } = what else {
+fn reported(what: &EventKind) -> Option<UpdateId> {
+    let EventKind::TaskStatus { report, .. } = what else {
         return None;
     };
     report.as_ref().map(|report| report.update)
@@ -505,13 +505,13 @@ mod tests {
                 launch: LaunchIndex(launch),
                 ..key()
             };
-            event(What::TaskLaunched {
+            event(EventKind::TaskLaunched {
                 task,
                 agent: AGENT,
                 offers: Arc::from([]),
             })
         };
-        let killed = event(What::TaskKillOrdered {
+        let killed = event(EventKind::TaskKillOrdered {
             task: key(),
             agent: AGENT,
             by: KilledBy::Operator,

@@ -12,7 +12,7 @@ use crate::jobs::{Counter, Fate, Jobs, Moment, level1};
 
 impl Jobs {
     /// Begins a new incarnation of the cluster, whose numbers are above `last`.
-    pub fn begin_life(&mut self, last: u64, now: Moment) {
+    pub fn begin_incarnation(&mut self, last: u64, now: Moment) {
         for counter in [Counter::LastJob, Counter::LastRun, Counter::LastLetter] {
             self.set(counter, last.max(self.counter(counter)));
         }

@@ -6,7 +6,7 @@ impl World {
     /// Treats the ledger as a backup that is restored `seconds` later.
     pub(super) fn restore_after(&mut self, seconds: u64) {
         self.now.wall = self.now.wall + Duration::from_secs(seconds);
-        self.jobs.begin_life(1 << 28, self.now);
+        self.jobs.begin_incarnation(1 << 28, self.now);
         assert_eq!(self.jobs.next_due(), Some(Instant::ZERO));
         self.pass(0);
     }

@@ -157,7 +157,7 @@ fn a_leader_whose_clock_is_behind_resets_no_agent() {
 #[test]
 fn a_restored_ledger_stops_a_pin_that_is_hours_ahead() {
     let (mut world, pin) = World::with_local_job(60);
-    world.jobs.begin_life(1_000, world.now);
+    world.jobs.begin_incarnation(1_000, world.now);
     world.apply(JobsCommand::Tick).unwrap();
     assert!(world.report_run(pin, "2026-01-01T02:00:00Z"));
 }
@@ -170,7 +170,7 @@ fn raising_the_level_stops_a_pin_that_a_restored_ledger_of_level_2_accepted() {
     ] {
         let (mut world, pin) = World::with_local_job(60);
         world.now.level = FormatLevel(2);
-        world.jobs.begin_life(1_000, world.now);
+        world.jobs.begin_incarnation(1_000, world.now);
         world.apply(JobsCommand::Tick).unwrap();
         assert!(!world.report_run(pin, due));
         let mut ends = Vec::new();
@@ -188,7 +188,7 @@ fn raising_the_level_stops_a_pin_that_a_restored_ledger_of_level_2_accepted() {
 fn a_schedule_resumes_if_only_the_first_entry_after_a_restore_had_the_wrong_clock() {
     let mut world = World::new();
     world.set("a", spec(every(3_600, None))).unwrap();
-    world.jobs.begin_life(1_000, world.now);
+    world.jobs.begin_incarnation(1_000, world.now);
     world.set_clock("2026-01-31T00:00:00Z");
     world.apply(JobsCommand::Tick).unwrap();
     world.set_clock("2026-01-01T02:30:00Z");

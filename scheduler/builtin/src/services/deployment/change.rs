@@ -17,9 +17,9 @@ use crate::services::row::RootRow;
 use crate::services::sites::check_exclusive;
 use crate::services::volumes::resize;
 use crate::services::{
-    Action, ActionKind, Consequence, Context, Delay, DeploymentRow, Done, Due, Goal, GroupChange,
-    InstanceRow, Others, Pace, Scale, ServiceChange, ServiceRow, Services, Story, Turn, Wanted,
-    level2,
+    Action, ActionKind, Consequence, Context, Delay, DeploymentEvent, DeploymentRow, Done, Due,
+    Goal, GroupChange, InstanceRow, Others, Pace, Scale, ServiceChange, ServiceRow, Services, Turn,
+    Wanted, level2,
 };
 
 /// The changes of one deployment.
@@ -113,7 +113,7 @@ impl Services {
             undoes,
             done: Done::Not,
         };
-        out.push(Consequence::Told(Story {
+        out.push(Consequence::DeploymentEvent(DeploymentEvent {
             written: self.definitions.specs(&ids),
             before: row.before.clone(),
             ..row.story(number, Turn::Began)

@@ -11,7 +11,8 @@ use shoal_api::pod::Container;
 use shoal_api::{InstanceId, ServiceId, TaskState, Timestamp};
 
 use crate::services::{
-    Consequence, HealthRow, Heard, InstanceRow, Moment, Part, Placed, Seen, Services, Stage,
+    Consequence, HealthRow, InstanceEventKind, InstanceRow, Moment, Part, Placed, Seen, Services,
+    Stage,
 };
 
 /// The state of one container of a pod instance.
@@ -174,7 +175,7 @@ impl Services {
         };
         if placed.containers[at].apply(seen, now.wall) {
             let (part, service) = (placed.part(Some(at)), ServiceId::of_task(seen.task));
-            let what = (Heard::State(seen.state), seen.message);
+            let what = (InstanceEventKind::State(seen.state), seen.message);
             self.emit_for_task((id, part), placed, what, service, out);
         }
         let ((mut cause, mut state), mut healthy) = (placed.whole(), placed.all_healthy());

@@ -8,7 +8,7 @@ use shoal_api::service::ServiceProbe;
 use shoal_api::task::Command;
 use shoal_api::{InstanceId, TaskState};
 
-use crate::services::{Consequence, Fate, Heard, Moment, Seen, Services};
+use crate::services::{Consequence, Fate, InstanceEventKind, Moment, Seen, Services};
 
 impl Services {
     /// Records a health check result. Agents report every failure, but only the first success in a row.
@@ -37,7 +37,7 @@ impl Services {
             row.last_bad = Some(now.wall);
             row.cause = Arc::clone(seen.message);
             row.failures = row.failures.saturating_add(1);
-            let what = (Heard::CheckFailed, seen.message);
+            let what = (InstanceEventKind::CheckFailed, seen.message);
             self.emit_for_task((id, placed.part(container)), placed, what, None, out);
         }
         let Some(at) = container else {
@@ -79,7 +79,7 @@ impl Services {
         if placed.fate == Fate::Ends || !is_over {
             return None;
         }
-        let what = (Heard::Condemned, &row.cause);
+        let what = (InstanceEventKind::Condemned, &row.cause);
         self.emit_for_task((id, placed.part(container)), placed, what, None, out);
         // Source: Marathon.
         let why = "Task was killed since health check failed. Reason: ";

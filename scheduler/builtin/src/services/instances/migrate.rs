@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::service::ServiceKind;
 use shoal_api::{AgentId, InstanceId};
 
-use crate::services::{Consequence, Fate, Heard, MigrationEvent, Services};
+use crate::services::{Consequence, Fate, InstanceEventKind, MigrationEvent, Services};
 
 /// The migration of an instance to a given agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         if let Some(placed) = self.instances.placed(instance) {
-            let what = (Heard::Migration(event), &Arc::from(message));
+            let what = (InstanceEventKind::Migration(event), &Arc::from(message));
             self.emit(instance, placed, what, None, out);
         }
     }
@@ -50,7 +50,7 @@ impl Services {
         };
         placed.host = Arc::clone(host);
         let message = Arc::from("the address of its agent changed");
-        let what = (Heard::State(placed.state), &message);
+        let what = (InstanceEventKind::State(placed.state), &message);
         self.emit(instance, &placed, what, None, out);
         self.instances.update_placed(instance, |it| *it = placed);
     }

@@ -10,8 +10,8 @@ use shoal_api::{AgentId, Bug, InstanceId, Instant, Reason, ServiceId, ServiceSpe
 
 use crate::services::compat::{level1, level3};
 use crate::services::{
-    Claim, Consequence, ContainerRow, Delay, Due, Failure, Fate, Heard, InstanceRow, Moment, News,
-    Part, Placed, Seen, Services, Stage, level2,
+    Claim, Consequence, ContainerRow, Delay, Due, Failure, Fate, InstanceEvent, InstanceEventKind,
+    InstanceRow, Moment, Part, Placed, Seen, Services, Stage, level2,
 };
 
 impl Seen<'_> {
@@ -95,7 +95,7 @@ impl Services {
             containers,
             networks: Vec::new(),
         };
-        let what = (Heard::State(TaskState::Staging), &Arc::from(""));
+        let what = (InstanceEventKind::State(TaskState::Staging), &Arc::from(""));
         self.emit(id, &placed, what, None, out);
         self.instances.place(id, placed);
     }
@@ -112,7 +112,7 @@ impl Services {
         &self,
         id: InstanceId,
         placed: &Placed,
-        what: (Heard, &Arc<str>),
+        what: (InstanceEventKind, &Arc<str>),
         service: Option<ServiceId>,
         out: &mut Vec<Consequence>,
     ) {
@@ -128,7 +128,7 @@ impl Services {
         &self,
         (id, part): (InstanceId, Part),
         placed: &Placed,
-        (what, message): (Heard, &Arc<str>),
+        (what, message): (InstanceEventKind, &Arc<str>),
         service: Option<ServiceId>,
         out: &mut Vec<Consequence>,
     ) {
@@ -136,7 +136,7 @@ impl Services {
         let (Some(service), Some(row)) = (known.or(service), self.instances.get(&id)) else {
             return;
         };
-        out.push(Consequence::Heard(News {
+        out.push(Consequence::InstanceEvent(InstanceEvent {
             service,
             instance: id,
             part,
@@ -148,10 +148,11 @@ impl Services {
             what,
             message: Arc::clone(message),
             definition: match what {
-                Heard::CheckFailed => self.definition_of(id),
-                Heard::State(_) | Heard::Health { .. } | Heard::Condemned | Heard::Migration(_) => {
-                    None
-                }
+                InstanceEventKind::CheckFailed => self.definition_of(id),
+                InstanceEventKind::State(_)
+                | InstanceEventKind::Health { .. }
+                | InstanceEventKind::Condemned
+                | InstanceEventKind::Migration(_) => None,
             },
         }));
     }
@@ -266,11 +267,11 @@ impl Services {
             return false;
         }
         if placed.state != was.state {
-            let what = (Heard::State(placed.state), seen.message);
+            let what = (InstanceEventKind::State(placed.state), seen.message);
             self.emit(id, &placed, what, None, out);
         }
         if let Some(healthy) = placed.healthy.filter(|_| placed.healthy != was.healthy) {
-            let what = (Heard::Health { healthy }, seen.message);
+            let what = (InstanceEventKind::Health { healthy }, seen.message);
             self.emit(id, &placed, what, None, out);
         }
         // A task that is still starting does not affect reconciliation.
@@ -291,7 +292,7 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         if let Some(placed) = row.placed() {
-            let what = (Heard::State(seen.state), seen.message);
+            let what = (InstanceEventKind::State(seen.state), seen.message);
             self.emit(id, placed, what, ServiceId::of_task(seen.task), out);
         }
         let restarts = self.definition_of(id).map(|spec| spec.restarts);

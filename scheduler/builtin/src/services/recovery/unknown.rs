@@ -15,7 +15,7 @@ use crate::limits::BLOCKING_ORPHAN_WAIT;
 use crate::services::volumes::reservations::held_by;
 use crate::services::volumes::reserved;
 use crate::services::{
-    Consequence, Context, Crowd, Others, Pace, Recovery, ServiceChange, ServiceRow, Services,
+    Consequence, Context, Occupancy, Others, Pace, Recovery, ServiceChange, ServiceRow, Services,
     ServicesCommand, Wanted, level2,
 };
 
@@ -132,7 +132,7 @@ impl Services {
         &self,
         path: &ServiceId,
         now: Context<'_>,
-        crowds: impl FnOnce() -> &'a [Crowd<'a>],
+        occupancies: impl FnOnce() -> &'a [Occupancy<'a>],
     ) -> Option<Vec<InstanceId>> {
         let row = self
             .service(path)
@@ -151,17 +151,17 @@ impl Services {
             .collect();
         let filter = self.filter(row, &row.goal.spec, now);
         let pinned = filter.pinned();
-        let mut allowed = crowds().iter().filter(|crowd| {
-            let instance = pinned.get(&crowd.agent).copied().unwrap_or(first);
-            filter.allows(instance, crowd.agent, crowd.info)
+        let mut allowed = occupancies().iter().filter(|occupancy| {
+            let instance = pinned.get(&occupancy.agent).copied().unwrap_or(first);
+            filter.allows(instance, occupancy.agent, occupancy.info)
         });
         let fits = |free: &Resources| reserved::fit(free, &row.goal.spec, first).is_some();
-        if allowed.clone().any(|crowd| fits(&crowd.free)) {
+        if allowed.clone().any(|occupancy| fits(&occupancy.free)) {
             return None;
         }
-        allowed.find_map(|crowd| {
-            let (mut free, mut chosen) = (crowd.free.clone(), Vec::new());
-            for (id, held) in crowd.held.iter().filter(|(id, _)| orphans.contains(id)) {
+        allowed.find_map(|occupancy| {
+            let (mut free, mut chosen) = (occupancy.free.clone(), Vec::new());
+            for (id, held) in occupancy.held.iter().filter(|(id, _)| orphans.contains(id)) {
                 free.add(held).ok()?;
                 chosen.push(*id);
                 if fits(&free) {

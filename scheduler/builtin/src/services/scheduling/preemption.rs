@@ -21,7 +21,7 @@ use crate::services::{
 
 /// The resource usage of one agent, as preemption sees it.
 #[derive(Clone, Debug)]
-pub struct Crowd<'a> {
+pub struct Occupancy<'a> {
     pub agent: AgentId,
     pub info: &'a AgentInfo,
     /// Resources that are unallocated, offered, or held by stopping tasks.
@@ -93,7 +93,7 @@ impl Victim {
 pub fn make_room<'a>(
     services: &Services,
     now: Context<'_>,
-    crowds: impl FnOnce() -> Vec<Crowd<'a>>,
+    occupancies: impl FnOnce() -> Vec<Occupancy<'a>>,
     may_have: impl Fn(&ServiceSpec) -> bool,
 ) -> Option<Eviction> {
     let mut preemptors = services.preemptors(*now);
@@ -101,23 +101,28 @@ pub fn make_room<'a>(
     if preemptors.is_empty() {
         return None;
     }
-    let crowds = crowds();
+    let occupancies = occupancies();
     preemptors.into_iter().find_map(|one| {
         let (row, definition, instance) = one;
         let spec = definition.spec;
         let rules = services.filter(row, spec, now);
         let pinned = rules.pinned();
         let instance_on = |agent: AgentId| pinned.get(&agent).copied().unwrap_or(instance);
-        let may =
-            |crowd: &&Crowd<'_>| rules.allows(instance_on(crowd.agent), crowd.agent, crowd.info);
-        let allowed: Vec<&Crowd<'_>> = crowds.iter().filter(may).collect();
+        let may = |occupancy: &&Occupancy<'_>| {
+            rules.allows(
+                instance_on(occupancy.agent),
+                occupancy.agent,
+                occupancy.info,
+            )
+        };
+        let allowed: Vec<&Occupancy<'_>> = occupancies.iter().filter(may).collect();
         // The instance already fits, so preemption would not help.
-        if allowed.iter().any(|crowd| fits(&crowd.free, one)) {
+        if allowed.iter().any(|occupancy| fits(&occupancy.free, one)) {
             return None;
         }
-        let found = allowed.into_iter().filter_map(|crowd| {
-            let (cost, all) = services.victims(one, crowd)?;
-            Some((cost, crowd.agent, all))
+        let found = allowed.into_iter().filter_map(|occupancy| {
+            let (cost, all) = services.victims(one, occupancy)?;
+            Some((cost, occupancy.agent, all))
         });
         let (_, agent, all) = found.min()?;
         let mut eviction = Eviction {
@@ -210,20 +215,20 @@ impl Services {
     fn victims(
         &self,
         one: Preemptor<'_>,
-        crowd: &Crowd<'_>,
+        occupancy: &Occupancy<'_>,
     ) -> Option<((i16, usize), Vec<Victim>)> {
         let level = one.1.spec.level();
-        let instances = crowd.held.iter().filter_map(|(id, resources)| {
+        let instances = occupancy.held.iter().filter_map(|(id, resources)| {
             let own = self.evictable(*id)?;
             Some((own, Victim::Instance(*id), resources))
         });
-        let slots = crowd.runs.iter();
+        let slots = occupancy.runs.iter();
         let slots = slots.map(|(slot, own, resources)| (*own, Victim::Slot(*slot), resources));
         let all = instances.chain(slots).filter(|(own, ..)| *own < level);
         let mut lower: Vec<(i16, Victim, &Resources)> = all.collect();
         lower.sort_by_key(|(own, one, _)| (*own, one.rank()));
         let mut spare: BTreeMap<u64, u32> = BTreeMap::new();
-        let (mut free, mut chosen) = (crowd.free.clone(), Vec::new());
+        let (mut free, mut chosen) = (occupancy.free.clone(), Vec::new());
         for (own, victim, resources) in lower {
             if let Victim::Instance(id) = victim {
                 let left = spare.entry(id.service);
@@ -376,11 +381,11 @@ mod tests {
     /// Selects victims on a single agent that has only ports free, and also runs `runs`.
     fn select_with_runs(world: &World, runs: &[(Slot, i16, Resources)]) -> Option<Eviction> {
         let (agent, info) = &world.agents.list[0];
-        let crowds = || {
+        let occupancies = || {
             let held = world.services.instances.iter();
             let held = held.filter(|(_, one)| stays(one).is_some());
             let each = Resources::parse("cpus:1;mem:32").unwrap();
-            vec![Crowd {
+            vec![Occupancy {
                 agent: *agent,
                 info,
                 free: Resources::parse("ports:[31000-31099]").unwrap(),
@@ -392,7 +397,7 @@ mod tests {
         make_room(
             &world.services,
             world.now.with(&world.agents),
-            crowds,
+            occupancies,
             may_have,
         )
     }

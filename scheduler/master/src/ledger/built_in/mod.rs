@@ -31,7 +31,7 @@ use self::pins::PINS_STREAM;
 use super::apply::Applier;
 use super::compat::system_services::may_add_system_service;
 use super::compat::{level1, level2};
-use super::events::What;
+use super::events::EventKind;
 use super::state::Outcome;
 
 /// The framework of one-off runs.
@@ -194,11 +194,11 @@ impl Applier<'_> {
     pub(crate) fn apply_consequences(&mut self, consequences: Vec<Consequence>) {
         for consequence in consequences {
             match consequence {
-                Consequence::Told(story) => {
+                Consequence::DeploymentEvent(story) => {
                     self.state.claim_hostnames(&story);
-                    self.emit(What::Deployment(Box::new(story)));
+                    self.emit(EventKind::Deployment(Box::new(story)));
                 }
-                Consequence::Heard(news) => self.emit(What::Instance(Box::new(news))),
+                Consequence::InstanceEvent(news) => self.emit(EventKind::Instance(Box::new(news))),
                 Consequence::Wipe(home, agent) => self.wipe(home, agent),
                 Consequence::EndSlot(slot) => self.end_slot(slot),
                 Consequence::Kill(task, grace) => self.kill(services_framework(), task, grace),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::{AgentId, InstanceId, ServiceSpec, Slot, TaskKey};
-use shoal_builtin::services::{Crowd, Fate, InstanceRow};
+use shoal_builtin::services::{Fate, InstanceRow, Occupancy};
 use shoal_offers::{AgentRow, Offers, TaskRef};
 
 use super::{runs_framework, services_framework};
@@ -24,16 +24,16 @@ pub fn is_within_quota(offers: &Offers, spec: &ServiceSpec) -> bool {
 }
 
 /// The resource usage of each schedulable agent.
-pub(crate) fn usage_by_agent(state: &State) -> Vec<Crowd<'_>> {
+pub(crate) fn usage_by_agent(state: &State) -> Vec<Occupancy<'_>> {
     let offers = &state.offers;
     let agents = offers.agents();
     let agents = agents.filter(|(id, row)| row.has_room() && offers.orders(*id).is_none());
-    agents.map(|(id, row)| crowd(state, id, row)).collect()
+    agents.map(|(id, row)| occupancy(state, id, row)).collect()
 }
 
-fn crowd<'a>(state: &'a State, agent: AgentId, row: &'a AgentRow) -> Crowd<'a> {
+fn occupancy<'a>(state: &'a State, agent: AgentId, row: &'a AgentRow) -> Occupancy<'a> {
     let offers = &state.offers;
-    let mut crowd = Crowd {
+    let mut occupancy = Occupancy {
         agent,
         info: &row.info,
         free: row.free.clone(),
@@ -42,19 +42,19 @@ fn crowd<'a>(state: &'a State, agent: AgentId, row: &'a AgentRow) -> Crowd<'a> {
     };
     // Parts of one agent do not overlap, so adding them cannot fail.
     for offer in offers.offers_on(agent) {
-        let _ = crowd.free.add(&offer.offer.resources);
+        let _ = occupancy.free.add(&offer.offer.resources);
     }
     let (services, runs) = (services_framework(), runs_framework());
     let mut hosts: BTreeSet<TaskKey> = BTreeSet::new();
     for task in offers.tasks_of_agent(agent).filter(|task| task.row.holds()) {
         let resources = &task.row.assignment.spec.resources;
         if task.key.framework == runs {
-            add_slot(&mut crowd, state, task);
+            add_slot(&mut occupancy, state, task);
         } else if task.key.framework == services {
             let instance = InstanceId::parse(task.key.task.as_str());
             let all = match instance.filter(|id| stays(state, *id)) {
-                Some(id) => crowd.held.entry(id).or_default(),
-                None => &mut crowd.free,
+                Some(id) => occupancy.held.entry(id).or_default(),
+                None => &mut occupancy.free,
             };
             let _ = all.add(resources);
             // The executor of a pod ends with the last of its tasks.
@@ -65,7 +65,7 @@ fn crowd<'a>(state: &'a State, agent: AgentId, row: &'a AgentRow) -> Crowd<'a> {
             }
         }
     }
-    crowd
+    occupancy
 }
 
 fn stays(state: &State, instance: InstanceId) -> bool {
@@ -75,15 +75,15 @@ fn stays(state: &State, instance: InstanceId) -> bool {
 }
 
 /// Adds the task of a run. It can be preempted only if the run has a priority.
-fn add_slot(crowd: &mut Crowd<'_>, state: &State, task: TaskRef<'_>) {
+fn add_slot(occupancy: &mut Occupancy<'_>, state: &State, task: TaskRef<'_>) {
     let resources = &task.row.assignment.spec.resources;
     if task.row.kill.is_some() {
-        let _ = crowd.free.add(resources);
+        let _ = occupancy.free.add(resources);
         return;
     }
     let slot = Slot::of_task(&task.key.task);
     let run = slot.and_then(|slot| state.runs.run(slot.run));
     if let (Some(slot), Some(priority)) = (slot, run.and_then(|run| run.spec.priority)) {
-        crowd.runs.push((slot, priority, resources.clone()));
+        occupancy.runs.push((slot, priority, resources.clone()));
     }
 }

@@ -12,7 +12,7 @@ use super::progress::{Step, below_minimum, instances_on, pinned};
 use super::volumes::{awaits_volumes, volumes_on};
 use super::{DrainCommand, DrainOptions, DrainRow, Unmoved};
 use crate::ledger::apply::Applier;
-use crate::ledger::events::{Ordered, What};
+use crate::ledger::events::{EventKind, Ordered};
 use crate::ledger::state::Outcome;
 use crate::limits::UNMOVED_INSTANCES;
 
@@ -96,7 +96,7 @@ impl Applier<'_> {
         };
         self.state.drains.rows.insert(agent, Proto(row));
         let order = Ordered::Migrate(options);
-        self.emit(What::AgentOrdered { agent, order });
+        self.emit(EventKind::AgentOrdered { agent, order });
         self.migrate_from(agent);
         let instances = instances_on(self.state, agent);
         if !instances

@@ -14,7 +14,7 @@ use shoal_api::{
     AgentId, Exit, FrameworkId, Index, NodeId, OfferId, RaftId, Reason, Role, Room, RunId, Source,
     TaskKey, TaskState, Term, Timestamp, UpdateId,
 };
-use shoal_builtin::services::{News, Story as DeploymentStory};
+use shoal_builtin::services::{DeploymentEvent, InstanceEvent};
 use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
 
 use super::drains::command::DrainOptions;
@@ -45,7 +45,7 @@ pub struct EntryEvents {
 pub struct Event {
     /// The leader's wall clock. Absent for Raft's own entries.
     pub wall: Option<Timestamp>,
-    pub what: What,
+    pub what: EventKind,
 }
 
 /// The origin of a kill.
@@ -87,7 +87,7 @@ pub enum Ordered {
 
 /// The kind of an event, and its details.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum What {
+pub enum EventKind {
     /// The first entry of a leader was committed.
     LeaderElected {
         term: Term,
@@ -255,9 +255,9 @@ pub enum What {
         framework: FrameworkId,
     },
     /// A deployment started, progressed or ended.
-    Deployment(Box<DeploymentStory>),
+    Deployment(Box<DeploymentEvent>),
     /// The state or the health of a service instance has changed.
-    Instance(Box<News>),
+    Instance(Box<InstanceEvent>),
     /// An operation on an agent's resources was done, or refused.
     Operation(Operated),
 }
@@ -280,13 +280,13 @@ pub struct Reported {
 /// An event about services.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OfServices<'a> {
-    /// See [`What::Deployment`].
-    Deployment(&'a DeploymentStory),
-    /// See [`What::Instance`].
-    Instance(&'a News),
+    /// See [`EventKind::Deployment`].
+    Deployment(&'a DeploymentEvent),
+    /// See [`EventKind::Instance`].
+    Instance(&'a InstanceEvent),
 }
 
-impl What {
+impl EventKind {
     /// The names of all kinds.
     pub const NAMES: &'static [&'static str] = &[
         "leader_elected",
@@ -327,163 +327,165 @@ impl What {
     /// The name of its kind.
     pub fn name(&self) -> &'static str {
         match self {
-            What::LeaderElected { .. } => "leader_elected",
-            What::QuorumChanged { .. } => "quorum_changed",
-            What::ClusterFounded => "cluster_founded",
-            What::MastersChanged => "masters_changed",
-            What::MasterRestarted { .. } => "master_restarted",
-            What::AgentConnected { .. } => "agent_connected",
-            What::AgentDisconnected { .. } => "agent_disconnected",
-            What::AgentUnreachable { .. } => "agent_unreachable",
-            What::AgentRoom {
+            EventKind::LeaderElected { .. } => "leader_elected",
+            EventKind::QuorumChanged { .. } => "quorum_changed",
+            EventKind::ClusterFounded => "cluster_founded",
+            EventKind::MastersChanged => "masters_changed",
+            EventKind::MasterRestarted { .. } => "master_restarted",
+            EventKind::AgentConnected { .. } => "agent_connected",
+            EventKind::AgentDisconnected { .. } => "agent_disconnected",
+            EventKind::AgentUnreachable { .. } => "agent_unreachable",
+            EventKind::AgentRoom {
                 room: Room::ShuttingDown,
                 ..
             } => "agent_shutting_down",
-            What::AgentRoom { .. } => "agent_room",
-            What::AgentRemoved { .. } => "agent_removed",
-            What::AgentGone { .. } => "agent_gone",
-            What::AgentOrdered { .. } => "agent_ordered",
-            What::FrameworkSubscribed { .. } => "framework_subscribed",
-            What::FrameworkDisconnected { .. } => "framework_disconnected",
-            What::FrameworkRemoved { .. } => "framework_removed",
-            What::FrameworkSuppressed { .. } => "framework_suppressed",
-            What::FrameworkRevived { .. } => "framework_revived",
-            What::OfferMade(_) => "offer_made",
-            What::OffersAccepted { .. } => "offers_accepted",
-            What::OffersDeclined { .. } => "offers_declined",
-            What::OfferRescinded { .. } => "offer_rescinded",
-            What::TaskLaunched { .. } => "task_launched",
-            What::TaskRefused { .. } => "task_refused",
-            What::TaskStatus { .. } => "task_status",
-            What::TaskAcknowledged { .. } => "task_acknowledged",
-            What::TaskKillOrdered { .. } => "task_kill_ordered",
-            What::RunCreated { .. } => "run_created",
-            What::RunKillOrdered { .. } => "run_kill_ordered",
-            What::FrameworkUpdated { .. } => "framework_updated",
-            What::Deployment(_) => "deployment",
-            What::Instance(_) => "instance",
-            What::Operation(_) => "operation",
+            EventKind::AgentRoom { .. } => "agent_room",
+            EventKind::AgentRemoved { .. } => "agent_removed",
+            EventKind::AgentGone { .. } => "agent_gone",
+            EventKind::AgentOrdered { .. } => "agent_ordered",
+            EventKind::FrameworkSubscribed { .. } => "framework_subscribed",
+            EventKind::FrameworkDisconnected { .. } => "framework_disconnected",
+            EventKind::FrameworkRemoved { .. } => "framework_removed",
+            EventKind::FrameworkSuppressed { .. } => "framework_suppressed",
+            EventKind::FrameworkRevived { .. } => "framework_revived",
+            EventKind::OfferMade(_) => "offer_made",
+            EventKind::OffersAccepted { .. } => "offers_accepted",
+            EventKind::OffersDeclined { .. } => "offers_declined",
+            EventKind::OfferRescinded { .. } => "offer_rescinded",
+            EventKind::TaskLaunched { .. } => "task_launched",
+            EventKind::TaskRefused { .. } => "task_refused",
+            EventKind::TaskStatus { .. } => "task_status",
+            EventKind::TaskAcknowledged { .. } => "task_acknowledged",
+            EventKind::TaskKillOrdered { .. } => "task_kill_ordered",
+            EventKind::RunCreated { .. } => "run_created",
+            EventKind::RunKillOrdered { .. } => "run_kill_ordered",
+            EventKind::FrameworkUpdated { .. } => "framework_updated",
+            EventKind::Deployment(_) => "deployment",
+            EventKind::Instance(_) => "instance",
+            EventKind::Operation(_) => "operation",
         }
     }
 
     /// The agent that it is about.
     pub fn agent(&self) -> Option<AgentId> {
         match self {
-            What::AgentConnected { agent, .. }
-            | What::AgentDisconnected { agent, .. }
-            | What::AgentUnreachable { agent }
-            | What::AgentRoom { agent, .. }
-            | What::AgentRemoved { agent, .. }
-            | What::AgentGone { agent }
-            | What::AgentOrdered { agent, .. }
-            | What::TaskLaunched { agent, .. }
-            | What::TaskStatus { agent, .. }
-            | What::TaskKillOrdered { agent, .. } => Some(*agent),
-            What::OfferMade(offer) => Some(offer.agent),
-            What::Instance(news) => Some(news.agent),
-            What::Operation(operated) => operated.agent,
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::FrameworkSubscribed { .. }
-            | What::FrameworkDisconnected { .. }
-            | What::FrameworkRemoved { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::FrameworkRevived { .. }
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
-            | What::OfferRescinded { .. }
-            | What::TaskRefused { .. }
-            | What::TaskAcknowledged { .. }
-            | What::RunCreated { .. }
-            | What::FrameworkUpdated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_) => None,
+            EventKind::AgentConnected { agent, .. }
+            | EventKind::AgentDisconnected { agent, .. }
+            | EventKind::AgentUnreachable { agent }
+            | EventKind::AgentRoom { agent, .. }
+            | EventKind::AgentRemoved { agent, .. }
+            | EventKind::AgentGone { agent }
+            | EventKind::AgentOrdered { agent, .. }
+            | EventKind::TaskLaunched { agent, .. }
+            | EventKind::TaskStatus { agent, .. }
+            | EventKind::TaskKillOrdered { agent, .. } => Some(*agent),
+            EventKind::OfferMade(offer) => Some(offer.agent),
+            EventKind::Instance(news) => Some(news.agent),
+            EventKind::Operation(operated) => operated.agent,
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::MasterRestarted { .. }
+            | EventKind::FrameworkSubscribed { .. }
+            | EventKind::FrameworkDisconnected { .. }
+            | EventKind::FrameworkRemoved { .. }
+            | EventKind::FrameworkSuppressed { .. }
+            | EventKind::FrameworkRevived { .. }
+            | EventKind::OffersAccepted { .. }
+            | EventKind::OffersDeclined { .. }
+            | EventKind::OfferRescinded { .. }
+            | EventKind::TaskRefused { .. }
+            | EventKind::TaskAcknowledged { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::FrameworkUpdated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_) => None,
         }
     }
 
     /// The framework that it is about.
     pub fn framework(&self) -> Option<&FrameworkId> {
         match self {
-            What::FrameworkSubscribed { framework, .. }
-            | What::FrameworkDisconnected { framework, .. }
-            | What::FrameworkRemoved { framework, .. }
-            | What::FrameworkUpdated { framework }
-            | What::FrameworkSuppressed { framework, .. }
-            | What::FrameworkRevived { framework, .. }
-            | What::OffersAccepted { framework, .. }
-            | What::OffersDeclined { framework, .. }
-            | What::OfferRescinded { framework, .. }
-            | What::TaskRefused { framework, .. }
-            | What::TaskAcknowledged { framework, .. } => Some(framework),
-            What::OfferMade(offer) => Some(&offer.framework),
-            What::Operation(operated) => operated.framework.as_ref(),
-            What::TaskLaunched { task, .. }
-            | What::TaskStatus { task, .. }
-            | What::TaskKillOrdered { task, .. } => Some(&task.framework),
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::AgentConnected { .. }
-            | What::AgentDisconnected { .. }
-            | What::AgentUnreachable { .. }
-            | What::AgentRoom { .. }
-            | What::AgentRemoved { .. }
-            | What::AgentGone { .. }
-            | What::AgentOrdered { .. }
-            | What::RunCreated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_) => None,
+            EventKind::FrameworkSubscribed { framework, .. }
+            | EventKind::FrameworkDisconnected { framework, .. }
+            | EventKind::FrameworkRemoved { framework, .. }
+            | EventKind::FrameworkUpdated { framework }
+            | EventKind::FrameworkSuppressed { framework, .. }
+            | EventKind::FrameworkRevived { framework, .. }
+            | EventKind::OffersAccepted { framework, .. }
+            | EventKind::OffersDeclined { framework, .. }
+            | EventKind::OfferRescinded { framework, .. }
+            | EventKind::TaskRefused { framework, .. }
+            | EventKind::TaskAcknowledged { framework, .. } => Some(framework),
+            EventKind::OfferMade(offer) => Some(&offer.framework),
+            EventKind::Operation(operated) => operated.framework.as_ref(),
+            EventKind::TaskLaunched { task, .. }
+            | EventKind::TaskStatus { task, .. }
+            | EventKind::TaskKillOrdered { task, .. } => Some(&task.framework),
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::MasterRestarted { .. }
+            | EventKind::AgentConnected { .. }
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::AgentUnreachable { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentRemoved { .. }
+            | EventKind::AgentGone { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_) => None,
         }
     }
 
     /// The id of the task that it is about.
     pub fn task(&self) -> Option<&str> {
         match self {
-            What::TaskLaunched { task, .. }
-            | What::TaskStatus { task, .. }
-            | What::TaskKillOrdered { task, .. } => Some(task.task.as_str()),
-            What::TaskRefused { task, .. } | What::TaskAcknowledged { task, .. } => Some(task),
-            What::LeaderElected { .. }
-            | What::QuorumChanged { .. }
-            | What::ClusterFounded
-            | What::MastersChanged
-            | What::MasterRestarted { .. }
-            | What::AgentConnected { .. }
-            | What::AgentDisconnected { .. }
-            | What::AgentUnreachable { .. }
-            | What::AgentRoom { .. }
-            | What::AgentRemoved { .. }
-            | What::AgentGone { .. }
-            | What::AgentOrdered { .. }
-            | What::FrameworkSubscribed { .. }
-            | What::FrameworkDisconnected { .. }
-            | What::FrameworkRemoved { .. }
-            | What::FrameworkSuppressed { .. }
-            | What::FrameworkRevived { .. }
-            | What::OfferMade(_)
-            | What::OffersAccepted { .. }
-            | What::OffersDeclined { .. }
-            | What::OfferRescinded { .. }
-            | What::RunCreated { .. }
-            | What::FrameworkUpdated { .. }
-            | What::RunKillOrdered { .. }
-            | What::Deployment(_)
-            | What::Instance(_)
-            | What::Operation(_) => None,
+            EventKind::TaskLaunched { task, .. }
+            | EventKind::TaskStatus { task, .. }
+            | EventKind::TaskKillOrdered { task, .. } => Some(task.task.as_str()),
+            EventKind::TaskRefused { task, .. } | EventKind::TaskAcknowledged { task, .. } => {
+                Some(task)
+            }
+            EventKind::LeaderElected { .. }
+            | EventKind::QuorumChanged { .. }
+            | EventKind::ClusterFounded
+            | EventKind::MastersChanged
+            | EventKind::MasterRestarted { .. }
+            | EventKind::AgentConnected { .. }
+            | EventKind::AgentDisconnected { .. }
+            | EventKind::AgentUnreachable { .. }
+            | EventKind::AgentRoom { .. }
+            | EventKind::AgentRemoved { .. }
+            | EventKind::AgentGone { .. }
+            | EventKind::AgentOrdered { .. }
+            | EventKind::FrameworkSubscribed { .. }
+            | EventKind::FrameworkDisconnected { .. }
+            | EventKind::FrameworkRemoved { .. }
+            | EventKind::FrameworkSuppressed { .. }
+            | EventKind::FrameworkRevived { .. }
+            | EventKind::OfferMade(_)
+            | EventKind::OffersAccepted { .. }
+            | EventKind::OffersDeclined { .. }
+            | EventKind::OfferRescinded { .. }
+            | EventKind::RunCreated { .. }
+            | EventKind::FrameworkUpdated { .. }
+            | EventKind::RunKillOrdered { .. }
+            | EventKind::Deployment(_)
+            | EventKind::Instance(_)
+            | EventKind::Operation(_) => None,
         }
     }
 
     /// The details of a deployment or instance event.
     pub fn of_services(&self) -> Option<OfServices<'_>> {
-        if let What::Deployment(story) = self {
+        if let EventKind::Deployment(story) = self {
             Some(OfServices::Deployment(story))
-        } else if let What::Instance(news) = self {
+        } else if let EventKind::Instance(news) = self {
             Some(OfServices::Instance(news))
         } else {
             None

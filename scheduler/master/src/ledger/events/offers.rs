@@ -13,7 +13,7 @@ use shoal_offers::{
     AgentOrder, Effect, Offers, OffersCommand, Outcome, Refusal, RemovalCause, Report, RescindCause,
 };
 
-use super::{Event, KilledBy, Ordered, Reported, What};
+use super::{Event, EventKind, KilledBy, Ordered, Reported};
 use crate::ledger::built_in::{JOBS_STREAM, RUNS_STREAM, SERVICES_STREAM};
 
 /// How many recently completed tasks are searched for one that this command ended.
@@ -26,7 +26,7 @@ pub(crate) struct EventSink<'a> {
 }
 
 impl EventSink<'_> {
-    pub(crate) fn emit(&mut self, what: What) {
+    pub(crate) fn emit(&mut self, what: EventKind) {
         let wall = Some(self.wall);
         self.events.push(Event { wall, what });
     }
@@ -40,11 +40,11 @@ pub(crate) enum Summary {
         master: NodeId,
     },
     /// This event precedes those of the effects.
-    BeforeEffects(What),
+    BeforeEffects(EventKind),
     /// This is the only event.
-    Only(What),
+    Only(EventKind),
     /// This is the only event, unless the call was ignored.
-    IfDone(What),
+    IfDone(EventKind),
     Silent,
     Subscribed {
         name: Arc<str>,
@@ -106,12 +106,12 @@ impl Summary {
             }
             OffersCommand::SessionClosed {
                 agent, restarting, ..
-            } => Summary::BeforeEffects(What::AgentDisconnected {
+            } => Summary::BeforeEffects(EventKind::AgentDisconnected {
                 agent: *agent,
                 restarting: *restarting,
             }),
             OffersCommand::LeaseEnded { agent, .. } => {
-                Summary::BeforeEffects(What::AgentUnreachable { agent: *agent })
+                Summary::BeforeEffects(EventKind::AgentUnreachable { agent: *agent })
             }
             OffersCommand::Subscribed { subscribe, holder }
             | OffersCommand::SubscribedWith {
@@ -122,7 +122,7 @@ impl Summary {
             },
             OffersCommand::Disconnected {
                 framework, cause, ..
-            } => Summary::Only(What::FrameworkDisconnected {
+            } => Summary::Only(EventKind::FrameworkDisconnected {
                 framework: framework.clone(),
                 cause: *cause,
             }),
@@ -136,7 +136,7 @@ impl Summary {
                 task,
                 update,
                 ..
-            } => Summary::IfDone(What::TaskAcknowledged {
+            } => Summary::IfDone(EventKind::TaskAcknowledged {
                 framework: framework.clone(),
                 task: Arc::clone(task),
                 update: *update,
@@ -172,13 +172,13 @@ impl Summary {
             } => declined(offers, framework, filters.refuse, state),
             OffersCommand::Suppressed {
                 framework, roles, ..
-            } => Summary::IfDone(What::FrameworkSuppressed {
+            } => Summary::IfDone(EventKind::FrameworkSuppressed {
                 framework: framework.clone(),
                 roles: roles.iter().cloned().collect(),
             }),
             OffersCommand::Revived {
                 framework, roles, ..
-            } => Summary::IfDone(What::FrameworkRevived {
+            } => Summary::IfDone(EventKind::FrameworkRevived {
                 framework: framework.clone(),
                 roles: roles.iter().cloned().collect(),
             }),
@@ -234,7 +234,7 @@ impl Summary {
             Summary::SessionOpened { master } => {
                 if let Outcome::Session { agent, epoch } = outcome {
                     let (agent, again) = (*agent, *epoch > Epoch(1));
-                    sink.emit(What::AgentConnected {
+                    sink.emit(EventKind::AgentConnected {
                         agent,
                         master,
                         again,
@@ -253,7 +253,7 @@ impl Summary {
             }
             Summary::Only(what) => sink.emit(what),
             Summary::Removed { framework, cause } => {
-                sink.emit(What::FrameworkRemoved { framework, cause });
+                sink.emit(EventKind::FrameworkRemoved { framework, cause });
                 emit_kills(effects, offers, KilledBy::Removal, sink);
             }
             Summary::Ordered(order) => {
@@ -279,7 +279,7 @@ impl Summary {
             } if *outcome == Outcome::Done => {
                 let id = TaskId::new(&task).ok();
                 if let Some(found) = id.and_then(|id| offers.find_task(&framework, &id)) {
-                    sink.emit(What::TaskKillOrdered {
+                    sink.emit(EventKind::TaskKillOrdered {
                         task: found.key.clone(),
                         agent: found.row.assignment.agent,
                         by,
@@ -310,7 +310,7 @@ fn declined(ids: &[OfferId], framework: &FrameworkId, refuse: Duration, state: &
     if offers.is_empty() {
         return Summary::Silent;
     }
-    Summary::IfDone(What::OffersDeclined {
+    Summary::IfDone(EventKind::OffersDeclined {
         framework: framework.clone(),
         offers,
         refuse,
@@ -335,7 +335,7 @@ fn emit_accept(
             grouped += tasks;
         }
     }
-    sink.emit(What::OffersAccepted {
+    sink.emit(EventKind::OffersAccepted {
         framework,
         offers: Arc::clone(&used),
         launched,
@@ -345,10 +345,10 @@ fn emit_accept(
     });
     for effect in effects {
         if let Effect::Operated(operated) = effect {
-            sink.emit(What::Operation(operated.clone()));
+            sink.emit(EventKind::Operation(operated.clone()));
         }
         if let Effect::TaskChanged { task, agent, .. } = effect {
-            sink.emit(What::TaskLaunched {
+            sink.emit(EventKind::TaskLaunched {
                 task: task.clone(),
                 agent: *agent,
                 offers: Arc::clone(&used),
@@ -359,7 +359,7 @@ fn emit_accept(
         } = effect
             && let Notice::Update(status) = &**notice
         {
-            sink.emit(What::TaskRefused {
+            sink.emit(EventKind::TaskRefused {
                 framework: framework.clone(),
                 task: Arc::clone(&status.task),
                 state: status.state,
@@ -376,27 +376,32 @@ fn emit_update(framework: &FrameworkId, outcome: &Outcome, sink: &mut EventSink<
     };
     let framework = || framework.clone();
     if updated.info {
-        sink.emit(What::FrameworkUpdated {
+        sink.emit(EventKind::FrameworkUpdated {
             framework: framework(),
         });
     }
     if !updated.suppressed.is_empty() {
-        sink.emit(What::FrameworkSuppressed {
+        sink.emit(EventKind::FrameworkSuppressed {
             framework: framework(),
             roles: updated.suppressed.clone(),
         });
     }
     if !updated.revived.is_empty() {
-        sink.emit(What::FrameworkRevived {
+        sink.emit(EventKind::FrameworkRevived {
             framework: framework(),
             roles: updated.revived.clone(),
         });
     }
 }
 
-fn subscription(framework: &FrameworkId, name: Arc<str>, holder: NodeId, offers: &Offers) -> What {
+fn subscription(
+    framework: &FrameworkId,
+    name: Arc<str>,
+    holder: NodeId,
+    offers: &Offers,
+) -> EventKind {
     let row = offers.framework(framework);
-    What::FrameworkSubscribed {
+    EventKind::FrameworkSubscribed {
         framework: framework.clone(),
         name,
         holder,
@@ -418,7 +423,7 @@ fn emit_effects(
                 agent,
                 state,
                 running,
-            } => sink.emit(What::TaskStatus {
+            } => sink.emit(EventKind::TaskStatus {
                 task: task.clone(),
                 agent: *agent,
                 state: *state,
@@ -432,13 +437,13 @@ fn emit_effects(
             } => emit_notice(framework, notice, cause, sink),
             Effect::AgentRoom { agent, room } => {
                 let (agent, room) = (*agent, *room);
-                sink.emit(What::AgentRoom { agent, room });
+                sink.emit(EventKind::AgentRoom { agent, room });
             }
-            Effect::AgentGone { agent, by } => sink.emit(What::AgentRemoved {
+            Effect::AgentGone { agent, by } => sink.emit(EventKind::AgentRemoved {
                 agent: *agent,
                 by: *by,
             }),
-            Effect::Operated(operated) => sink.emit(What::Operation(operated.clone())),
+            Effect::Operated(operated) => sink.emit(EventKind::Operation(operated.clone())),
             Effect::SessionChanged { .. }
             | Effect::AgentRunsChanged { .. }
             | Effect::UpdateDurable { .. }
@@ -467,11 +472,11 @@ fn emit_notice(
     if let Notice::Offers(made) = notice {
         sink.events.reserve(made.len());
         for offered in made {
-            sink.emit(What::OfferMade(Arc::clone(&offered.offer)));
+            sink.emit(EventKind::OfferMade(Arc::clone(&offered.offer)));
         }
     }
     if let Notice::Rescind(offer) = notice {
-        sink.emit(What::OfferRescinded {
+        sink.emit(EventKind::OfferRescinded {
             framework: framework.clone(),
             offer: *offer,
             cause,
@@ -486,7 +491,7 @@ fn emit_order(order: AgentOrder, effects: &[Effect], sink: &mut EventSink<'_>) {
     }
     let (agent, order) = match order {
         AgentOrder::Gone { agent } | AgentOrder::GoneDrained { agent } => {
-            sink.emit(What::AgentGone { agent });
+            sink.emit(EventKind::AgentGone { agent });
             return;
         }
         AgentOrder::Drain {
@@ -503,7 +508,7 @@ fn emit_order(order: AgentOrder, effects: &[Effect], sink: &mut EventSink<'_>) {
             (agent, Ordered::Drain { grace, mark_gone })
         }
     };
-    sink.emit(What::AgentOrdered { agent, order });
+    sink.emit(EventKind::AgentOrdered { agent, order });
 }
 
 /// Emits the kills of the tasks of a removed framework or a draining agent.
@@ -515,7 +520,7 @@ fn emit_kills(effects: &[Effect], offers: &Offers, by: KilledBy, sink: &mut Even
         for task in tasks.iter().filter(|task| !task.task.is_executor()) {
             let kill = offers.task(task).and_then(|row| row.kill_order());
             if kill.is_some() {
-                sink.emit(What::TaskKillOrdered {
+                sink.emit(EventKind::TaskKillOrdered {
                     task: task.clone(),
                     agent: *agent,
                     by,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
 use shoal_builtin::Services;
-use shoal_builtin::services::{Done, Story};
+use shoal_builtin::services::{DeploymentEvent, Done};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_workload::Decoded;
 
@@ -76,7 +76,7 @@ pub fn claim<'a>(
 
 impl State {
     /// Claims the names of a new deployment. A former definition lacks a record if a release raced with it.
-    pub(crate) fn claim_hostnames(&mut self, story: &Story) {
+    pub(crate) fn claim_hostnames(&mut self, story: &DeploymentEvent) {
         if self.level() >= LEVEL {
             let former = story
                 .before

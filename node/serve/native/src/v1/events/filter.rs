@@ -1,7 +1,7 @@
 //! Which events a client wants: every condition that is given must hold.
 
 use shoal_api::{AgentId, FrameworkId};
-use shoal_master::What;
+use shoal_master::EventKind;
 
 /// The conditions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub struct Filter {
 
 impl Filter {
     /// Whether the client wants it.
-    pub fn wants(&self, what: &What) -> bool {
+    pub fn wants(&self, what: &EventKind) -> bool {
         (self.kinds.is_empty() || self.kinds.contains(&what.name()))
             && self
                 .task
@@ -36,7 +36,7 @@ impl Filter {
         let words = text.split(',').map(str::trim).filter(|w| !w.is_empty());
         words
             .map(|word| {
-                let known = What::NAMES.iter().find(|name| **name == word);
+                let known = EventKind::NAMES.iter().find(|name| **name == word);
                 known.copied().ok_or_else(|| word.to_owned())
             })
             .collect()
@@ -53,7 +53,7 @@ mod tests {
     #[test]
     fn all_conditions_must_hold() {
         let framework = FrameworkId::new("f").unwrap();
-        let what = What::TaskAcknowledged {
+        let what = EventKind::TaskAcknowledged {
             framework: framework.clone(),
             task: Arc::from("t"),
             update: UpdateId(1),

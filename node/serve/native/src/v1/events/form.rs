@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use shoal_api::offer::Offer;
 use shoal_api::{Role, Room, Source, TaskState};
-use shoal_builtin::services::{Heard, News, Part, Story as DeploymentStory};
-use shoal_master::{Event, KilledBy, Ordered, Position, Reported, What};
+use shoal_builtin::services::{DeploymentEvent, InstanceEvent, InstanceEventKind, Part};
+use shoal_master::{Event, EventKind, KilledBy, Ordered, Position, Reported};
 use shoal_offers::{DisconnectCause, Operated, RemovalCause, RescindCause};
 use shoal_v1::events::{
     EventDetails, EventGap, InstanceChange, LedgerEvent, OrderedAction, StatusUpdate,
@@ -28,68 +28,68 @@ pub fn object(at: Position, event: &Event) -> LedgerEvent {
 
 /// An event's type, and the fields of that type. It is formatted as a table.
 #[rustfmt::skip]
-fn details(what: &What) -> EventDetails {
+fn details(what: &EventKind) -> EventDetails {
     use EventDetails as D;
     match what {
-        What::LeaderElected { term } => D::LeaderElected { term: term.0 },
-        What::QuorumChanged { voters, learners } =>
+        EventKind::LeaderElected { term } => D::LeaderElected { term: term.0 },
+        EventKind::QuorumChanged { voters, learners } =>
             D::QuorumChanged { voters: ids(voters), learners: ids(learners) },
-        What::ClusterFounded => D::ClusterFounded,
-        What::MastersChanged => D::MastersChanged,
-        What::MasterRestarted { node } => D::MasterRestarted { node: node.to_string() },
-        What::AgentConnected { master, .. } => D::AgentConnected { master: master.to_string() },
-        What::AgentDisconnected { restarting, .. } =>
+        EventKind::ClusterFounded => D::ClusterFounded,
+        EventKind::MastersChanged => D::MastersChanged,
+        EventKind::MasterRestarted { node } => D::MasterRestarted { node: node.to_string() },
+        EventKind::AgentConnected { master, .. } => D::AgentConnected { master: master.to_string() },
+        EventKind::AgentDisconnected { restarting, .. } =>
             D::AgentDisconnected { restarting: seconds(restarting) },
-        What::AgentUnreachable { .. } => D::AgentUnreachable,
-        What::AgentRoom { room: Room::ShuttingDown, .. } => D::AgentShuttingDown,
-        What::AgentRoom { room, .. } =>
+        EventKind::AgentUnreachable { .. } => D::AgentUnreachable,
+        EventKind::AgentRoom { room: Room::ShuttingDown, .. } => D::AgentShuttingDown,
+        EventKind::AgentRoom { room, .. } =>
             D::AgentRoom { full: *room == Room::Full, read_only: *room == Room::ReadOnly },
-        What::AgentRemoved { by, .. } => D::AgentRemoved { by: by.map(|by| by.to_string()) },
-        What::AgentGone { .. } => D::AgentGone,
-        What::AgentOrdered { order, .. } => D::AgentOrdered { order: ordered(*order) },
-        What::FrameworkSubscribed { name, holder, .. } =>
+        EventKind::AgentRemoved { by, .. } => D::AgentRemoved { by: by.map(|by| by.to_string()) },
+        EventKind::AgentGone { .. } => D::AgentGone,
+        EventKind::AgentOrdered { order, .. } => D::AgentOrdered { order: ordered(*order) },
+        EventKind::FrameworkSubscribed { name, holder, .. } =>
             D::FrameworkSubscribed { name: name.to_string(), master: holder.to_string() },
-        What::FrameworkDisconnected { cause, .. } =>
+        EventKind::FrameworkDisconnected { cause, .. } =>
             D::FrameworkDisconnected { cause: disconnect(*cause).to_owned() },
-        What::FrameworkRemoved { cause, .. } =>
+        EventKind::FrameworkRemoved { cause, .. } =>
             D::FrameworkRemoved { cause: removal(cause).to_owned() },
-        What::FrameworkUpdated { .. } => D::FrameworkUpdated,
-        What::FrameworkSuppressed { roles, .. } => D::FrameworkSuppressed { roles: names(roles) },
-        What::FrameworkRevived { roles, .. } => D::FrameworkRevived { roles: names(roles) },
-        What::OfferMade(offer) => made(offer),
-        What::OffersAccepted { offers, launched, refused, .. } =>
+        EventKind::FrameworkUpdated { .. } => D::FrameworkUpdated,
+        EventKind::FrameworkSuppressed { roles, .. } => D::FrameworkSuppressed { roles: names(roles) },
+        EventKind::FrameworkRevived { roles, .. } => D::FrameworkRevived { roles: names(roles) },
+        EventKind::OfferMade(offer) => made(offer),
+        EventKind::OffersAccepted { offers, launched, refused, .. } =>
             D::OffersAccepted { offers: ids(offers), launched: *launched, refused: *refused },
-        What::OffersDeclined { offers, refuse, .. } =>
+        EventKind::OffersDeclined { offers, refuse, .. } =>
             D::OffersDeclined { offers: ids(offers), refuse_seconds: refuse.as_secs_f64() },
-        What::OfferRescinded { offer, cause, .. } =>
+        EventKind::OfferRescinded { offer, cause, .. } =>
             D::OfferRescinded { offer: offer.to_string(), cause: rescind(*cause).to_owned() },
-        What::Operation(operated) => operation(operated),
-        What::TaskLaunched { task, offers, .. } =>
+        EventKind::Operation(operated) => operation(operated),
+        EventKind::TaskLaunched { task, offers, .. } =>
             D::TaskLaunched { launch: task.launch.to_string(), offers: ids(offers) },
-        What::TaskRefused { state, reason, message, .. } => D::TaskRefused {
+        EventKind::TaskRefused { state, reason, message, .. } => D::TaskRefused {
             state: state.as_str().to_owned(),
             reason: reason.map(|reason| reason.as_str().to_owned()),
             message: message.to_string(),
         },
-        What::TaskStatus { task, state, report, .. } => D::TaskStatus {
+        EventKind::TaskStatus { task, state, report, .. } => D::TaskStatus {
             launch: task.launch.to_string(),
             status: status(*state, report.as_deref()),
         },
-        What::TaskAcknowledged { update, .. } => D::TaskAcknowledged { update: update.to_string() },
-        What::TaskKillOrdered { task, by, grace, .. } => D::TaskKillOrdered {
+        EventKind::TaskAcknowledged { update, .. } => D::TaskAcknowledged { update: update.to_string() },
+        EventKind::TaskKillOrdered { task, by, grace, .. } => D::TaskKillOrdered {
             launch: task.launch.to_string(),
             by: killer(*by).to_owned(),
             grace: seconds(grace),
         },
-        What::RunCreated { run, name, count } =>
+        EventKind::RunCreated { run, name, count } =>
             D::RunCreated { run: run.0, name: name.to_string(), count: *count },
-        What::RunKillOrdered { run } => D::RunKillOrdered { run: run.0 },
-        What::Deployment(story) => deployment(story),
-        What::Instance(news) => D::Instance { change: instance(news) },
+        EventKind::RunKillOrdered { run } => D::RunKillOrdered { run: run.0 },
+        EventKind::Deployment(story) => deployment(story),
+        EventKind::Instance(news) => D::Instance { change: instance(news) },
     }
 }
 
-fn deployment(story: &DeploymentStory) -> EventDetails {
+fn deployment(story: &DeploymentEvent) -> EventDetails {
     let actions = story.steps.iter().flatten();
     EventDetails::Deployment {
         deployment: story.deployment.to_string(),
@@ -115,7 +115,7 @@ fn operation(operated: &Operated) -> EventDetails {
     }
 }
 
-fn instance(news: &News) -> InstanceChange {
+fn instance(news: &InstanceEvent) -> InstanceChange {
     let mut change = InstanceChange {
         service: news.service.as_str().to_owned(),
         instance: news.instance.name(&news.service),
@@ -129,11 +129,11 @@ fn instance(news: &News) -> InstanceChange {
         change.container = Some(name.to_string());
     }
     match news.what {
-        Heard::State(state) => change.state = Some(state.as_str().to_owned()),
-        Heard::Health { healthy } => change.healthy = Some(healthy),
-        Heard::CheckFailed => change.health_check = Some("failed".to_owned()),
-        Heard::Condemned => change.health_check = Some("killed".to_owned()),
-        Heard::Migration(event) => change.migration = Some(event.as_str().to_owned()),
+        InstanceEventKind::State(state) => change.state = Some(state.as_str().to_owned()),
+        InstanceEventKind::Health { healthy } => change.healthy = Some(healthy),
+        InstanceEventKind::CheckFailed => change.health_check = Some("failed".to_owned()),
+        InstanceEventKind::Condemned => change.health_check = Some("killed".to_owned()),
+        InstanceEventKind::Migration(event) => change.migration = Some(event.as_str().to_owned()),
     }
     change
 }
@@ -282,7 +282,7 @@ mod tests {
         let event = &document["components"]["schemas"]["LedgerEvent"];
         let types = event["allOf"][0]["anyOf"].as_array().unwrap().iter();
         let types = types.map(|it| it["properties"]["type"]["const"].as_str().unwrap());
-        let names = What::NAMES.iter().copied();
+        let names = EventKind::NAMES.iter().copied();
         assert_eq!(BTreeSet::from_iter(types), BTreeSet::from_iter(names));
     }
 
@@ -302,13 +302,13 @@ mod tests {
             number: 0,
         };
         let shown = |what| json!(object(at, &Event { wall: None, what }));
-        let launched = shown(What::TaskLaunched {
+        let launched = shown(EventKind::TaskLaunched {
             task,
             agent,
             offers: Vec::new().into(),
         });
         assert_eq!(launched["launch"], u64::MAX.to_string());
-        let changed = shown(What::QuorumChanged {
+        let changed = shown(EventKind::QuorumChanged {
             voters: vec![RaftId(u64::MAX)],
             learners: vec![RaftId(u64::MAX - 1)],
         });

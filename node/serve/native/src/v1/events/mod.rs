@@ -14,7 +14,7 @@ use http::header::HeaderName;
 use shoal_api::Index;
 use shoal_auth::authorize::Sight;
 use shoal_http::reply::{self, Reply};
-use shoal_master::{Answer, Position, View, What};
+use shoal_master::{Answer, EventKind, Position, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::events::ring::start_of;
 use shoal_master_shell::status_cache::Board;
@@ -139,7 +139,7 @@ impl Call<'_> {
         let sight = self.sight();
         let mut filter = Filter {
             kinds: Filter::kinds(&kinds).map_err(|word| {
-                let kinds = shoal_master::What::NAMES.join(", ");
+                let kinds = shoal_master::EventKind::NAMES.join(", ");
                 bad(format!("'{word}' is not an event type"), &kinds)
             })?,
             task: self.parameter("task"),
@@ -254,7 +254,7 @@ impl Pump {
             let seen = view
                 .as_ref()
                 .map(|(sight, view)| Seen::new(&view.state, sight));
-            let sees = |what: &What| seen.as_ref().is_none_or(|seen| seen.event(what));
+            let sees = |what: &EventKind| seen.as_ref().is_none_or(|seen| seen.event(what));
             for entry in entries {
                 if self.until.is_some_and(|end| entry.index >= end.index) {
                     return self.reader.send(piece).await;
@@ -314,7 +314,7 @@ mod tests {
     }
 
     fn entry(index: u64) -> EntryEvents {
-        let what = What::RunKillOrdered { run: RunId(index) };
+        let what = EventKind::RunKillOrdered { run: RunId(index) };
         EntryEvents {
             index: Index(index),
             events: vec![Event { wall: None, what }],
