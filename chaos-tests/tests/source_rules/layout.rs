@@ -108,6 +108,9 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
 const GROUPS: &str = "scheduler membership dashboards node/base node/formats node/controllers node/agent/machine \
     node/trust node/net node/secrets node/agent node/master node/identity node/serve node/config node/commands node";
 
+/// Crates of [`ARROWS`] whose top-level modules have no import cycle. The rule also covers every shell crate.
+const LAYERED: &[&str] = &["agent", "keeper", "master", "membership", "offers"];
+
 /// Test crates. They may depend on anything, and no product crate may depend on them.
 const TEST_CRATES: &[&str] = &["chaos-tests", "compat", "fixture", "fuzz", "sim", "testkit"];
 
@@ -255,11 +258,11 @@ fn in_cycles(graph: &BTreeMap<String, BTreeSet<String>>) -> Vec<&str> {
 }
 
 #[test]
-fn shell_crates_have_no_import_cycle() {
+fn layered_crates_have_no_import_cycle() {
     let sources = texts(&["rs"]);
     let mut cycles = Vec::new();
     for (directory, name, _) in crates() {
-        if row(SHELL_ARROWS, short(&name)).is_none() {
+        if row(SHELL_ARROWS, short(&name)).is_none() && !LAYERED.contains(&short(&name)) {
             continue;
         }
         let src = directory.join("src");
