@@ -10,8 +10,8 @@ use shoal_api::operation::{OperationKind, OperationState};
 use shoal_api::{FrameworkId, Reason};
 use shoal_master::{Event, EventKind, KilledBy};
 use shoal_mesos::proto::v1::scheduler::call::Type;
-use shoal_offers::RemovalCause;
 use shoal_offers::limits::COMPLETED_FRAMEWORKS;
+use shoal_offers::{Operated, RemovalCause};
 
 /// What is counted; each has a name in `NAMES`, in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -338,13 +338,7 @@ impl Conduct {
             EventKind::TaskStatus { .. } | EventKind::TaskRefused { .. } => {
                 self.count(Deed::Update, 1)
             }
-            EventKind::Operation(operated) => {
-                let has_id = operated.id.is_some();
-                self.count(Deed::UpdateOperationStatus, u64::from(has_id));
-                if operated.refused.is_none() {
-                    self.operations[operated.kind as usize] += 1;
-                }
-            }
+            EventKind::Operation(operated) => self.count_operation(operated),
             EventKind::LeaderElected { .. }
             | EventKind::QuorumChanged { .. }
             | EventKind::ClusterFounded
@@ -362,6 +356,14 @@ impl Conduct {
             | EventKind::RunKillOrdered { .. }
             | EventKind::Deployment(_)
             | EventKind::Instance(_) => {}
+        }
+    }
+
+    fn count_operation(&mut self, operated: &Operated) {
+        let has_id = operated.id.is_some();
+        self.count(Deed::UpdateOperationStatus, u64::from(has_id));
+        if operated.refused.is_none() {
+            self.operations[operated.kind as usize] += 1;
         }
     }
 }

@@ -67,16 +67,20 @@ pub fn output(output: &Output) -> String {
         ),
         Output::Lane(output) => format!("lane {output:?}"),
         Output::OpenTunnel(tunnel) => format!("open tunnel {} to {}", tunnel.number, tunnel.to),
-        Output::Session(change) => match change {
-            SessionChange::Opened {
-                connection, master, ..
-            } => format!("session {} open with {master}", connection.0),
-            SessionChange::Closed { why } => format!("session closed: {why}"),
-            SessionChange::Refused(why) => format!("session refused: {why}"),
-        },
+        Output::Session(change) => session(change),
         Output::Fatal(why) => format!("fatal: {why}"),
         Output::Override(output) => format!("{output:?}"),
         Output::Stopped => "stopped".to_owned(),
+    }
+}
+
+fn session(change: &SessionChange) -> String {
+    match change {
+        SessionChange::Opened {
+            connection, master, ..
+        } => format!("session {} open with {master}", connection.0),
+        SessionChange::Closed { why } => format!("session closed: {why}"),
+        SessionChange::Refused(why) => format!("session refused: {why}"),
     }
 }
 
