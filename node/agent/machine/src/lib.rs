@@ -1,6 +1,6 @@
 //! The agent's state machine: keeps a session with a master, runs its tasks and reports their status.
 //!
-//! This crate makes every decision of an agent, and uses no sockets, files, processes, clocks or entropy. The shell
+//! This crate decides the life cycle of tasks, and uses no sockets, files, processes, clocks or entropy. The shell
 //! executes each [`Output`] and answers with an [`Input`]. The simulator does the same with a simulated network, disk
 //! and keeper.
 //!
