@@ -130,6 +130,8 @@ impl Planner {
         for change in &mut draft.services {
             let row = staged.services.service(&change.service);
             if let Some((spec, row)) = change.wanted.spec_mut().zip(row) {
+                let risks = super::data::warnings(&self.view.state, &change.service, &row.spec);
+                draft.outcomes.warnings.extend(risks);
                 spec.instances = row.spec.instances;
                 let warning = unmeasured(&self.view.state, &change.service, &row.spec);
                 draft.outcomes.warnings.extend(warning);

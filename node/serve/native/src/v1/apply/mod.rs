@@ -3,6 +3,7 @@
 //! A [`Planner`] turns a request into ledger commands, and tries them on a copy of the ledger. `apply` then commits them,
 //! and `plan` describes them, so both refuse the same requests.
 
+mod data;
 mod deployments;
 mod draft;
 mod plan;

@@ -1,0 +1,155 @@
+//! Warns about updates that put the data of a service at risk.
+
+use std::collections::BTreeMap;
+
+use shoal_api::{ServiceId, ServiceSpec};
+use shoal_controllers::snapshots::record::SnapshotRecord;
+use shoal_master::State;
+use shoal_workload::defaults::{SNAPSHOTS_KEPT, volume_name};
+use shoal_workload::model::Service;
+
+use crate::v1::volume_data::select;
+
+/// The warnings for replacing the definition of a service with `new`.
+pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<String> {
+    let old = state.services.service(id).map(|row| &*row.spec);
+    let Some(old) = old.filter(|it| it.has_volumes() && it.definition != new.definition) else {
+        return Vec::new();
+    };
+    let [Some(before), Some(after)] = [old, new].map(|it| Service::stored(&it.definition)) else {
+        return Vec::new();
+    };
+    let mut all = shrunk(&before, &after);
+    // The plan of a Compose project has its own note about unused volumes.
+    if after.project.is_none() {
+        all.extend(replaced(old, new, |name| {
+            state.services.volumes.named.get(name).is_some()
+        }));
+    }
+    all.extend(fewer_snapshots(&before, &after, || {
+        most_snapshots(state, id)
+    }));
+    all.iter().map(|it| format!("{id}: {it}")).collect()
+}
+
+/// The size of each sized volume in MiB, by its name.
+fn sizes(service: &Service) -> BTreeMap<String, f64> {
+    let sidecars = service.sidecars.values().flat_map(|it| &it.volumes);
+    let sized = service.volumes.iter().chain(sidecars).filter_map(|it| {
+        let name = it.name.clone().unwrap_or_else(|| volume_name(&it.path));
+        Some((name, it.size?.0))
+    });
+    sized.collect()
+}
+
+fn shrunk(old: &Service, new: &Service) -> Vec<String> {
+    let old = sizes(old);
+    let smaller = sizes(new).into_iter().filter_map(|(name, after)| {
+        let before = old.get(&name).filter(|it| **it > after)?;
+        Some(format!(
+            "volume {name} shrinks from {before:.0} MiB to {after:.0} MiB; if it holds more, an agent that \
+             enforces disk quotas stops the instance"
+        ))
+    });
+    smaller.collect()
+}
+
+/// The paths at which a new named volume takes the place of one that exists.
+fn replaced(old: &ServiceSpec, new: &ServiceSpec, exists: impl Fn(&str) -> bool) -> Vec<String> {
+    let is_dropped = |name: &str| new.named_volumes().all(|it| *it.name != *name);
+    let dropped = old
+        .named_volumes()
+        .filter(|it| exists(&it.name) && is_dropped(&it.name));
+    let all = dropped.filter_map(|before| {
+        let after = new.named_volumes().find(|it| it.at == before.at && !exists(&it.name))?;
+        Some(format!(
+            "{} gets the new volume {}, without the data of {}; to use that data, restore the previous `source`",
+            after.at, after.name, before.name
+        ))
+    });
+    all.collect()
+}
+
+/// The highest number of snapshots that a volume of the service has.
+fn most_snapshots(state: &State, id: &ServiceId) -> usize {
+    let (all, subjects) = (
+        SnapshotRecord::all(state),
+        select::subjects(state, id.as_str()),
+    );
+    let count = |subject| {
+        all.iter()
+            .filter(|it| it.is_of_present(state, subject))
+            .count()
+    };
+    subjects.iter().map(count).max().unwrap_or(0)
+}
+
+/// Omitting `snapshots` also lowers `keep`, to its default.
+fn fewer_snapshots(old: &Service, new: &Service, count: impl Fn() -> usize) -> Option<String> {
+    let [before, after] = [old, new].map(|it| {
+        it.snapshots
+            .as_ref()
+            .and_then(|it| it.keep)
+            .unwrap_or(SNAPSHOTS_KEPT)
+    });
+    (after < before && count() > after as usize).then(|| {
+        format!(
+            "`snapshots.keep` falls from {before} to {after}, so the next snapshot can delete the older ones \
+             permanently; save those that you need with `shoal volumes export --snapshot ID`"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn service(key: &str, value: &Value) -> Service {
+        serde_json::from_value(json!({ "command": "true", key: value })).unwrap()
+    }
+
+    #[test]
+    fn only_a_smaller_size_has_a_warning() {
+        let [small, large] = ["16MiB", "1GiB"]
+            .map(|size| service("volumes", &json!([{ "path": "data", "size": size }])));
+        assert!(
+            shrunk(&large, &small)[0].starts_with("volume data shrinks from 1024 MiB to 16 MiB;")
+        );
+        assert!(shrunk(&small, &large).is_empty() && shrunk(&small, &small).is_empty());
+    }
+
+    #[test]
+    fn only_a_new_volume_in_place_of_an_existing_one_has_a_warning() {
+        let [old, new] = ["a", "b"].map(|source| {
+            let service = service("volumes", &json!([{ "path": "data", "source": source }]));
+            shoal_workload::compile::service("shop/db", &service)
+                .unwrap()
+                .1
+        });
+        let found = replaced(&old, &new, |it| it == "/shop/a");
+        assert!(
+            found[0].starts_with("data gets the new volume /shop/b, without the data of /shop/a;")
+        );
+        assert!(replaced(&old, &old, |it| it == "/shop/a").is_empty());
+        for exists in [true, false] {
+            assert!(replaced(&old, &new, |_| exists).is_empty());
+        }
+    }
+
+    #[test]
+    fn a_lower_keep_has_a_warning_if_more_snapshots_exist() {
+        let (many, default) = (
+            service("snapshots", &json!({ "keep": 48 })),
+            Service::default(),
+        );
+        assert!(
+            fewer_snapshots(&many, &default, || 4)
+                .unwrap()
+                .contains("from 48 to 3,")
+        );
+        assert_eq!(fewer_snapshots(&many, &default, || 3), None);
+        assert_eq!(fewer_snapshots(&many, &many, || 49), None);
+    }
+}
