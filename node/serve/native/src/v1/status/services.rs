@@ -12,6 +12,8 @@ use shoal_controllers::health::{Deployment, Health, latest_deployments};
 use shoal_controllers::limits::STATUS_SLOW_ROLLOUT;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::services_framework;
+use shoal_secrets::limits::VERSIONS;
+use shoal_secrets::store;
 use shoal_serve_core::state::Api;
 use shoal_v1::placement::Placement;
 use shoal_v1::status::{
@@ -147,9 +149,11 @@ impl<'a> Inspector<'a> {
         let state = &self.view.state;
         let restored = secrets_of(&row.spec).into_iter().filter_map(|secret| {
             let version = state.services.definitions.restored_secret(&state.records, id, secret)?;
-            let message = format!("service {id} uses version {version} of secret /{secret}, because its rotation was rolled back");
+            let stored = store::list(&state.records).find(|it| it.name.as_str()[1..] == *secret);
+            let (severity, risk) = fallback_risk(version, stored.map_or(0, |it| it.version));
+            let message = format!("service {id} uses version {version} of secret /{secret}, because its rotation was rolled back{risk}");
             let fix = format!("shoal secret set /{secret}");
-            Some(problem(Severity::Warning, conditions::ROLLOUT_FAILED, message, fix).about(id))
+            Some(problem(severity, conditions::ROLLOUT_FAILED, message, fix).about(id))
         });
         restored.collect()
     }
@@ -449,4 +453,34 @@ fn rollout_problem(id: &ServiceId, rollout: &RolloutStatus, is_recent: bool) -> 
         )
         .about(id),
     )
+}
+
+/// Says if newer versions of a secret have displaced the one that a rollback restored, or are about to.
+fn fallback_risk(restored: u64, latest: u64) -> (Severity, &'static str) {
+    let newer = latest.saturating_sub(restored);
+    if newer >= VERSIONS as u64 {
+        (
+            Severity::Error,
+            "; that version is no longer stored, so new instances get the latest one",
+        )
+    } else if newer + 1 == VERSIONS as u64 {
+        (
+            Severity::Warning,
+            "; the next `shoal secret set` deletes that version, so save it first",
+        )
+    } else {
+        (Severity::Warning, "")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_restored_secret_is_reported_before_and_after_it_is_displaced() {
+        assert_eq!(fallback_risk(1, 9), (Severity::Warning, ""));
+        assert!(fallback_risk(1, 10).1.contains("save it first"));
+        assert_eq!(fallback_risk(1, 11).0, Severity::Error);
+    }
 }
