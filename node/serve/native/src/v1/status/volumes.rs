@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use shoal_api::AgentId;
 use shoal_builtin::services::transfers::{Subject, Transfer};
 use shoal_controllers::snapshots::inventory::{InventoryRecord, connected_members};
 use shoal_controllers::snapshots::schedule::{self, Schedule};
@@ -32,9 +33,10 @@ impl Inspector<'_> {
         let mut all = Vec::from_iter(active.filter_map(|it| self.stalled_move(it)));
         let lost = Vec::from_iter(transfers.lost().filter(is_wanted));
         all.extend(lost.iter().filter_map(|it| self.lost_volume(it)));
-        for (subject, schedule) in schedule::all(state) {
-            if is_wanted(&subject) && !lost.contains(&subject) {
-                all.extend(self.failing_snapshots(&subject, &schedule));
+        let schedules = schedule::all(state);
+        for (subject, schedule) in &schedules {
+            if is_wanted(subject) && !lost.contains(subject) {
+                all.extend(self.failing_snapshots(subject, schedule));
             }
         }
         let snapshots = SnapshotRecord::all(state);
@@ -49,6 +51,17 @@ impl Inspector<'_> {
         }
         for (subject, held) in &by_subject {
             all.extend(self.unavailable_snapshot(subject, held));
+            // A schedule takes a new snapshot at once, or reports its failure.
+            let is_unscheduled = || {
+                !state
+                    .moves_with(subject)
+                    .iter()
+                    .any(|it| schedules.contains_key(it))
+            };
+            all.extend(
+                self.colocated_snapshots(subject, held)
+                    .filter(|_| is_unscheduled()),
+            );
             all.extend(self.lost_writes(subject));
         }
         all.extend(self.diverged_data(|name| {
@@ -120,6 +133,33 @@ impl Inspector<'_> {
             true => format!("shoal volumes snapshot {name}"),
             false => format!("shoal volumes snapshots {name}"),
         };
+        Some(
+            problem(
+                Severity::Warning,
+                conditions::SNAPSHOT_UNAVAILABLE,
+                message,
+                next,
+            )
+            .about(name),
+        )
+    }
+
+    /// A move or a restore can put a volume on the agent that stores its snapshots.
+    fn colocated_snapshots(&self, subject: &Subject, held: &[&SnapshotRecord]) -> Option<Problem> {
+        let state = &self.view.state;
+        let owner = state
+            .services
+            .volumes
+            .agent_of(subject)
+            .filter(|it| is_sole_holder(*it, held) && state.has_session(*it))?;
+        let ((name, _), agent) = (
+            select::name_of(state, subject)?,
+            select::agent_name(state, owner),
+        );
+        let message = format!(
+            "{name} and all its snapshots are on agent {agent}, so they would be lost together"
+        );
+        let next = format!("shoal volumes snapshot {name}");
         Some(
             problem(
                 Severity::Warning,
@@ -254,5 +294,31 @@ impl Inspector<'_> {
             )
             .about(name),
         )
+    }
+}
+
+fn is_sole_holder(agent: AgentId, held: &[&SnapshotRecord]) -> bool {
+    !held.is_empty() && held.iter().all(|it| it.agent() == agent)
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_api::Origin;
+
+    use super::*;
+
+    #[test]
+    fn one_snapshot_on_another_agent_protects_a_volume() {
+        let agents = [1, 2].map(|number| AgentId {
+            origin: Origin(1),
+            number,
+        });
+        let [own, other] = agents.map(|it| SnapshotRecord {
+            holder: it.to_string(),
+            ..SnapshotRecord::default()
+        });
+        assert!(is_sole_holder(agents[0], &[&own, &own]));
+        assert!(!is_sole_holder(agents[0], &[&other, &own]));
+        assert!(!is_sole_holder(agents[0], &[]));
     }
 }
