@@ -126,7 +126,7 @@ conditions! {
     SNAPSHOT_FAILING = "snapshot_failing", "volume", Some(PROBLEM_ALERT),
         "The latest scheduled snapshot of a service's volumes failed, or none succeeded for two intervals.";
     SNAPSHOT_UNAVAILABLE = "snapshot_unavailable", "volume", Some(PROBLEM_ALERT),
-        "A volume has snapshots on other agents, but none of them can be read.";
+        "A volume has snapshots, but none can be read on another agent.";
     VOLUME_DIVERGED = "volume_diverged", "volume", Some(PROBLEM_ALERT),
         "An agent's trash has a superseded copy of a volume, which may contain writes that the current copy lacks.";
     VOLUME_WRITES_LOST = "volume_writes_lost", "volume", Some(PROBLEM_ALERT),
