@@ -82,6 +82,7 @@ pub mod teams;
 pub mod tokens;
 pub mod top;
 pub mod trash;
+mod trust_warnings;
 pub mod upgrade;
 pub mod volumes;
 pub mod why;

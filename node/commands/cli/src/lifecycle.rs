@@ -19,6 +19,7 @@ use crate::list::confirm;
 use crate::members::some_of;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable};
 use crate::response::{parse, read, to_json};
+use crate::trust_warnings;
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -88,6 +89,7 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             )
         }
         LifecycleCommand::Evict { node, yes } => {
+            trust_warnings::before_eviction(client, node);
             if !yes && std::io::stdin().is_terminal() {
                 let node = printable(node);
                 let question = format!("Evict {node} permanently and stop its tasks? Type yes: ");
@@ -105,6 +107,7 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             confirm(form, &to_json(&status), &line)
         }
         LifecycleCommand::RotateGossipKey => {
+            trust_warnings::before_rotation(client);
             let status = after_rotation(client, client.post(ROTATE_GOSSIP_KEY_PATH, &empty)?)?;
             let line = format!("the gossip key is now {}\n", describe_key(&status));
             confirm(form, &to_json(&status), &line)

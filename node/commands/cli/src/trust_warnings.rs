@@ -1,0 +1,100 @@
+//! Warns of the side effects of changes to keys, tokens and trusted nodes. A failed lookup never blocks such a change.
+
+use std::collections::BTreeSet;
+
+use shoal_client::client::Client;
+use shoal_v1::lifecycle::{NODES_PATH, NodeEntry, NodeList, NodeTrust};
+
+use crate::limits::WARNING_NAMES;
+use crate::output::{printable, say};
+use crate::response::parse;
+
+/// Warns of the sites that a new gossip key splits.
+pub(crate) fn before_rotation(client: &Client) {
+    warn(split_sites(&trusted_nodes(client)));
+}
+
+/// Warns of what the eviction of the node with this name or id causes.
+pub(crate) fn before_eviction(client: &Client, node: &str) {
+    let nodes = trusted_nodes(client).into_iter();
+    let (evicted, others): (Vec<_>, Vec<_>) =
+        nodes.partition(|it| it.name == node || it.id == node);
+    if evicted.len() == 1 {
+        warn(split_sites(&others));
+    }
+}
+
+fn trusted_nodes(client: &Client) -> Vec<NodeEntry> {
+    let list = client.get(NODES_PATH).and_then(parse::<NodeList>);
+    let mut nodes = list.map(|it| it.nodes).unwrap_or_default();
+    nodes.retain(|it| it.trust == NodeTrust::Trusted);
+    nodes
+}
+
+fn warn(warning: Option<String>) {
+    if let Some(warning) = warning {
+        say(format!("warning: {}", printable(&warning)));
+    }
+}
+
+fn listed<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let first = Vec::from_iter(names.by_ref().take(WARNING_NAMES)).join(", ");
+    match names.count() {
+        0 => (!first.is_empty()).then_some(first),
+        more => Some(format!("{first} and {more} more")),
+    }
+}
+
+/// A site without a connected agent stays whole, because all its agents keep the old key.
+fn split_sites(nodes: &[NodeEntry]) -> Option<String> {
+    let sites_with = |status: &str| -> BTreeSet<&str> {
+        let matching = nodes.iter().filter(|it| it.status == status);
+        matching.filter_map(|it| it.site.as_deref()).collect()
+    };
+    let (connected, disconnected) = (sites_with("alive"), sites_with("disconnected"));
+    let sites = listed(connected.intersection(&disconnected).copied())?;
+    Some(format!(
+        "the new gossip key cuts the disconnected agents of {sites} off from their site until they reach a master, \
+         which can start standbys, stop exclusive services and fail volumes over; `shoal cluster nodes` lists the agents"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn nodes() -> [NodeEntry; 6] {
+        [
+            ("a", Some("whole"), "alive"),
+            ("b", None, "left"),
+            ("c", Some("dark"), "disconnected"),
+            ("d", None, "failed"),
+            ("e", Some("shop"), "alive"),
+            ("f", Some("shop"), "disconnected"),
+        ]
+        .map(|(name, site, status)| NodeEntry {
+            name: name.to_owned(),
+            id: name.to_owned(),
+            roles: "agent".to_owned(),
+            site: site.map(str::to_owned),
+            trust: NodeTrust::Trusted,
+            status: status.to_owned(),
+        })
+    }
+
+    #[test]
+    fn a_rotation_splits_only_partly_connected_sites() {
+        assert!(
+            split_sites(&nodes())
+                .unwrap()
+                .contains("agents of shop off")
+        );
+        assert_eq!(split_sites(&nodes()[..5]), None);
+    }
+
+    #[test]
+    fn a_long_list_ends_with_a_count() {
+        let names = std::iter::repeat_n("a", WARNING_NAMES + 2);
+        assert!(listed(names).unwrap().ends_with("a, a and 2 more"));
+    }
+}
