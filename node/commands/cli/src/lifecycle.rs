@@ -92,7 +92,9 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             trust_warnings::before_eviction(client, node);
             if !yes && std::io::stdin().is_terminal() {
                 let node = printable(node);
-                let question = format!("Evict {node} permanently and stop its tasks? Type yes: ");
+                let question = format!(
+                    "Evict {node} permanently, stop its tasks and lose its volumes? Type yes: "
+                );
                 ask::ask(&question, "yes")?;
             }
             let node = parse(client.post(&evict_path(node), &empty)?)?;

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 
 use shoal_client::client::Client;
 use shoal_v1::lifecycle::{NODES_PATH, NodeEntry, NodeList, NodeTrust};
+use shoal_v1::named_volumes::NamedVolume;
 
 use crate::limits::WARNING_NAMES;
+use crate::named_volumes;
 use crate::output::{printable, say};
 use crate::response::parse;
 
@@ -19,7 +21,9 @@ pub(crate) fn before_eviction(client: &Client, node: &str) {
     let nodes = trusted_nodes(client).into_iter();
     let (evicted, others): (Vec<_>, Vec<_>) =
         nodes.partition(|it| it.name == node || it.id == node);
-    if evicted.len() == 1 {
+    if let [evicted] = &evicted[..] {
+        let volumes = named_volumes::list(client).unwrap_or_default();
+        warn(lost_volumes(&evicted.name, &volumes));
         warn(split_sites(&others));
     }
 }
@@ -56,6 +60,16 @@ fn split_sites(nodes: &[NodeEntry]) -> Option<String> {
     Some(format!(
         "the new gossip key cuts the disconnected agents of {sites} off from their site until they reach a master, \
          which can start standbys, stop exclusive services and fail volumes over; `shoal cluster nodes` lists the agents"
+    ))
+}
+
+fn lost_volumes(agent: &str, volumes: &[NamedVolume]) -> Option<String> {
+    let held = volumes
+        .iter()
+        .filter(|it| it.agent == agent && it.agent_status != "gone");
+    let names = listed(held.map(|it| it.name.as_str()))?;
+    Some(format!(
+        "the cluster loses the volumes on {agent}, including {names}; only `shoal drain --move-volumes {agent}` before the eviction keeps them"
     ))
 }
 
@@ -96,5 +110,27 @@ mod tests {
     fn a_long_list_ends_with_a_count() {
         let names = std::iter::repeat_n("a", WARNING_NAMES + 2);
         assert!(listed(names).unwrap().ends_with("a, a and 2 more"));
+    }
+
+    #[test]
+    fn an_eviction_loses_the_volumes_of_its_agent() {
+        let volumes = [
+            ("/db", "a", "connected"),
+            ("/old", "a", "gone"),
+            ("/web", "b", "connected"),
+        ]
+        .map(|(name, agent, status)| NamedVolume {
+            name: name.to_owned(),
+            agent: agent.to_owned(),
+            agent_status: status.to_owned(),
+            agent_id: String::new(),
+            used_by: Vec::new(),
+        });
+        assert!(
+            lost_volumes("a", &volumes)
+                .unwrap()
+                .contains("on a, including /db;")
+        );
+        assert_eq!(lost_volumes("c", &volumes), None);
     }
 }
