@@ -179,7 +179,11 @@ pub fn run(client: &Client, form: OutputForm, command: &SsoCommand) -> Result<()
         1 => format!("{done}; revoked 1 token\n"),
         count => format!("{done}; revoked {count} tokens\n"),
     };
-    confirm(form, &document, &line)
+    confirm(form, &document, &line)?;
+    if revoked_tokens > 0 {
+        crate::trust_warnings::after_revocation(client);
+    }
+    Ok(())
 }
 
 impl ProviderFlags {

@@ -164,6 +164,7 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
                 &document,
                 &format!("revoked token {} ({})\n", info.name, info.id),
             )?;
+            crate::trust_warnings::after_revocation(client);
             if admins_left == 0 {
                 say(format_args!(
                     "warning: no valid admin token remains; {ADMIN_HINT}"

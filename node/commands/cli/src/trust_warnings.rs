@@ -28,6 +28,11 @@ pub(crate) fn before_eviction(client: &Client, node: &str) {
     }
 }
 
+/// Warns of the nodes that may not learn of a revocation.
+pub(crate) fn after_revocation(client: &Client) {
+    warn(unaware_nodes(&trusted_nodes(client)));
+}
+
 fn trusted_nodes(client: &Client) -> Vec<NodeEntry> {
     let list = client.get(NODES_PATH).and_then(parse::<NodeList>);
     let mut nodes = list.map(|it| it.nodes).unwrap_or_default();
@@ -70,6 +75,16 @@ fn lost_volumes(agent: &str, volumes: &[NamedVolume]) -> Option<String> {
     let names = listed(held.map(|it| it.name.as_str()))?;
     Some(format!(
         "the cluster loses the volumes on {agent}, including {names}; only `shoal drain --move-volumes {agent}` before the eviction keeps them"
+    ))
+}
+
+fn unaware_nodes(nodes: &[NodeEntry]) -> Option<String> {
+    let away = nodes
+        .iter()
+        .filter(|it| matches!(&*it.status, "failed" | "disconnected"));
+    let names = listed(away.map(|it| it.name.as_str()))?;
+    Some(format!(
+        "these unreachable nodes accept a revoked token until they reconnect or it expires: {names}"
     ))
 }
 
@@ -132,5 +147,11 @@ mod tests {
                 .contains("on a, including /db;")
         );
         assert_eq!(lost_volumes("c", &volumes), None);
+    }
+
+    #[test]
+    fn a_revocation_misses_the_unreachable_nodes() {
+        assert!(unaware_nodes(&nodes()).unwrap().ends_with(": c, d, f"));
+        assert_eq!(unaware_nodes(&nodes()[..2]), None);
     }
 }
