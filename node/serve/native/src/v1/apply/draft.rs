@@ -137,6 +137,10 @@ impl Planner {
                 draft.outcomes.warnings.extend(warning);
             }
         }
+        let ids = draft.services.iter().map(|it| &it.service);
+        let key = self.api.secrets_key();
+        let warnings = super::routes::warnings(&self.view.state, &staged.services, key, ids);
+        draft.outcomes.warnings.extend(warnings);
         Ok(draft)
     }
 

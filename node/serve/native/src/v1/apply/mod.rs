@@ -9,6 +9,7 @@ mod draft;
 mod plan;
 mod preview;
 mod refusal;
+mod routes;
 
 use std::sync::Arc;
 
