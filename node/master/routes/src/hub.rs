@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use prost::Message;
 use shoal_api::NodeId;
@@ -25,6 +25,8 @@ use crate::reports::{Reports, printable};
 pub struct Hub {
     /// `None` while this master cannot keep them current.
     routes: watch::Sender<Option<Arc<Publisher>>>,
+    /// Whether the latest routes were too large to send.
+    is_oversized: AtomicBool,
     /// Numbers the connections.
     links: AtomicU64,
     reports: Reports<(Arc<[Failure]>, Vec<Fault>)>,
@@ -45,6 +47,8 @@ impl Hub {
     pub fn offer(&self, routes: &Routes) {
         let table = Table::of(routes);
         let bytes = table.bytes().len();
+        self.is_oversized
+            .store(bytes > TABLE_BYTES, Ordering::Relaxed);
         if bytes > TABLE_BYTES {
             return tracing::error!(bytes, "the routes of published ports are too large to send");
         }
@@ -53,6 +57,19 @@ impl Hub {
         if publisher.publish(table) || is_first {
             self.routes.send_replace(Some(Arc::new(publisher)));
         }
+    }
+
+    /// Describes each table that is too large to send.
+    pub fn oversized(&self) -> Vec<String> {
+        let tables = [
+            ("routes", &self.is_oversized),
+            ("private networks", &self.networks.is_oversized),
+        ];
+        let unsent = tables.iter().filter(|(_, it)| it.load(Ordering::Relaxed));
+        let limit = TABLE_BYTES >> 20;
+        Vec::from_iter(unsent.map(|(name, _)| {
+            format!("the table of {name} exceeds {limit} MiB, so agents receive no changes; remove services or instances")
+        }))
     }
 
     /// Disconnects all followers. They keep their routes and dial another master.

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use shoal_api::NodeId;
 use shoal_feed::limits::TABLE_BYTES;
@@ -18,6 +19,8 @@ use crate::reports::{Reports, printable};
 pub struct Hub {
     /// The peers and their table. `None` before the first offer.
     pub(crate) table: watch::Sender<Option<(BTreeSet<NodeId>, Arc<Publisher>)>>,
+    /// Whether the latest table was too large to send.
+    pub(crate) is_oversized: AtomicBool,
     /// The tunnels that agents ask to register, until the master has committed them.
     pub tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
     /// The problems of each agent.
@@ -36,6 +39,8 @@ impl Hub {
             .collect();
         let table = shoal_feed::Table::of(&Networks { table });
         let bytes = table.bytes().len();
+        self.is_oversized
+            .store(bytes > TABLE_BYTES, Ordering::Relaxed);
         if bytes > TABLE_BYTES {
             return tracing::error!(bytes, "the table of private networks is too large to send");
         }

@@ -218,3 +218,24 @@ fn an_agent_of_a_remote_site_may_report_but_not_follow() {
     let greetings = [(false, true), (true, true), (true, false), (false, false)];
     assert_eq!(greetings.map(is_open), [true, false, false, true]);
 }
+
+#[test]
+fn an_oversized_table_is_reported_until_it_fits() {
+    let (hub, service) = (Hub::default(), "x".repeat(TABLE_BYTES));
+    let (mut routes, mut table) = (Routes::default(), network::Table::default());
+    routes.routes.push(Route {
+        service: service.clone(),
+        ..Route::default()
+    });
+    table.tasks.push(Task {
+        service,
+        ..Task::default()
+    });
+    hub.offer(&routes);
+    hub.networks.offer(Some(table));
+    assert!(hub.oversized()[0].starts_with("the table of routes exceeds 16 MiB"));
+    hub.offer(&Routes::default());
+    assert!(hub.oversized()[0].starts_with("the table of private networks exceeds 16 MiB"));
+    hub.networks.offer(None);
+    assert!(hub.oversized().is_empty());
+}

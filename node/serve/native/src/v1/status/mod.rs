@@ -171,6 +171,7 @@ impl<'a> Inspector<'a> {
                 .problems
                 .extend(offsite::problems(&self.view.state));
             overview.problems.extend(self.network_problems(api));
+            overview.problems.extend(routes::oversized_tables(api));
             overview.problems.extend(self.forwarding_problems(api));
             overview.problems.extend(self.nfs_problems(api));
             floating::describe(

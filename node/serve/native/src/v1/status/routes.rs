@@ -1,9 +1,9 @@
-//! The routes whose options are not in effect.
+//! The routes that agents do not receive, or whose options are not in effect.
 
 use shoal_api::{AgentInfo, FormatLevel, ServiceSpec};
 use shoal_certificates::passwords::Passwords;
 use shoal_host::telemetry::metrics::catalogue::conditions::{
-    ROUTE_AUTH_UNAVAILABLE, ROUTE_UNSUPPORTED,
+    ROUTE_AUTH_UNAVAILABLE, ROUTE_UNSUPPORTED, SERVICE_UNREACHABLE,
 };
 use shoal_proxy::setup::Settings;
 use shoal_serve_core::state::Api;
@@ -16,6 +16,12 @@ use super::{Inspector, problem};
 
 /// The first level whose agents apply the options of routes.
 const LEVEL: FormatLevel = FormatLevel(4);
+
+/// The tables that this master cannot send. Agents keep their last version, and so reach no new instance.
+pub(super) fn oversized_tables(api: &Api) -> impl Iterator<Item = Problem> {
+    let messages = api.routes.oversized().into_iter();
+    messages.map(|it| problem(Error, SERVICE_UNREACHABLE, it, "shoal services".to_owned()))
+}
 
 impl Inspector<'_> {
     pub(super) fn route_problems(&self, api: &Api) -> Vec<Problem> {
