@@ -61,9 +61,9 @@ impl Audience {
             let Some((certificate, _)) = &host.served else {
                 continue;
             };
-            // The names under a wildcard share one copy of its certificate.
+            // The names of one wildcard or one secret share a copy of its certificate.
             let at = *positions
-                .entry((&host.site, &host.subject, &certificate.chain_pem))
+                .entry((&host.site, &certificate.chain_pem))
                 .or_insert(config.certificates.len());
             match config.certificates.get_mut(at) {
                 Some(shared) => shared.hosts.push(host.name.clone()),

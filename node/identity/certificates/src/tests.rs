@@ -257,6 +257,22 @@ fn an_agent_gets_only_the_keys_of_the_services_that_it_routes_to() {
 }
 
 #[test]
+fn the_names_of_one_secret_share_a_copy_of_its_certificate() {
+    let names = ["a.shop.test", "b.shop.test"];
+    let port = json!({ "hostnames": names, "tls_secret": "shop/tls" });
+    let mut cluster = Cluster::new(&[(None, port), (None, named("c.test"))]);
+    let made = rcgen::generate_simple_self_signed(["*.shop.test".to_owned()]).unwrap();
+    cluster.set_secret(&[made.cert.pem(), made.signing_key.serialize_pem()].concat());
+    let audience = Audience {
+        site: None,
+        is_confined: false,
+    };
+    let sent = audience.setup(&cluster.inventory()).config.certificates;
+    assert_eq!(sent.len(), 2);
+    assert_eq!(sent[0].hosts, names);
+}
+
+#[test]
 fn a_secret_is_followed_and_a_bad_version_is_skipped() {
     let port = json!({ "hostnames": ["a.shop.test/api"], "tls_secret": "shop/tls" });
     let mut cluster = Cluster::new(&[(None, named("a.shop.test")), (None, port)]);
