@@ -217,4 +217,7 @@ pub struct Plan {
     /// One element for each definition in `apply`.
     #[serde(default)]
     pub changes: Vec<PlannedChange>,
+    /// The warnings that applying them would print.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }

@@ -17,7 +17,7 @@ use super::{PlanFlags, fit, list, many_sites, native};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::foreign::plan::{LEGACY, gather};
-use crate::output::{Column, OutputForm, print_json, print_text, say, table, text_at};
+use crate::output::{Column, OutputForm, print_json, print_text, printable, say, table, text_at};
 use crate::placement::effect;
 use crate::{foreign, jobs, lanes, site_rollouts};
 
@@ -59,12 +59,20 @@ impl Rows {
             Err(failure) if native::lacks_field(&failure, "apply") => None,
             response => response?,
         };
-        let Some(Plan { forecast, changes }) = plan else {
+        let Some(Plan {
+            forecast,
+            changes,
+            warnings,
+        }) = plan
+        else {
             request.apply = None;
             (own.iter()).try_for_each(|one| rows.compare(client, one, &mut request))?;
             rows.placement = fit::ask(client, &request)?.map(|it| it.forecast);
             return Ok(rows);
         };
+        for warning in &warnings {
+            say(format!("warning: {}", printable(warning)));
+        }
         let changes =
             BTreeMap::from_iter(changes.iter().map(|it| ((it.kind == "lane", &it.name), it)));
         for one in own {

@@ -90,7 +90,11 @@ impl Planner {
         }
         all.jobs = draft.jobs;
         let forecast = self.forecast(all);
-        Ok(Plan { forecast, changes })
+        Ok(Plan {
+            forecast,
+            changes,
+            warnings: outcomes.warnings,
+        })
     }
 
     /// Tries the placement of definitions, without checking whether they can be applied.

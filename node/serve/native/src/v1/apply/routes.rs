@@ -60,7 +60,7 @@ fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String
     let (_, kind) = kinds.find(|((before, after), _)| after < before)?;
     protection::lost(id, old, new)?;
     Some(format!(
-        "{id} now serves a route without its {kind}; if that is unintended, apply the earlier file"
+        "{id} will serve a route without its {kind}; if that is unintended, apply the earlier file"
     ))
 }
 
@@ -125,7 +125,7 @@ mod tests {
             ),
         ] {
             let warning = opened(&id, &old, &service(&ports).1);
-            let expected = kind.map(|it| format!("/web now serves a route without its {it}"));
+            let expected = kind.map(|it| format!("/web will serve a route without its {it}"));
             let start = warning.as_ref().and_then(|it| it.split(';').next());
             assert_eq!(start, expected.as_deref(), "{ports}");
         }

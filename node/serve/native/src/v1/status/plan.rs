@@ -39,6 +39,7 @@ impl Call<'_> {
             None => Ok(Plan {
                 forecast: planner.forecast(all),
                 changes: Vec::new(),
+                warnings: Vec::new(),
             }),
         };
         let mut reply = aside(self.api, plan).await?;
