@@ -254,7 +254,7 @@ impl Jobs {
         rows.map(|(id, row)| (*id, row))
     }
 
-    /// When [`JobsCommand::Tick`] has something to do.
+    /// When `JobsCommand::Tick` has something to do.
     pub fn next_due(&self) -> Option<Instant> {
         match self.is_restoring() {
             true => Some(Instant::ZERO),
