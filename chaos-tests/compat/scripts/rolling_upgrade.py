@@ -260,8 +260,9 @@ def main() -> None:
     if os.geteuid() != 0:
         step("skipped the cluster with containers: needs root")
         return
-    containers = Path(__file__).with_name("containers.py")
-    sys.exit(subprocess.call([sys.executable, "-B", containers, "upgrade", old, new]))
+    for script, *verb in ["containers.py", "upgrade"], ["dark_site.py"]:
+        if status := subprocess.call([sys.executable, "-B", Path(__file__).with_name(script), *verb, old, new]):
+            sys.exit(status)
 
 
 if __name__ == "__main__":
