@@ -120,7 +120,7 @@ pub enum Honesty {
     /// What it says is durable is durable.
     #[default]
     Honest,
-    /// An injected bug: a crash loses the last writes, so many at most, although it called them durable.
+    /// An injected bug: a crash loses up to this many of the last writes that were reported as durable.
     Lies {
         /// What it keeps in its cache; older writes have trickled out by themselves.
         unsynced: usize,

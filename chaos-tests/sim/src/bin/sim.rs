@@ -39,9 +39,9 @@ struct Arguments {
     bug: Option<Bug>,
 }
 
-/// Minutes of faults of a run, unless it is told.
+/// The default of `--minutes`.
 const MINUTES: u64 = 5;
-/// Seeds in which an injected bug is looked for, unless it is told.
+/// The default of `--seeds` with `--plants`.
 const PATIENCE: u64 = 400;
 /// The largest number of sites in the model of uplinks.
 const MOST_SITES: u64 = 2_000;
