@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::Services;
-use shoal_builtin::extension::protection;
 use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::records::now;
 use shoal_master::State;
 use shoal_pki::ClusterKey;
 use shoal_secrets::references::password_files;
 use shoal_workload::Decoded;
+use shoal_workload::model::HttpOptions;
 
 /// The warnings about the services `ids`, whose new definitions are in `staged`.
 pub(super) fn warnings<'a>(
@@ -55,30 +55,67 @@ pub(super) fn warnings<'a>(
 
 /// Warns of a removed protection. Other addresses or another kind of authentication cause no warning.
 fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
-    let counts = protected_routes(old).into_iter().zip(protected_routes(new));
-    let mut kinds = counts.zip(["`http.allow`", "authentication"]);
-    let (_, kind) = kinds.find(|((before, after), _)| after < before)?;
-    protection::lost(id, old, new)?;
+    let kinds: [(&str, Guard); 2] = [
+        ("`http.allow`", |it| it.allow.is_some()),
+        ("authentication", |it| {
+            it.basic_auth.is_some() || it.forward_auth.is_some()
+        }),
+    ];
+    let (kind, _) = kinds.into_iter().find(|it| loses(old, new, it.1))?;
     Some(format!(
         "{id} will serve a route without its {kind}; if that is unintended, apply the earlier file"
     ))
 }
 
-/// The numbers of routes with `allow`, and with authentication.
-fn protected_routes(spec: &ServiceSpec) -> [usize; 2] {
-    let (decoded, mut filtered, mut authenticated) = (Decoded::of(spec), 0, 0);
+/// Whether a port has one kind of protection.
+type Guard = fn(&HttpOptions) -> bool;
+
+/// Whether a protected port, or one of its locations, is still served without that protection.
+fn loses(old: &ServiceSpec, new: &ServiceSpec, guard: Guard) -> bool {
+    let [old, new] = [old, new].map(|it| routes(it, guard));
+    let protected = |all: &[Route]| all.iter().filter(|it| it.is_protected).count();
+    let has = |all: &[Route], port: &str| all.iter().any(|it| it.port == port);
+    let open = || new.iter().filter(|it| !it.is_protected);
+    // An added port may be a removed one under another name.
+    let may_be_renamed = protected(&new) < protected(&old) && open().any(|it| !has(&old, &it.port));
+    old.iter().filter(|it| it.is_protected).any(|before| {
+        open().any(|it| it.port == before.port)
+            || may_be_renamed && !has(&new, &before.port)
+            || receiver(&new, &before.location).is_some_and(|it| !it.is_protected)
+    })
+}
+
+/// An entry of `hostnames`, or a published port.
+struct Route {
+    port: String,
+    /// As in `example.org/admin/` or `:80/`.
+    location: String,
+    is_protected: bool,
+}
+
+fn routes(spec: &ServiceSpec, guard: Guard) -> Vec<Route> {
+    let (decoded, mut all) = (Decoded::of(spec), Vec::new());
     for (port, exposure) in decoded.exposures() {
-        let Some(http) = decoded.http(port) else {
-            continue;
-        };
-        if http.allow.is_some() {
-            filtered += exposure.hostnames.len();
-        }
-        if http.basic_auth.is_some() || http.forward_auth.is_some() {
-            authenticated += exposure.hostnames.len();
+        let published = exposure.publish.map(|it| format!(":{it}"));
+        for entry in exposure.hostnames.iter().chain(&published) {
+            let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
+            all.push(Route {
+                port: port.clone(),
+                location: host.to_ascii_lowercase() + path.trim_end_matches('/') + "/",
+                is_protected: decoded.http(port).is_some_and(guard),
+            });
         }
     }
-    [filtered, authenticated]
+    all
+}
+
+/// The route that serves a location: by its host or else a wildcard, then by the longest path.
+fn receiver<'a>(all: &'a [Route], location: &str) -> Option<&'a Route> {
+    let longest = |wanted: &str| {
+        let matching = all.iter().filter(|it| wanted.starts_with(&it.location));
+        matching.max_by_key(|it| it.location.len())
+    };
+    longest(location).or_else(|| longest(&format!("*.{}", location.split_once('.')?.1)))
 }
 
 /// Warns of a host of `id` that gets no certificate, or not that of its `tls_secret`.
@@ -157,5 +194,25 @@ mod tests {
         }
         host.is_from_source = true;
         assert_eq!(missing_certificate(&id, &host), None);
+    }
+
+    #[test]
+    fn protecting_another_route_does_not_hide_a_removed_protection() {
+        let open = |host: &str| json!({ "hostnames": [host] });
+        let closed = |host: &str| json!({ "hostnames": [host], "http": { "allow": ["::1"] } });
+        let (id, old) = service(&json!({ "a": closed("a.test"), "b": open("b.test") }));
+        for (ports, warns) in [
+            (json!({ "a": open("a.test"), "b": closed("b.test") }), true),
+            (json!({ "a": closed("b.test"), "b": open("a.test") }), true),
+            (json!({ "c": { "publish": 8080 } }), true),
+            (json!({ "c": closed("a.test"), "d": open("d.test") }), false),
+            (json!({ "b": open("b.test") }), false),
+        ] {
+            assert_eq!(
+                opened(&id, &old, &service(&ports).1).is_some(),
+                warns,
+                "{ports}"
+            );
+        }
     }
 }
