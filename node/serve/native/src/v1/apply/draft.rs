@@ -132,6 +132,9 @@ impl Planner {
             if let Some((spec, row)) = change.wanted.spec_mut().zip(row) {
                 let risks = super::data::warnings(&self.view.state, &change.service, &row.spec);
                 draft.outcomes.warnings.extend(risks);
+                let outages =
+                    super::outages::warnings(&self.view.state, &change.service, &row.spec);
+                draft.outcomes.warnings.extend(outages);
                 spec.instances = row.spec.instances;
                 let warning = unmeasured(&self.view.state, &change.service, &row.spec);
                 draft.outcomes.warnings.extend(warning);

@@ -6,6 +6,7 @@
 mod data;
 mod deployments;
 mod draft;
+mod outages;
 mod plan;
 mod preview;
 mod refusal;
