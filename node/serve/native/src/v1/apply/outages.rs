@@ -1,7 +1,9 @@
 //! Warns of changes that interrupt a service at once, whatever its update policy.
 
+use std::collections::BTreeSet;
+
 use shoal_api::{ServiceId, ServiceSpec};
-use shoal_master::State;
+use shoal_master::{State, listeners};
 use shoal_workload::Decoded;
 
 /// The warnings for replacing the definition of a service that has instances with `new`.
@@ -14,7 +16,12 @@ pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<
     if row.spec.definition == new.definition || instances().all(|it| it.1.placed().is_none()) {
         return Vec::new();
     }
-    let all = [moved(&row.spec, new)];
+    let indexes = instances().filter_map(|it| services.index_of(it.0));
+    let all = [
+        moved(&row.spec, new),
+        other_header(&row.spec, new),
+        renumbered(&row.spec, new, &indexes.collect()),
+    ];
     all.iter()
         .flatten()
         .map(|it| format!("{id}: {it}"))
@@ -33,6 +40,37 @@ fn moved(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
         "only the agents of site {site} will serve its ports and host names, and not before an instance is \
          healthy there; point its clients at those agents"
     ))
+}
+
+fn other_header(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let [before, after] = [old, new].map(|spec| {
+        let (decoded, options) = (Decoded::of(spec), listeners::of(spec));
+        let published = decoded
+            .exposures()
+            .iter()
+            .filter(|it| it.1.publish.is_some());
+        let version = |port: &String| options.get(port).map_or(0, |it| it.proxy_protocol);
+        Vec::from_iter(published.map(|(port, _)| (port.clone(), version(port))))
+    });
+    let (port, _) = after
+        .iter()
+        .find(|new| before.iter().any(|old| old.0 == new.0 && old.1 != new.1))?;
+    Some(format!(
+        "the change of `ports.{port}.proxy_protocol` applies at once, so new connections fail on instances \
+         that expect the previous setting; to avoid that, publish a second port"
+    ))
+}
+
+/// Closing a gap stops an instance before its replacement starts, and the replacement has other volumes.
+fn renumbered(old: &ServiceSpec, new: &ServiceSpec, indexes: &BTreeSet<u32>) -> Option<String> {
+    let first = indexes.range(new.instances..).next()?;
+    let has_gap = indexes.range(..new.instances).count() < new.instances as usize;
+    // The gaps of a batch are its finished indexes.
+    let is_new = !old.has_dense_indexes() && new.has_dense_indexes() && !new.tracks_finished();
+    (has_gap && is_new).then(|| format!(
+            "`kill_first = \"highest_index\"` stops the instances from index {first} upwards at once; the \
+             missing lower indexes start instead, without the data of those instances"
+))
 }
 
 #[cfg(test)]
@@ -55,5 +93,27 @@ mod tests {
         assert!(moved(&old, &new).unwrap().contains("of site a will"));
         assert_eq!(moved(&new, &new), None);
         assert_eq!(moved(&spec(json!({})), &new), None);
+    }
+
+    #[test]
+    fn only_another_header_on_a_published_port_has_a_warning() {
+        let port = |keys: Value| spec(json!({ "ports": { "web": keys } }));
+        let plain = port(json!({ "publish": 8080 }));
+        let proxied = port(json!({ "publish": 8080, "proxy_protocol": "v2" }));
+        for (old, new) in [(&plain, &proxied), (&proxied, &plain)] {
+            assert!(other_header(old, new).unwrap().contains("`ports.web."));
+            assert_eq!(other_header(old, old), None);
+        }
+        assert_eq!(other_header(&port(json!({})), &proxied), None);
+    }
+
+    #[test]
+    fn highest_index_has_a_warning_only_if_it_closes_a_gap() {
+        let old = spec(json!({ "instances": 2 }));
+        let new = spec(json!({ "instances": 2, "kill_first": "highest_index" }));
+        let warning = renumbered(&old, &new, &[0, 3].into());
+        assert!(warning.unwrap().contains("from index 3 upwards"));
+        assert_eq!(renumbered(&old, &new, &[0, 1, 2].into()), None);
+        assert_eq!(renumbered(&old, &old, &[0, 3].into()), None);
     }
 }
