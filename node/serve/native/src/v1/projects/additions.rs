@@ -1,13 +1,13 @@
 //! Derives the keys that a service gets from its images: anonymous volumes, and `non_root`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use shoal_v1::projects::{ContainerAddition, ProjectPlan, ProjectRequest, completed};
 use shoal_workload::model::{Container, Image, Inspected, Service, Volume};
 use shoal_workload::{KeyError, compile};
 
-use super::inspect::{Answers, Version};
+use super::inspect::{Answer, Answers, Version};
 use super::rules::has_docker_rules;
 use super::subject::{Subject, containers, is_single, split};
 use crate::limits::ANONYMOUS_NAME_BYTES;
@@ -75,6 +75,39 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
         });
     }
     plan.additions.insert(id.to_owned(), all);
+}
+
+/// Warns of each `VOLUME` that a single instance loses without Docker's rules. Docker keeps it across restarts.
+pub(super) fn warn_of_discarded(
+    subject: &Subject<'_>,
+    latest: &BTreeMap<&str, &Answer>,
+    plan: &mut ProjectPlan,
+) {
+    let (id, service) = (subject.id, &subject.wanted.service);
+    if !is_single(service) {
+        return;
+    }
+    for own in containers(service).values() {
+        let image = own.image.as_ref().map(|it| &it.0);
+        let image = image.filter(|it| !it.docker_rules && it.keep_volumes != Some(false));
+        let Some(Ok(found)) = image.and_then(|it| latest.get(it.name.as_str())) else {
+            continue;
+        };
+        let has_mount = |path| {
+            own.volumes
+                .iter()
+                .any(|it| !it.read_only && Path::new(&it.path).starts_with(path))
+        };
+        let open = found.volumes.iter().map(String::as_str);
+        let open = open.filter(|it| !is_mounted(own, it) && !has_mount(*it) && !is_kernel_path(it));
+        let paths = Vec::from_iter(open).join(", ");
+        if !paths.is_empty() {
+            plan.warnings.push(format!(
+                "{id} has no volume for its image's VOLUME {paths:.300}, so every restart erases that data; mount \
+                 a volume there, or accept it with `image.keep_volumes = false`"
+));
+        }
+    }
 }
 
 fn is_root(user: &str) -> bool {

@@ -94,12 +94,9 @@ pub fn plan(
     }
     tokio::runtime::Handle::current().block_on(inspections.run(master, freshness));
     for ((subject, rules), resolver) in subjects.iter().zip(&rules).zip(resolvers) {
-        let moved = resolver.plan(
-            subject.id,
-            &subject.wanted.service,
-            &inspections.latest(subject.id),
-            &mut plan,
-        );
+        let latest = inspections.latest(subject.id);
+        additions::warn_of_discarded(subject, &latest, &mut plan);
+        let moved = resolver.plan(subject.id, &subject.wanted.service, &latest, &mut plan);
         let found = inspections.results(subject.id, &moved);
         match rules {
             Rules::Docker => additions::plan(subject, &found, &mut plan),

@@ -243,3 +243,29 @@ fn an_orphan_conflicts_with_a_new_writer_of_its_volume() {
         );
     }
 }
+
+#[test]
+fn an_unmounted_volume_has_a_warning_without_dockers_rules() {
+    let answer = Ok(shoal_client::copy::InspectedImage {
+        volumes: vec!["/data".to_owned()],
+        ..Default::default()
+    });
+    let mount = |path: &str| earlier(json!({ "volumes": [{ "path": path, "source": "own" }] }));
+    for (wanted, warns) in [
+        (earlier(json!({})), true),
+        (mount("/other"), true),
+        (mount("/data"), false),
+        (mount("/data/db"), false),
+        (
+            earlier(json!({ "image": { "keep_volumes": false } })),
+            false,
+        ),
+        (earlier(json!({ "instances": 2 })), false),
+        (definition("docker_rules", json!({})), false),
+    ] {
+        let (mut own, mut plan) = (subject(json!({}), None), ProjectPlan::default());
+        own.wanted = wanted;
+        additions::warn_of_discarded(&own, &[("web:1", &answer)].into(), &mut plan);
+        assert_eq!(plan.warnings.concat().contains("VOLUME /data, so"), warns);
+    }
+}
