@@ -78,7 +78,17 @@ pub(crate) fn run(
         }
     };
     let status: OffsiteStatus = parse_slow(document.clone())?;
+    warn_of_mounts(&status);
     confirm(form, &document, &(summary(&status) + "\n"))
+}
+
+fn warn_of_mounts(status: &OffsiteStatus) {
+    if !status.omitted_mounts.is_empty() {
+        let services = printable(&status.omitted_mounts.join(", "));
+        say(format!(
+            "warning: the backups omit the host and NFS mounts of {services}; back those up separately"
+        ));
+    }
 }
 
 fn summary(status: &OffsiteStatus) -> String {
@@ -95,6 +105,7 @@ fn summary(status: &OffsiteStatus) -> String {
 fn list(form: OutputForm, document: &Value) -> Result<OffsiteStatus, Failure> {
     let status: OffsiteStatus = parse_slow(document.clone())?;
     say(summary(&status));
+    warn_of_mounts(&status);
     for problem in status.damage.iter().chain(&status.prune_error) {
         say(printable(problem));
     }

@@ -1,14 +1,30 @@
 //! Warns about updates that put the data of a service at risk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
+use shoal_api::isolation::Mount;
+use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
+use shoal_controllers::offsite::TargetRecord;
 use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_master::State;
+use shoal_workload::Decoded;
 use shoal_workload::defaults::{SNAPSHOTS_KEPT, volume_name};
 use shoal_workload::model::Service;
 
 use crate::v1::volume_data::select;
+
+/// Host paths that need no backup.
+const SYSTEM_PATHS: [&str; 7] = [
+    "/dev",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/proc",
+    "/run",
+    "/sys",
+    "/var/run",
+];
 
 /// The warnings for replacing the definition of a service with `new`.
 pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<String> {
@@ -100,6 +116,54 @@ fn fewer_snapshots(old: &Service, new: &Service, count: impl Fn() -> usize) -> O
     })
 }
 
+/// The writable host paths and NFS exports of a service, apart from those that hold no data.
+pub fn external_data(spec: &ServiceSpec) -> BTreeSet<&str> {
+    let of_containers = spec.containers().iter().flat_map(|it| &it.demands);
+    let mut all = BTreeSet::new();
+    for demand in spec.demands.iter().chain(of_containers) {
+        let Demand::Mounts(mounts) = demand else {
+            continue;
+        };
+        for mount in mounts.iter().filter(|it| !it.read_only) {
+            if let Mount::Host(path) = &mount.what
+                && !SYSTEM_PATHS
+                    .iter()
+                    .any(|it| Path::new(&**path).starts_with(it))
+            {
+                all.insert(&**path);
+            }
+        }
+    }
+    all.extend(
+        spec.nfs_volumes()
+            .filter(|it| !it.read_only)
+            .map(|it| &*it.export),
+    );
+    all
+}
+
+/// Warns once of each mount that the service's snapshots or the cluster's backups will omit.
+pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) -> Option<String> {
+    let old = state.services.service(id).map(|row| &*row.spec);
+    let paths = newly_omitted(old, new, TargetRecord::of(&state.records).is_some());
+    (!paths.is_empty()).then(|| format!(
+            "{id}: snapshots and off-site backups omit host and NFS mounts; back up {paths:.300} separately"
+))
+}
+
+fn newly_omitted(old: Option<&ServiceSpec>, new: &ServiceSpec, has_target: bool) -> String {
+    let has_snapshots = |spec| {
+        Decoded::of(spec)
+            .native()
+            .is_some_and(|it| it.snapshots.is_some())
+    };
+    let [before, after] = [old, Some(new)].map(|spec| {
+        let spec = spec.filter(|it| has_target || has_snapshots(*it));
+        spec.map(external_data).unwrap_or_default()
+    });
+    Vec::from_iter(after.difference(&before).copied()).join(", ")
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::{Value, json};
@@ -151,5 +215,29 @@ mod tests {
         );
         assert_eq!(fewer_snapshots(&many, &default, || 3), None);
         assert_eq!(fewer_snapshots(&many, &many, || 49), None);
+    }
+
+    #[test]
+    fn writable_host_and_nfs_mounts_are_reported_once_if_backups_are_expected() {
+        let mut keys = json!({ "image": "db", "volumes": [
+            { "path": "/a", "host": "/srv/a" },
+            { "path": "/b", "host": "/srv/b", "read_only": true },
+            { "path": "/c", "host": "/run/c.sock" },
+            { "path": "/d", "nfs": "nas:/d" },
+            { "path": "/e", "source": "e" },
+        ] });
+        let spec = |keys: &Value| {
+            let service = serde_json::from_value(keys.clone()).unwrap();
+            shoal_workload::compile::service("db", &service).unwrap().1
+        };
+        let old = spec(&keys);
+        keys["snapshots"] = json!({ "every": "1h" });
+        assert_eq!(newly_omitted(None, &old, true), "/srv/a, nas:/d");
+        assert_eq!(
+            newly_omitted(Some(&old), &spec(&keys), false),
+            "/srv/a, nas:/d"
+        );
+        assert_eq!(newly_omitted(None, &old, false), "");
+        assert_eq!(newly_omitted(Some(&old), &old, true), "");
     }
 }

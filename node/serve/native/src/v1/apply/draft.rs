@@ -135,6 +135,9 @@ impl Planner {
                 let outages =
                     super::outages::warnings(&self.view.state, &change.service, &row.spec);
                 draft.outcomes.warnings.extend(outages);
+                let omitted =
+                    super::data::not_backed_up(&self.view.state, &change.service, &row.spec);
+                draft.outcomes.warnings.extend(omitted);
                 spec.instances = row.spec.instances;
                 let warning = unmeasured(&self.view.state, &change.service, &row.spec);
                 draft.outcomes.warnings.extend(warning);

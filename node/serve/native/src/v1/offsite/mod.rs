@@ -26,6 +26,7 @@ use shoal_v1::offsite::{NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteSt
 use tokio::task::spawn_blocking;
 
 use self::session::Session;
+use super::apply::external_data;
 use super::trash::patiently;
 use super::volume_data::records::now;
 use super::{Call, Outcome, refusal};
@@ -224,6 +225,8 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         taken: it.taken,
         error: it.error,
     }));
+    let services = state.services.services();
+    let omitted = services.filter(|(_, row)| !external_data(&row.spec).is_empty());
     OffsiteStatus {
         paused: target.is_paused(state.incarnation()),
         location: Some(target.location),
@@ -233,6 +236,7 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         prune_error: target.prune_error,
         verified: target.verified,
         damage: target.damage,
+        omitted_mounts: omitted.map(|(id, _)| id.to_string()).collect(),
     }
 }
 
