@@ -60,7 +60,7 @@ fn path(kind: Kind, name: &str, verb: &str) -> String {
 }
 
 /// `dry_run` lists the services that count as removed.
-fn submit(
+pub(crate) fn submit(
     client: &Client,
     wanted: &MultiSite,
     force: bool,
@@ -112,7 +112,13 @@ pub(crate) fn start(
     wanted: &MultiSite,
     force: bool,
 ) -> Result<AppliedSites, Failure> {
-    submit(client, wanted, force, None)
+    submit(client, wanted, force, None).inspect(warn)
+}
+
+fn warn(applied: &AppliedSites) {
+    for warning in &applied.warnings {
+        say(format!("warning: {}", printable(warning)));
+    }
 }
 
 /// Reports a rollout that [`start`] began, after waiting for it if asked to.
@@ -151,7 +157,7 @@ pub(crate) fn plan(
     force: bool,
     removed: &[String],
 ) -> Result<(Value, String), Failure> {
-    let applied = submit(client, wanted, force, Some(removed))?;
+    let applied = submit(client, wanted, force, Some(removed)).inspect(warn)?;
     let changes = match find_exact(client, wanted.kind, &wanted.name)? {
         None => "new".to_owned(),
         Some(_) if applied.unchanged => "none".to_owned(),

@@ -45,6 +45,9 @@ pub struct AppliedSites {
     pub keep: Vec<String>,
     /// Sites that lose it when the rollout completes.
     pub remove: Vec<String>,
+    /// The risks of the change, as sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// All definitions for many sites that the caller can see.

@@ -45,7 +45,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         .iter()
         .filter(|_| project.is_some() || definitions.len() + many.len() > 1)
     {
-        site_rollouts::plan(client, one, flags.change.force, &planned.removed)?;
+        site_rollouts::submit(client, one, flags.change.force, Some(&planned.removed))?;
     }
     preparation.run(client, &definitions, &planned, flags.change)?;
     edits.send(client, &definitions, &planned, flags.change)?;

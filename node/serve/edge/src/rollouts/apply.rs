@@ -8,6 +8,7 @@ use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
+use shoal_serve_native::v1::apply::{check_anonymous, site_warnings};
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
 use shoal_workload::Workload;
@@ -156,7 +157,7 @@ fn compare(
         permit.define(state, std::slice::from_ref(&member))?;
         if let Member::Service(app) = member {
             let change = change_to(view, *app);
-            shoal_serve_native::v1::apply::check_anonymous(&state.services, &change)?;
+            check_anonymous(&state.services, &change)?;
             changes.push(change);
         }
         let (known, name) = (rollout.sites.get(site), wanted.member(site));
@@ -179,6 +180,7 @@ fn compare(
     }
     let checked = publishing::check(permit.api, permit.caller, state, &changes);
     checked.map_err(|it| conflict(it.error, it.hint))?;
+    applied.warnings = site_warnings(permit.api, view, &wanted.name, &changes);
     let owned = rollout
         .sites
         .iter()

@@ -26,7 +26,6 @@ use shoal_spec::store;
 use shoal_workload::KeyError;
 
 use super::refusal::{Refusal, Subject, about};
-use crate::v1::updates::unmeasured;
 
 /// Evaluates the requests of one caller against one view of the ledger. It changes nothing.
 #[derive(Debug)]
@@ -130,22 +129,15 @@ impl Planner {
         for change in &mut draft.services {
             let row = staged.services.service(&change.service);
             if let Some((spec, row)) = change.wanted.spec_mut().zip(row) {
-                let risks = super::data::warnings(&self.view.state, &change.service, &row.spec);
-                draft.outcomes.warnings.extend(risks);
-                let outages =
-                    super::outages::warnings(&self.view.state, &change.service, &row.spec);
-                draft.outcomes.warnings.extend(outages);
-                let omitted =
-                    super::data::not_backed_up(&self.view.state, &change.service, &row.spec);
-                draft.outcomes.warnings.extend(omitted);
                 spec.instances = row.spec.instances;
-                let warning = unmeasured(&self.view.state, &change.service, &row.spec);
-                draft.outcomes.warnings.extend(warning);
             }
         }
         let ids = draft.services.iter().map(|it| &it.service);
-        let key = self.api.secrets_key();
-        let warnings = super::routes::warnings(&self.view.state, &staged.services, key, ids);
+        let specs = ids.filter_map(|id| Some((id, &*staged.services.service(id)?.spec)));
+        let warnings =
+            super::warnings::all(&self.api, &self.view.state, &Vec::from_iter(specs), || {
+                Some(staged.services.clone())
+            });
         draft.outcomes.warnings.extend(warnings);
         Ok(draft)
     }

@@ -11,6 +11,7 @@ mod plan;
 mod preview;
 mod refusal;
 mod routes;
+mod warnings;
 
 use std::sync::Arc;
 
@@ -36,6 +37,7 @@ pub use draft::Planner;
 pub(super) use draft::may_deploy;
 pub use plan::{Foreign, aside, describe};
 pub use refusal::Refusal;
+pub use warnings::site_warnings;
 
 /// Answers a request.
 pub async fn answer(

@@ -13,21 +13,21 @@ use shoal_secrets::references::password_files;
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
-/// The warnings about the services `ids`, whose new definitions are in `staged`.
+/// The warnings about new definitions. `staged` returns the services after the change.
 pub(super) fn warnings<'a>(
     state: &State,
-    staged: &Services,
+    staged: impl FnOnce() -> Option<Services>,
     key: Option<&ClusterKey>,
-    ids: impl Iterator<Item = &'a ServiceId>,
+    services: impl Iterator<Item = (&'a ServiceId, &'a ServiceSpec)>,
 ) -> Vec<String> {
     // An inventory decrypts every key, which most requests do not need.
     let inventory = LazyCell::new(|| {
         let mut after = state.clone();
-        after.services = staged.clone();
+        after.services = staged()?;
         Inventory::of(&after, key, now())
     });
     let mut all = Vec::new();
-    for (id, new) in ids.filter_map(|id| Some((id, &staged.service(id)?.spec))) {
+    for (id, new) in services {
         let old = state.services.service(id).map(|row| &row.spec);
         if old.is_some_and(|old| old.definition == new.definition) {
             continue;

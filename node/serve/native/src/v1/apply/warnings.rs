@@ -1,0 +1,75 @@
+//! Collects the warnings of `apply` and `plan`.
+
+use std::collections::BTreeMap;
+
+use shoal_api::{ServiceId, ServiceSpec};
+use shoal_builtin::services::{Moment, Others, ServiceChange};
+use shoal_builtin::{Services, ServicesCommand};
+use shoal_master::batch::Step;
+use shoal_master::{State, View};
+use shoal_serve_core::state::Api;
+
+use super::{data, outages, routes};
+use crate::v1::updates::unmeasured;
+
+/// The warnings about new definitions. `staged` returns the services after the change.
+pub(super) fn all(
+    api: &Api,
+    state: &State,
+    services: &[(&ServiceId, &ServiceSpec)],
+    staged: impl FnOnce() -> Option<Services>,
+) -> Vec<String> {
+    let mut all = Vec::new();
+    for (id, new) in services {
+        all.extend(data::warnings(state, id, new));
+        all.extend(data::not_backed_up(state, id, new));
+        all.extend(outages::warnings(state, id, new));
+        all.extend(unmeasured(state, id, new));
+    }
+    let services = services.iter().copied();
+    all.extend(routes::warnings(state, staged, api.secrets_key(), services));
+    all
+}
+
+/// The warnings about the definition `name` with `sites`, whose rollout will make these changes.
+pub fn site_warnings(api: &Api, view: &View, name: &str, changes: &[ServiceChange]) -> Vec<String> {
+    let written = || changes.iter().filter(|it| it.wanted.spec().is_some());
+    let staged = || {
+        let mut now = Moment::new(view.time, shoal_host::clock::calendar());
+        now.level = view.state.level();
+        let step = Step::Services(ServicesCommand::Change {
+            changes: written().cloned().collect(),
+            groups: Vec::new(),
+            others: Others::Cancel,
+        });
+        Some(view.state.stage(vec![step], now).ok()?.services)
+    };
+    let specs = written().filter_map(|it| Some((&it.service, it.wanted.spec()?)));
+    merged(name, &all(api, &view.state, &Vec::from_iter(specs), staged))
+}
+
+/// Keeps the first of the warnings that differ only in the site's service.
+fn merged(name: &str, warnings: &[String]) -> Vec<String> {
+    let (prefix, mut groups) = (format!("{name}/"), BTreeMap::new());
+    for warning in warnings {
+        let words = Vec::from_iter(warning.split(' ').filter(|it| !it.starts_with(&prefix)));
+        groups.entry(words).or_insert((warning, 0)).1 += 1;
+    }
+    let all = groups.into_values().map(|(first, count)| match count {
+        1 => first.clone(),
+        _ => format!("{first} ({count} sites have this warning)"),
+    });
+    all.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn sites_share_a_warning() {
+        let all = ["/db/a: one", "/db/b: one", "/db/b: two"].map(str::to_owned);
+        assert_eq!(
+            super::merged("/db", &all),
+            ["/db/a: one (2 sites have this warning)", "/db/b: two"]
+        );
+    }
+}
