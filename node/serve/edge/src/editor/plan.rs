@@ -29,7 +29,9 @@ pub(super) fn plan(
 ) -> FilePlan {
     let mut warnings = Vec::new();
     let planned = super::project::read(api, caller, master, view, text, &mut slot, &mut warnings)
-        .and_then(|objects| plan_objects(api, caller, view, &objects).map_err(|it| vec![it]));
+        .and_then(|objects| {
+            plan_objects(api, caller, view, &objects, &mut warnings).map_err(|it| vec![it])
+        });
     FilePlan {
         plan: planned.unwrap_or_else(|errors| TomlPlan {
             errors: listed(errors),
@@ -55,6 +57,7 @@ fn plan_objects(
     caller: &Caller,
     view: &View,
     objects: &[Object],
+    warnings: &mut Vec<Diagnostic>,
 ) -> Result<TomlPlan, Diagnostic> {
     let (sight, mut request) = (api.policy.sight(caller), Apply::default());
     let deployed = Vec::from_iter(rollouts::visible(&view.state, &sight).map(|it| it.wanted));
@@ -62,15 +65,16 @@ fn plan_objects(
     for object in objects {
         let (kind, name) = (file::kind(object), &object.name);
         let old = (deployed.iter()).find(|it| it.kind.table() == kind && it.name == *name);
-        let refused = |why: String| Diagnostic::new(object.position, why);
+        let here = |why: String| Diagnostic::new(object.position, why);
         match (&object.sites, old) {
             (Some(_), _) if multi_site.len() == EDITOR_MULTI_SITE => {
-                return Err(refused(format!(
+                return Err(here(format!(
                     "a plan takes at most {EDITOR_MULTI_SITE} definitions with `sites`; split the file"
                 )));
             }
             (Some(wanted), _) => {
-                let sites = rollouts::dry_run(api, caller, view, wanted).map_err(refused)?;
+                let sites = rollouts::dry_run(api, caller, view, wanted).map_err(here)?;
+                warnings.extend(sites.warnings.iter().cloned().map(here));
                 let outcome = Outcome::of(old.map(|_| sites.unchanged));
                 let add = |specs: &mut Specs, it: &MultiSite| specs.multi_site.push(it.clone());
                 changes.push(PlannedChange {
@@ -80,7 +84,7 @@ fn plan_objects(
                 multi_site.push(wanted.clone());
             }
             (None, Some(_)) => {
-                return Err(refused(format!(
+                return Err(here(format!(
                     "{kind} {name} is deployed with `sites`, and this definition has none; \
                      add `sites`, or remove the {kind} first"
                 )));
@@ -101,6 +105,7 @@ fn plan_objects(
     // A lock is no error of the file: the editor offers to override it when the request is refused.
     let plan = plan(false).or_else(|_| plan(true));
     let plan = plan.map_err(|refusal| locate(objects, refusal))?;
+    warnings.extend(plan.warnings.iter().map(|it| locate_warning(objects, it)));
     let has_request = !plan.changes.is_empty();
     changes.extend(plan.changes);
     changes.sort_by_cached_key(|it| index_of(objects, (&it.kind, &it.name)));
@@ -123,4 +128,25 @@ fn locate(objects: &[Object], refusal: Refusal) -> Diagnostic {
         None => (objects.iter()).rposition(|it| refusal.message.contains(&it.name)),
     };
     Diagnostic::new(objects[index.unwrap_or(0)].position, refusal.message)
+}
+
+/// Places a warning at the first definition that it names.
+fn locate_warning(objects: &[Object], message: &str) -> Diagnostic {
+    let mut words = message.split([' ', ':']).filter(|it| it.starts_with('/'));
+    let own = words.find_map(|word| objects.iter().find(|it| it.name == word));
+    Diagnostic::new(own.unwrap_or(&objects[0]).position, message.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_warning_has_the_line_of_its_service() {
+        let text = "[service.a]\ncommand = 'true'\n[service.ab]\ncommand = 'true'\n";
+        let (objects, _) = file::read(text, &Default::default(), &mut Vec::new()).unwrap();
+        for (message, line) in [("/ab: why", 3), ("a route of /ab fails", 3), ("why", 1)] {
+            assert_eq!(locate_warning(&objects, message).position.line, line);
+        }
+    }
 }
