@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use shoal_client::client::Client;
+use shoal_v1::agents::{self, AgentList, AgentVolume};
 use shoal_v1::lifecycle::{NODES_PATH, NodeEntry, NodeList, NodeTrust};
 use shoal_v1::named_volumes::NamedVolume;
 
@@ -23,7 +24,16 @@ pub(crate) fn before_eviction(client: &Client, node: &str) {
         nodes.partition(|it| it.name == node || it.id == node);
     if let [evicted] = &evicted[..] {
         let volumes = named_volumes::list(client).unwrap_or_default();
-        warn(lost_volumes(&evicted.name, &volumes));
+        let list = client.get(&format!("{}?volumes=true", agents::PATH));
+        let sized = list
+            .and_then(parse::<AgentList>)
+            .unwrap_or_default()
+            .volumes;
+        warn(lost_volumes(
+            &evicted.name,
+            &volumes,
+            &sized.unwrap_or_default(),
+        ));
         warn(split_sites(&others));
     }
 }
@@ -68,11 +78,13 @@ fn split_sites(nodes: &[NodeEntry]) -> Option<String> {
     ))
 }
 
-fn lost_volumes(agent: &str, volumes: &[NamedVolume]) -> Option<String> {
+fn lost_volumes(agent: &str, volumes: &[NamedVolume], sized: &[AgentVolume]) -> Option<String> {
     let held = volumes
         .iter()
         .filter(|it| it.agent == agent && it.agent_status != "gone");
-    let names = listed(held.map(|it| it.name.as_str()))?;
+    let sized = sized.iter().filter(|it| it.agent == agent);
+    let names = held.map(|it| it.name.as_str());
+    let names = listed(names.chain(sized.map(|it| it.volume.as_str())))?;
     Some(format!(
         "the cluster loses the volumes on {agent}, including {names}; only `shoal drain --move-volumes {agent}` before the eviction keeps them"
     ))
@@ -142,11 +154,18 @@ mod tests {
             used_by: Vec::new(),
         });
         assert!(
-            lost_volumes("a", &volumes)
+            lost_volumes("a", &volumes, &[])
                 .unwrap()
                 .contains("on a, including /db;")
         );
-        assert_eq!(lost_volumes("c", &volumes), None);
+        let sized = serde_json::json!({
+            "volume": "pg", "agent": "d", "agent_id": "", "agent_status": "connected",
+            "path": "data", "size_mib": 1, "shared": false,
+        });
+        let sized = [serde_json::from_value(sized).unwrap()];
+        let warning = lost_volumes("d", &volumes, &sized).unwrap();
+        assert!(warning.contains("on d, including pg;"));
+        assert_eq!(lost_volumes("c", &volumes, &sized), None);
     }
 
     #[test]
