@@ -13,6 +13,7 @@ use shoal_host::clock;
 use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
+use shoal_ledger::records::Records;
 use shoal_master::State;
 use shoal_master::incarnation::{self, Replayed};
 use shoal_pki::Authority;
@@ -70,7 +71,18 @@ pub fn write_directory(
     .map_err(|Aborted(failure)| failure)?;
     let replayed = replayed.expect("a directory that was filled has a ledger");
     DataDirectory::raise_level(data, replayed.state.level()).map_err(Failure::of_storage)?;
+    if let Some(warning) = unenforced(&replayed.state.records) {
+        say(format_args!("warning: {warning}"));
+    }
     Ok(replayed)
+}
+
+/// Warns of a backup that was taken during a migration to TLS.
+fn unenforced(records: &Records) -> Option<&'static str> {
+    Authority::of(records).ok()?.permissive.then_some(
+        "the backup is from a migration to TLS, so the restored cluster accepts callers without a token; \
+         run `shoal cluster enforce`, then repeat the revocations and evictions made after the backup",
+    )
 }
 
 /// Why a new data directory was not completed.
@@ -191,4 +203,27 @@ fn tell(
         finalize_note(&replayed.state),
     );
     confirm(form, &document, &text)
+}
+
+#[cfg(test)]
+mod tests {
+    use shoal_ledger::records::Transaction;
+
+    use super::*;
+
+    #[test]
+    fn only_a_backup_from_a_migration_is_unenforced() {
+        let mut records = Records::default();
+        assert_eq!(unenforced(&records), None);
+        for permissive in [true, false] {
+            let authority = Authority {
+                permissive,
+                ..Authority::default()
+            };
+            let mut transaction = Transaction::new(&records);
+            transaction.put(Authority::NAME, &authority);
+            assert!(records.apply(transaction));
+            assert_eq!(unenforced(&records).is_some(), permissive);
+        }
+    }
 }
