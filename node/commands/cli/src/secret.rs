@@ -9,9 +9,10 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::limits::SECRET_VALUE_BYTES;
-use shoal_client::secrets::{Listing, NewValue, PATH, Revealed, SecretName, SecretValue, Summary};
+use shoal_client::secrets::{
+    Listing, NewValue, PATH, Revealed, SecretName, SecretValue, Stored, Summary,
+};
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::status::{self, Overview};
 
 use crate::exec::Raw;
 use crate::list::{confirm, filtered};
@@ -116,41 +117,16 @@ fn set(
         let why = format!("cannot read the value of secret {name}: {error}");
         Failure::new(Exit::Usage, why, "")
     })?;
-    let is_checked = may_be_for_ingress(value.expose());
     let body = serde_json::to_value(NewValue { value }).expect("the document is plain data");
     let document = client.post(&format!("{}/set", name.route()), &body)?;
-    let version = parse::<Summary>(&document)?.version;
+    let Stored { summary, warnings } = parse(&document)?;
+    let version = summary.version;
     let line = format!("stored version {version} of secret {name}\n");
     confirm(form, &document, &line)?;
-    // The secret is stored, so a failure to read the status does not fail the command.
-    if is_checked
-        && let Ok(overview) = client
-            .get(status::PATH)
-            .and_then(|it| parse::<Overview>(&it))
-    {
-        let problems = overview.problems.iter();
-        for problem in problems.filter(|it| is_rejection(&it.condition, &it.message, name)) {
-            say(format!("warning: {}", printable(&problem.message)));
-        }
+    for warning in warnings {
+        say(format!("warning: {}", printable(&warning)));
     }
     Ok(())
-}
-
-/// Whether a value resembles a password file or PEM. Other secrets do not justify the cost of a status request.
-fn may_be_for_ingress(value: &[u8]) -> bool {
-    value.trim_ascii().is_empty()
-        || value.contains(&b':')
-        || value.windows(5).any(|it| it == b"-----")
-}
-
-/// Whether a problem says that the ingress cannot use this secret.
-fn is_rejection(condition: &str, message: &str, name: &SecretName) -> bool {
-    matches!(
-        condition,
-        "route_auth_unavailable" | "ingress_certificate_failing"
-    ) && [' ', ',']
-        .iter()
-        .any(|end| message.contains(&format!("secret {name}{end}")))
 }
 
 /// Stops after one byte more than the limit, so that the API rejects an endless input.
@@ -227,25 +203,6 @@ fn parse<T: DeserializeOwned>(document: &Value) -> Result<T, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_a_rejection_of_the_stored_secret_is_a_warning() {
-        let name = "shop/users".parse().unwrap();
-        for (message, expected) in [
-            ("secret /shop/users is not the output of", true),
-            ("with secret /shop/users, the password files exceed", true),
-            ("secret /shop/users2 does not exist", false),
-        ] {
-            assert_eq!(
-                is_rejection("route_auth_unavailable", message, &name),
-                expected
-            );
-            assert!(!is_rejection("service_down", message, &name));
-        }
-        assert!(may_be_for_ingress(b"ann:$apr1$x"));
-        assert!(may_be_for_ingress(b"-----BEGIN CERTIFICATE-----"));
-        assert!(!may_be_for_ingress(b"password"));
-    }
 
     #[test]
     fn the_prompt_edits_one_line_and_rejects_a_pasted_second_one() {

@@ -149,6 +149,18 @@ pub struct Summary {
     pub updated: u64,
 }
 
+/// A secret after a new version was stored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "StoredSecret")]
+pub struct Stored {
+    /// The secret.
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// Problems of the new version, such as a route that cannot use it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+}
+
 /// The secrets that the caller may see.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "SecretList")]

@@ -3,14 +3,16 @@
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde::Serialize;
-use shoal_api::FormatLevel;
+use shoal_api::{FormatLevel, ServiceSpec};
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
-use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName};
+use shoal_certificates::inventory::{Host, Source};
+use shoal_certificates::passwords::Passwords;
+use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName, Stored};
 use shoal_controllers::restarts;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
-use shoal_master::Request;
+use shoal_master::{Request, State};
 use shoal_pki::{Authority, ClusterKey};
 use shoal_secrets::references::{self, Reference};
 use shoal_secrets::store::{self, StoreError};
@@ -19,6 +21,7 @@ use shoal_serve_core::route::security::SecretRoute;
 use super::super::allowed;
 use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
+use crate::ingress;
 
 /// How many references the refusal of a deletion names.
 const NAMED_REFERENCES: usize = 5;
@@ -89,7 +92,34 @@ impl Call<'_> {
             restarts::request(&view.state.services, records, secret, transaction);
             Ok(stored)
         });
-        Ok(document(&stored.await?))
+        let summary = stored.await?;
+        let mut warnings = Vec::new();
+        let is_for_ingress = view
+            .state
+            .services
+            .services()
+            .any(|(_, row)| ingress_uses(&row.spec, name));
+        // The secret is stored, so a failed read does not fail the request.
+        if is_for_ingress && let Ok(after) = self.ask_for_view(Request::Read).await {
+            warnings.extend(self.ingress_warnings(&after.state, key, name));
+        }
+        Ok(document(&Stored { summary, warnings }))
+    }
+
+    /// Why visible hosts and routes cannot use the latest version of a secret.
+    fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<String> {
+        let (sight, passwords) = (self.sight(), Passwords::of(state, Some(key)));
+        let hosts = ingress::hosts(self.api, state, &sight);
+        let certificates = hosts.iter().filter_map(|it| rejected_certificate(it, name));
+        let services = state.services.services();
+        let visible = services.filter(|(id, row)| sight.service(id, &row.spec));
+        let routes = visible.filter_map(|(id, row)| {
+            let files = references::password_files(&row.spec);
+            let mut own = files.iter().filter(|it| is_name(it, name));
+            let why = own.find_map(|it| passwords.error(&row.spec, it))?;
+            Some(format!("a route of {id} answers 503: {why}"))
+        });
+        routes.chain(certificates).collect()
     }
 
     async fn delete_secret(&self, name: &SecretName) -> Outcome {
@@ -106,6 +136,28 @@ impl Call<'_> {
         });
         Ok(document(&deleted.await?))
     }
+}
+
+/// A definition may omit the leading slash.
+fn is_name(text: &str, name: &SecretName) -> bool {
+    text.parse().as_ref() == Ok(name)
+}
+
+fn ingress_uses(spec: &ServiceSpec, name: &SecretName) -> bool {
+    let certificates = references::tls_secrets(spec).into_values();
+    let mut all = certificates.chain(references::password_files(spec));
+    all.any(|it| is_name(&it, name))
+}
+
+fn rejected_certificate(host: &Host, name: &SecretName) -> Option<String> {
+    let why = host.error.as_ref()?;
+    let verb = if host.is_from_source {
+        "renewed"
+    } else {
+        "obtained"
+    };
+    matches!(&host.source, Source::Secret(it) if is_name(it, name))
+        .then(|| format!("the certificate of {} cannot be {verb}: {why}", host.name))
 }
 
 fn parse(text: &str) -> Result<SecretName, Box<Reply>> {
@@ -163,4 +215,48 @@ fn document(document: &impl Serialize) -> Reply {
     let no_store = HeaderValue::from_static("no-store");
     reply.headers_mut().insert(CACHE_CONTROL, no_store);
     reply
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+    use shoal_workload::compile;
+
+    use super::*;
+
+    fn name(text: &str) -> SecretName {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn the_ingress_uses_certificates_and_password_files() {
+        let http = json!({ "basic_auth": "/users" });
+        let port =
+            json!({ "hostnames": ["a.test"], "tls": true, "tls_secret": "tls", "http": http });
+        let service = json!({ "command": "true", "ports": { "web": port } });
+        let (_, spec) = compile::service("web", &from_value(service).unwrap()).unwrap();
+        let used = ["tls", "users", "users2"].map(|it| ingress_uses(&spec, &name(it)));
+        assert_eq!(used, [true, true, false]);
+    }
+
+    #[test]
+    fn the_error_of_a_host_concerns_only_its_own_secret() {
+        let host = Host {
+            name: "a.test".to_owned(),
+            subject: String::new(),
+            issuer: None,
+            site: None,
+            service: None,
+            source: Source::Secret("tls".to_owned()),
+            record: Default::default(),
+            served: None,
+            is_from_source: true,
+            error: Some("why".to_owned()),
+        };
+        assert_eq!(
+            rejected_certificate(&host, &name("/tls")).unwrap(),
+            "the certificate of a.test cannot be renewed: why"
+        );
+        assert_eq!(rejected_certificate(&host, &name("/tls2")), None);
+    }
 }
