@@ -12,6 +12,7 @@ use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName, Stored};
 use shoal_controllers::restarts;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
+use shoal_ledger::records::Records;
 use shoal_master::{Request, State};
 use shoal_pki::{Authority, ClusterKey};
 use shoal_secrets::references::{self, Reference};
@@ -93,7 +94,7 @@ impl Call<'_> {
             Ok(stored)
         });
         let summary = stored.await?;
-        let mut warnings = Vec::new();
+        let mut warnings = Vec::from_iter(unprotected(&view.state.records, name));
         let is_for_ingress = view
             .state
             .services
@@ -136,6 +137,13 @@ impl Call<'_> {
         });
         Ok(document(&deleted.await?))
     }
+}
+
+/// During a migration to TLS, any caller can launch a task that prints a secret.
+fn unprotected(records: &Records, name: &SecretName) -> Option<String> {
+    Authority::of(records).ok()?.permissive.then(|| {
+format!("callers without a token can read secret {name} until you run `shoal cluster enforce`; rotate it afterwards")
+})
 }
 
 /// A definition may omit the leading slash.
@@ -220,12 +228,34 @@ fn document(document: &impl Serialize) -> Reply {
 #[cfg(test)]
 mod tests {
     use serde_json::{from_value, json};
+    use shoal_ledger::records::{Record, Transaction};
     use shoal_workload::compile;
 
     use super::*;
 
     fn name(text: &str) -> SecretName {
         text.parse().unwrap()
+    }
+
+    fn records(name: &str, record: &impl Record) -> Records {
+        let mut records = Records::default();
+        let mut transaction = Transaction::new(&records);
+        transaction.put(name, record);
+        assert!(records.apply(transaction));
+        records
+    }
+
+    #[test]
+    fn a_secret_is_unprotected_only_during_a_migration() {
+        assert_eq!(unprotected(&Records::default(), &name("db")), None);
+        for permissive in [true, false] {
+            let authority = Authority {
+                permissive,
+                ..Authority::default()
+            };
+            let warning = unprotected(&records(Authority::NAME, &authority), &name("db"));
+            assert_eq!(warning.is_some(), permissive);
+        }
     }
 
     #[test]
