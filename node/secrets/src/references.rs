@@ -17,6 +17,8 @@ pub enum Reference {
     Service(ServiceId),
     /// A job.
     Job(JobName),
+    /// A lane.
+    Lane(String),
     /// An unfinished run.
     Run(RunId),
     /// A live task.
@@ -28,6 +30,7 @@ impl fmt::Display for Reference {
         match self {
             Reference::Service(id) => write!(f, "service {id}"),
             Reference::Job(name) => write!(f, "job {name}"),
+            Reference::Lane(name) => write!(f, "lane {name}"),
             Reference::Run(id) => write!(f, "run {id}"),
             Reference::Task(id) => write!(f, "task {id}"),
         }
@@ -36,24 +39,14 @@ impl fmt::Display for Reference {
 
 /// The services, jobs and unfinished runs that refer to a secret; without any, the live tasks that do.
 pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
-    let is_it =
-        |secret: &Secret| secret.kv_path().is_none() && secret.name.parse().as_ref() == Ok(name);
-    let uses = |spec: &ServiceSpec| {
-        let containers = spec.containers().iter().flat_map(|one| &one.demands);
-        let mut demands = spec.demands.iter().chain(containers);
-        demands.any(|demand| matches!(demand, Demand::Secrets(all) if all.iter().any(is_it)))
-            || tls_secrets(spec)
-                .into_values()
-                .chain(password_files(spec))
-                .any(|it| it.parse().as_ref() == Ok(name))
-    };
+    let is_it = |secret: &Secret| is_named(secret, name);
     let mut found = Vec::new();
     for (id, row) in state.services.services() {
         // During an update, instances of the previous definition can still be launched.
         let former = row.goal.former.iter().map(|former| &former.spec);
         if former
             .chain([&row.spec, &row.goal.spec])
-            .any(|spec| uses(spec))
+            .any(|spec| service_uses(spec, name))
         {
             found.push(Reference::Service(id.clone()));
         }
@@ -74,6 +67,29 @@ pub fn to(state: &State, name: &SecretName) -> Vec<Reference> {
         found.extend(tasks.map(|task| Reference::Task(task.key.task.clone())));
     }
     found
+}
+
+/// Whether a task's secret is this cluster secret.
+pub fn is_named(secret: &Secret, name: &SecretName) -> bool {
+    secret.kv_path().is_none() && secret.name.parse().as_ref() == Ok(name)
+}
+
+/// Whether a demand refers to a secret.
+pub fn demand_uses(demand: &Demand, name: &SecretName) -> bool {
+    matches!(demand, Demand::Secrets(all) if all.iter().any(|it| is_named(it, name)))
+}
+
+/// Whether the tasks or the routes of a service refer to a secret.
+pub fn service_uses(spec: &ServiceSpec, name: &SecretName) -> bool {
+    let containers = spec.containers().iter().flat_map(|one| &one.demands);
+    let mut demands = spec.demands.iter().chain(containers);
+    demands.any(|it| demand_uses(it, name)) || ingress_uses(spec, name)
+}
+
+/// Whether the routes of a service refer to a secret.
+pub fn ingress_uses(spec: &ServiceSpec, name: &SecretName) -> bool {
+    let mut all = tls_secrets(spec).into_values().chain(password_files(spec));
+    all.any(|it| it.parse().as_ref() == Ok(name))
 }
 
 /// The secrets that hold the certificates of a service, by the name of the port.

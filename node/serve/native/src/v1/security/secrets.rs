@@ -3,19 +3,25 @@
 use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde::Serialize;
-use shoal_api::{FormatLevel, ServiceSpec};
+use shoal_api::job::JobName;
+use shoal_api::{FormatLevel, ServiceId};
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
 use shoal_certificates::inventory::{Host, Source};
 use shoal_certificates::passwords::Passwords;
 use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName, Stored};
 use shoal_controllers::restarts;
+use shoal_controllers::rollouts::Member;
+use shoal_controllers::rollouts::record::Rollout;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
+use shoal_lanes::LaneRecord;
 use shoal_ledger::records::Records;
 use shoal_master::{Request, State};
 use shoal_pki::{Authority, ClusterKey};
-use shoal_secrets::references::{self, Reference};
+use shoal_secrets::references::{
+    self, Reference, demand_uses, ingress_uses, is_named, service_uses,
+};
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 
@@ -126,7 +132,7 @@ impl Call<'_> {
     async fn delete_secret(&self, name: &SecretName) -> Outcome {
         let users = match self.parameter("force").as_deref() == Some("true") {
             true => Vec::new(),
-            false => references::to(&self.ask_for_view(Request::Read).await?.state, name),
+            false => users(&self.ask_for_view(Request::Read).await?.state, name),
         };
         let deleted = self.update_records(|records, transaction| {
             let deleted = store::delete(records, transaction, name).map_err(rejection)?;
@@ -139,6 +145,38 @@ impl Call<'_> {
     }
 }
 
+/// What refers to a secret. A lane without an agent and a definition without a site exist only as records.
+fn users(state: &State, name: &SecretName) -> Vec<Reference> {
+    let mut found = references::to(state, name);
+    if found.is_empty() {
+        for (lane, record) in state.records.list::<LaneRecord>() {
+            let mut demands = record.spec().into_iter().flat_map(|it| it.demands);
+            if demands.any(|it| demand_uses(&it, name)) {
+                found.push(Reference::Lane(lane.to_owned()));
+            }
+        }
+        let rollouts = state.records.list::<Rollout>();
+        found.extend(rollouts.filter_map(|(_, it)| rollout_reference(&it, name)));
+    }
+    found
+}
+
+/// The service or the job with `sites`, if one of its samples refers to the secret.
+fn rollout_reference(rollout: &Rollout, name: &SecretName) -> Option<Reference> {
+    let wanted = rollout.target.read().filter(|_| !rollout.is_removing)?;
+    wanted.samples().ok()?.iter().find_map(|sample| {
+        match Member::read(sample, FormatLevel::NEWEST, clock::calendar()).ok()? {
+            Member::Service(it) if service_uses(&it.spec, name) => {
+                ServiceId::new(&wanted.name).ok().map(Reference::Service)
+            }
+            Member::Job(it) if it.spec.secrets.iter().any(|it| is_named(it, name)) => {
+                JobName::new(&wanted.name).ok().map(Reference::Job)
+            }
+            Member::Service(_) | Member::Job(_) => None,
+        }
+    })
+}
+
 /// During a migration to TLS, any caller can launch a task that prints a secret.
 fn unprotected(records: &Records, name: &SecretName) -> Option<String> {
     Authority::of(records).ok()?.permissive.then(|| {
@@ -149,12 +187,6 @@ format!("callers without a token can read secret {name} until you run `shoal clu
 /// A definition may omit the leading slash.
 fn is_name(text: &str, name: &SecretName) -> bool {
     text.parse().as_ref() == Ok(name)
-}
-
-fn ingress_uses(spec: &ServiceSpec, name: &SecretName) -> bool {
-    let certificates = references::tls_secrets(spec).into_values();
-    let mut all = certificates.chain(references::password_files(spec));
-    all.any(|it| is_name(&it, name))
 }
 
 fn rejected_certificate(host: &Host, name: &SecretName) -> Option<String> {
@@ -179,6 +211,7 @@ fn in_use(name: &SecretName, users: &[Reference], prefix: Option<&Prefix>) -> Bo
         prefix.is_none_or(|prefix| match user {
             Reference::Service(id) => prefix.covers(id.as_str()),
             Reference::Job(job) => prefix.covers_name(job.as_str()),
+            Reference::Lane(lane) => prefix.covers_name(lane),
             Reference::Run(_) | Reference::Task(_) => false,
         })
     };
@@ -229,6 +262,7 @@ fn document(document: &impl Serialize) -> Reply {
 mod tests {
     use serde_json::{from_value, json};
     use shoal_ledger::records::{Record, Transaction};
+    use shoal_spec::read::Kind;
     use shoal_workload::compile;
 
     use super::*;
@@ -243,6 +277,33 @@ mod tests {
         transaction.put(name, record);
         assert!(records.apply(transaction));
         records
+    }
+
+    #[test]
+    fn a_lane_without_an_agent_uses_its_secret() {
+        let lane = json!({ "command": ["true"], "slots": 1, "env": { "A": { "secret": "db" } } });
+        let spec = compile::lane("fast", &from_value(lane).unwrap()).unwrap();
+        let mut state = State::default();
+        state.records = records("fast", &LaneRecord::new(1, &spec, String::new()));
+        assert_eq!(
+            users(&state, &name("db")),
+            [Reference::Lane("fast".to_owned())]
+        );
+        assert_eq!(users(&state, &name("other")), []);
+    }
+
+    #[test]
+    fn a_definition_without_a_site_uses_its_secret_until_it_is_removed() {
+        let env = json!({ "A": { "secret": "db" } });
+        let keys = json!({ "command": "true", "sites": { "match": "shop-*" }, "env": env });
+        let wanted = json!({ "kind": Kind::Service, "name": "/till", "definition": keys });
+        let mut rollout = Rollout::default();
+        rollout.define(wanted.to_string());
+        let found = rollout_reference(&rollout, &name("db"));
+        assert_eq!(found.unwrap().to_string(), "service /till");
+        assert_eq!(rollout_reference(&rollout, &name("other")), None);
+        rollout.is_removing = true;
+        assert_eq!(rollout_reference(&rollout, &name("db")), None);
     }
 
     #[test]
