@@ -54,6 +54,12 @@ impl AgentContext {
         cancel: &Cancel,
     ) -> Result<Resolved<'a>, String> {
         let spec = &*task.spec;
+        // A lane starts too many tasks for a line each.
+        if self.secrets.is_some() && spec.lane_task().is_none() {
+            for secret in spec.secrets().filter(|it| self.isolation.is_local(it)) {
+                tracing::info!(task = %task.key, secret = %secret.name, "using the file in secrets_dir; `shoal secret set` does not change it");
+            }
+        }
         let mut mounted = Vec::new();
         let secrets: Vec<&Secret> = spec.secrets().filter(|one| !one.is_pull_config()).collect();
         let values = self.load_secrets(task, &secrets, owner, cancel)?;
@@ -166,8 +172,7 @@ impl AgentContext {
         };
         let owner = reader.as_ref().or(owner);
         let cluster_name = |secret: &&Secret| {
-            let is_local = secret.kv_path().is_none() && self.isolation.has_secret(&secret.name);
-            Name::of(secret).filter(|_| self.secrets.is_some() && !is_local)
+            Name::of(secret).filter(|_| self.secrets.is_some() && !self.isolation.is_local(secret))
         };
         let names: Vec<Option<Name>> = secrets.iter().map(cluster_name).collect();
         let needed: Vec<Name> = names.iter().flatten().cloned().collect();
@@ -220,6 +225,11 @@ fn too_large() -> String {
 }
 
 impl Isolation {
+    /// Whether a file in `secrets_dir` replaces any cluster secret of this name.
+    fn is_local(&self, secret: &Secret) -> bool {
+        secret.kv_path().is_none() && self.has_secret(&secret.name)
+    }
+
     /// Whether `secrets_dir` claims a name. A file that cannot be used still does, so that no other value replaces it.
     fn has_secret(&self, name: &str) -> bool {
         let (Some(directory), Ok(name)) = (&self.secrets, inside(name)) else {
@@ -331,6 +341,11 @@ mod tests {
         let claimed = ["in/word", "link", "in", "none", "in/word/below"];
         let claimed = claimed.map(|name| isolation.has_secret(name));
         assert_eq!(claimed, [true, true, false, false, false]);
+        let local = [SecretPlace::Template, SecretPlace::KvValue].map(|place| {
+            let name = Arc::from("in/word");
+            isolation.is_local(&Secret { name, place })
+        });
+        assert_eq!(local, [true, false]);
         let none = Isolation::default();
         assert!(none.secret("in/word", None, BYTES).is_err());
     }
