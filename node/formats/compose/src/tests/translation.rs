@@ -205,3 +205,22 @@ fn every_key_changes_the_result_or_is_reported() {
 fn a_post_start_hook_is_not_reported_as_ignored() {
     assert_eq!(read("post_start: [{command: a}]", &[]).warnings, "");
 }
+
+#[test]
+fn a_copy_that_overlaps_the_volume_of_another_service_is_reported() {
+    for (written, copied, is_stale) in [
+        ("./d/e", "./d:/t:ro", true),
+        ("./d", "./d/e:/t:ro", true),
+        ("./d", "./d/a.db:/t:ro", true),
+        ("./d", "./d/e/f:/t:ro", false),
+        ("./d", "./d:/t:ro", false),
+        ("./d/e", "./d:/t:ro, ./d/e:/t/e:ro", false),
+        ("./", "./d:/t:ro", false),
+    ] {
+        let keys = format!("volumes: [{written}:/w]\n b: {{image: i, volumes: [{copied}]}}");
+        let outcome = read(&keys, &[("d/e/f", "x"), ("d/a.db", "x")]);
+        let expected = format!("never shows what services write to {written};");
+        assert_eq!(outcome.errors, "");
+        assert_eq!(outcome.warnings.contains(&expected), is_stale, "{keys}");
+    }
+}

@@ -192,7 +192,38 @@ pub(super) fn survey(
         }
         add_volume(project, &mut volumes, path, at, report);
     }
+    stale_copies(project, &local, files, report);
     report.check().map(|()| local)
+}
+
+/// Reports a copy that overlaps another service's volume. Under Docker, it would show what that service writes.
+fn stale_copies(project: &Project, local: &Local, files: &dyn Files, report: &mut Report) {
+    let paths = |is_volume: bool| {
+        let all = local.iter().filter(|it| it.1.has("source") == is_volume);
+        BTreeSet::from_iter(all.map(|((path, _), _)| path))
+    };
+    let (mut volumes, mut copies) = (paths(true), paths(false));
+    // A mount of the whole project is source code, and most single files are configuration.
+    volumes.retain(|it| !project.directory.starts_with(it));
+    copies.retain(|it| {
+        has_extension(&it.to_string_lossy(), DATA_EXTENSIONS)
+            || matches!(files.entry(it), Ok(Entry::Directory(_)))
+    });
+    for (_, service) in project.root.entries("services") {
+        let mounts = service.list("volumes").iter();
+        let own =
+            BTreeMap::from_iter(mounts.filter_map(|it| Some((bound(project, it)?, it.position))));
+        for (path, at) in own.iter().filter(|it| copies.contains(it.0)) {
+            let overlaps = |other: &Path| other.starts_with(path) || path.starts_with(other);
+            if let Some(volume) = volumes
+                .iter()
+                .find(|it| overlaps(it) && !own.contains_key(**it))
+            {
+                let volume = relative(&project.directory, volume);
+                report.warn(*at, &relative(&project.directory, path), &format!("is a copy, which never shows what services write to {volume}; to read that data, mount {volume} itself"));
+            }
+        }
+    }
 }
 
 fn is_central(project: &Project) -> bool {
