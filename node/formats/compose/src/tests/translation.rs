@@ -224,3 +224,14 @@ fn a_copy_that_overlaps_the_volume_of_another_service_is_reported() {
         assert_eq!(outcome.warnings.contains(&expected), is_stale, "{keys}");
     }
 }
+
+#[test]
+fn a_port_that_docker_would_not_publish_is_reported() {
+    let warnings = |keys: &str| {
+        let keys = format!("ports: ['1:2']\n  {keys}\nnetworks: {{n: {{internal: true}}}}");
+        read(&keys, &[]).warnings
+    };
+    assert!(warnings("networks: [n]").contains("published although"));
+    assert_eq!(warnings("networks: [n, default]"), "");
+    assert_eq!(warnings("networks: [n]\n  deploy: {mode: replicated}"), "");
+}
