@@ -235,3 +235,16 @@ fn a_port_that_docker_would_not_publish_is_reported() {
     assert_eq!(warnings("networks: [n, default]"), "");
     assert_eq!(warnings("networks: [n]\n  deploy: {mode: replicated}"), "");
 }
+
+#[test]
+fn a_read_only_bind_volume_that_becomes_writable_is_reported() {
+    let warns = |mount: &str, options: &str| {
+        let keys = format!(
+            "volumes: ['{mount}']\nvolumes: {{v: {{driver_opts: {{o: '{options}', device: /srv}}}}}}"
+        );
+        read(&keys, &[]).warnings.contains("/t is writable")
+    };
+    assert!(warns("v:/t", "bind,ro"));
+    assert!(!warns("v:/t:ro", "bind,ro"));
+    assert!(!warns("v:/t", "bind"));
+}

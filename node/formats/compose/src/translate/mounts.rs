@@ -125,6 +125,11 @@ fn collect<'a>(service: &mut Service<'a>) -> Option<BTreeMap<&'a str, (&'a str, 
 fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -> Option<Node> {
     let (project, target) = (service.project, mount.str("target"));
     if let Some(path) = local::bound(project, mount) {
+        let declared = project.find("volumes", mount.str("source"));
+        let options = declared.map_or("", |it| it.str("driver_opts.o"));
+        if options.split(',').any(|it| it.trim() == "ro") && !mount.is("read_only") {
+            service.warn(mount, "volumes", &format!("{target} is writable, because `ro` in `driver_opts` is ignored; add `:ro` to the mount"));
+        }
         return match local.get(&(path.clone(), service.rules)) {
             Some(keys) => service.report.copy(keys),
             None => host(service, mount, &path.to_string_lossy()),
