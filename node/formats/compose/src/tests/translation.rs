@@ -248,3 +248,16 @@ fn a_read_only_bind_volume_that_becomes_writable_is_reported() {
     assert!(!warns("v:/t:ro", "bind,ro"));
     assert!(!warns("v:/t", "bind"));
 }
+
+#[test]
+fn a_private_key_outside_a_secret_is_reported() {
+    for (keys, is_exposed) in [
+        ("configs: [k]\nconfigs: {k: {file: k}}", true),
+        ("env_file: k", true),
+        ("volumes: [./k:/k:ro]", true),
+        ("secrets: [k]\nsecrets: {k: {file: k}}", false),
+    ] {
+        let warnings = read(keys, &[("k", "K=-----BEGIN PRIVATE KEY-----")]).warnings;
+        assert_eq!(warnings.contains("a private key"), is_exposed, "{keys}");
+    }
+}

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 use shoal_document::Node;
 
-use super::{Service, size};
+use super::{Service, local, size};
 use crate::context::Rules;
 use crate::tree::{Tree, placed};
 
@@ -93,6 +93,8 @@ fn metadata(service: &mut Service<'_>) {
             .filter(|it| it.1.has(""))
         {
             let text = value.str("");
+            let key = format!("services.{}.{from}.{name}", service.name);
+            local::check_private_key(&json!(text), value.position, &key, service.report);
             if text.contains("{{")
                 && [".Node.", ".Task.", ".Service."]
                     .iter()

@@ -75,6 +75,17 @@ pub(super) fn file(bytes: &[u8], mode: u32) -> Value {
     json!({ "content": text, "base64": text.is_none().then(|| BASE64_STANDARD.encode(bytes)), "mode": mode })
 }
 
+/// Warns if a part of the definition, which every viewer can read, contains a private key.
+pub(super) fn check_private_key(part: &Value, at: Position, key: &str, report: &mut Report) {
+    if part.to_string().contains("PRIVATE KEY-----") {
+        report.warn(
+            at,
+            key,
+            "contains a private key, which is stored in the definition in the clear; use `secrets`",
+        );
+    }
+}
+
 /// The mounts of each local path. Also checks `choices`, the entries of `x-shoal.mounts`.
 fn uses<'a>(
     project: &'a Project,
@@ -522,9 +533,7 @@ impl Source<'_> {
         if self.is_writable() {
             self.report.warn(self.at, self.shown, "each task gets a copy, and its changes are not kept; add `:ro`, or choose `volume` for a directory in `x-shoal.mounts`");
         }
-        if keys.to_string().contains("PRIVATE KEY-----") {
-            self.report.warn(self.at, self.shown, "contains a private key, which is stored in the definition in the clear; use `secrets`");
-        }
+        check_private_key(&keys, self.at, self.shown, self.report);
         Kind::Copy(keys)
     }
 }

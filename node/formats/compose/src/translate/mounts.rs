@@ -321,6 +321,7 @@ pub(super) fn grants(
             } else if kind == "configs" {
                 service.report.warn(declared.position, &key, &format!("an external config is read from the secret `{name}`; create it with `shoal secret`"));
             }
+            local::check_private_key(&file, declared.position, &key, service.report);
             let (path, owner) = (grant.str("target"), owner(&grant));
             if !file.is_null() && owner.is_some() && service.rules == crate::Rules::Level3 {
                 service.warn(&grant, kind, "`uid` and `gid` are ignored; use a `mode` that lets the service read the file, or a secret");
