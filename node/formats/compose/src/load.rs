@@ -273,6 +273,13 @@ impl Loader<'_> {
                 "ignored; name all files on the command line",
             );
         }
+        if request.environment.contains_key("COMPOSE_ENV_FILES") && request.env_files.is_empty() {
+            self.report.warn(
+                START,
+                "COMPOSE_ENV_FILES",
+                "ignored; name each file with `--env-file`",
+            );
+        }
         Some(name.to_owned())
     }
 

@@ -86,3 +86,17 @@ fn an_nfs_volume_is_mounted_unless_it_stays_local() {
         assert!(outcome.warnings.contains("options are ignored"));
     }
 }
+
+#[test]
+fn environment_files_from_a_variable_are_reported() {
+    let path = PathBuf::from("/shop/compose.yaml");
+    let files = BTreeMap::from([(path.clone(), b"services: {a: {image: i}}".to_vec())]);
+    let request = Request {
+        files: vec![path],
+        environment: [("COMPOSE_ENV_FILES".to_owned(), "prod.env".to_owned())].into(),
+        ..Request::default()
+    };
+    let mut report = Report::default();
+    assert!(load(&request, &files, &mut report).is_some());
+    assert!(report.warnings[0].message.contains("`--env-file`"));
+}
