@@ -21,7 +21,7 @@ use crate::output::{
     text_at,
 };
 use crate::response::{parse, read, to_json};
-use crate::{foreign, job_show};
+use crate::{foreign, job_show, job_warnings};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -154,7 +154,9 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
                 return crate::site_rollouts::remove(client, form, &rollout.wanted, None)
                     .map(|()| 0);
             }
+            let lineage = job_warnings::lineage(client, &flags.job);
             remove(client, &flags.job)?;
+            job_warnings::print(job_warnings::orphans(&flags.job, &lineage));
             done(format!("job {} is removed\n", flags.job))
         }
         JobCommand::History(flags) => history(client, form, flags),

@@ -32,6 +32,7 @@ pub mod inside_flags;
 pub mod inspect;
 pub mod job_run;
 pub mod job_show;
+mod job_warnings;
 pub mod jobs;
 pub mod keyring;
 pub mod kv;
