@@ -1,8 +1,9 @@
 //! Warnings of `shoal job`. A failed lookup omits its warning, and never fails the command.
 
+use shoal_builtin::limits::WAVES;
 use shoal_client::client::Client;
 use shoal_http::query::encode;
-use shoal_v1::jobs::{JobGraph, JobInfo};
+use shoal_v1::jobs::{JobGraph, JobHistory, JobInfo, JobRun};
 
 use crate::output::{printable, say};
 use crate::response::parse;
@@ -32,6 +33,35 @@ pub(crate) fn orphans(removed: &str, lineage: &[JobInfo]) -> Vec<String> {
     children.map(warning).collect()
 }
 
+pub(crate) fn history(client: &Client, job: &str) -> JobHistory {
+    let history = client.get(&format!("/shoal/v1/jobs/{}/runs?count=1", encode(job)));
+    history.and_then(parse).unwrap_or_default()
+}
+
+fn covers(run: &JobRun, time: f64) -> bool {
+    (run.due..=run.until).contains(&time)
+}
+
+/// A backfill omits only the successes that the history still has.
+pub(crate) fn repeats(before: &JobHistory, times: &[f64]) -> Option<String> {
+    let (name, runs) = (&before.job.name, &before.runs);
+    let kept = runs.iter().filter(|it| it.state == "succeeded").count();
+    let is_known = |time| runs.iter().any(|run| covers(run, time));
+    let unknown = times.iter().filter(|it| !is_known(**it)).count();
+    (unknown > 0 && before.job.successes as usize > kept).then(|| {
+        format!("the history does not cover {unknown} of these times, so they run even if they have succeeded; `shoal job kill {name}` cancels the runs")
+    })
+}
+
+/// A job with several parents remembers only [`WAVES`] successes of each.
+pub(crate) fn dropped_times(lineage: &[JobInfo], times: usize) -> Option<String> {
+    let join = lineage.iter().find(|it| it.enabled && it.parents.len() > 1);
+    let name = &join.filter(|_| times > WAVES)?.name;
+    Some(format!(
+        "job {name} skips times if one of its parents gets more than {WAVES} runs ahead of another; backfill at most {WAVES} times at once"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -51,5 +81,43 @@ mod tests {
         assert_eq!(warnings.len(), 1);
         assert!(warnings[0].starts_with("job b depended on a,"));
         assert!(orphans("d", &diamond()).is_empty());
+    }
+
+    fn after_one_run(cause: &str, state: &str) -> JobHistory {
+        let run = JobRun {
+            due: 5.0,
+            until: 5.0,
+            cause: cause.to_owned(),
+            state: state.to_owned(),
+            ..JobRun::default()
+        };
+        JobHistory {
+            runs: vec![run],
+            ..JobHistory::default()
+        }
+    }
+
+    #[test]
+    fn a_backfill_can_repeat_only_forgotten_successes() {
+        let mut history = after_one_run("schedule", "failed");
+        assert_eq!(repeats(&history, &[3.0, 4.0, 5.0]), None);
+        history.job.successes = 1;
+        assert!(
+            repeats(&history, &[3.0, 4.0, 5.0])
+                .unwrap()
+                .contains("cover 2 of")
+        );
+        assert_eq!(repeats(&history, &[5.0]), None);
+    }
+
+    #[test]
+    fn a_long_backfill_names_a_job_with_several_parents() {
+        assert!(
+            dropped_times(&diamond(), WAVES + 1)
+                .unwrap()
+                .starts_with("job d ")
+        );
+        assert_eq!(dropped_times(&diamond(), WAVES), None);
+        assert_eq!(dropped_times(&diamond()[..3], WAVES + 1), None);
     }
 }

@@ -176,18 +176,7 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
             let line = format!("job {} queued again for {times}\n", flags.job);
             confirm(form, &made, &line)
         }
-        JobCommand::Backfill(flags) => {
-            let to = flags.to.unwrap_or_else(shoal_host::clock::calendar);
-            let body = BackfillJob {
-                from: flags.from.as_seconds(),
-                to: to.as_seconds(),
-                all: flags.all,
-            };
-            let made = client.post(&own(&flags.job, "backfill"), &to_json(&body))?;
-            let count = times(&made)?.len();
-            let line = format!("job {} queued for {count} scheduled times\n", flags.job);
-            confirm(form, &made, &line)
-        }
+        JobCommand::Backfill(flags) => backfill(client, form, flags),
         JobCommand::Graph(flags) => graph(client, form, flags.form),
         JobCommand::Pause => {
             client.post("/shoal/v1/jobs/pause", &to_json(&Empty {}))?;
@@ -199,6 +188,24 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
         }
     };
     result.map(|()| 0)
+}
+
+fn backfill(client: &Client, form: OutputForm, flags: &BackfillFlags) -> Result<(), Failure> {
+    let to = flags.to.unwrap_or_else(shoal_host::clock::calendar);
+    let body = BackfillJob {
+        from: flags.from.as_seconds(),
+        to: to.as_seconds(),
+        all: flags.all,
+    };
+    let before = job_warnings::history(client, &flags.job);
+    let path = format!("/shoal/v1/jobs/{}/backfill", encode(&flags.job));
+    let made = client.post(&path, &to_json(&body))?;
+    let Ordered { times, .. } = read(&made)?;
+    let (count, lineage) = (times.len(), job_warnings::lineage(client, &flags.job));
+    job_warnings::print(job_warnings::repeats(&before, &times).filter(|_| !flags.all));
+    job_warnings::print(job_warnings::dropped_times(&lineage, count));
+    let line = format!("job {} queued for {count} scheduled times\n", flags.job);
+    confirm(form, &made, &line)
 }
 
 fn times(made: &Value) -> Result<Vec<String>, Failure> {
