@@ -3,6 +3,7 @@
 use shoal_builtin::limits::WAVES;
 use shoal_client::client::Client;
 use shoal_http::query::encode;
+use shoal_spec::export::{self, Specs};
 use shoal_v1::jobs::{JobGraph, JobHistory, JobInfo, JobRun};
 
 use crate::output::{printable, say};
@@ -62,6 +63,25 @@ pub(crate) fn dropped_times(lineage: &[JobInfo], times: usize) -> Option<String>
     ))
 }
 
+/// The history does not store the parameters of a manual run.
+pub(crate) fn lost_parameters(client: &Client, job: &str, times: &[f64]) -> Option<String> {
+    if !was_manual(&history(client, job), *times.first()?) {
+        return None;
+    }
+    let specs = client.get(&format!("{}/{}", export::PATH, encode(job)));
+    let specs = specs.and_then(parse::<Specs>).ok()?;
+    (!specs.document.job.get(job)?.parameters.is_empty()).then(|| {
+        format!("the rerun uses the default parameters, not those of the manual run; for others, use `shoal job kill {job}` and `shoal job run --param`")
+    })
+}
+
+fn was_manual(history: &JobHistory, time: f64) -> bool {
+    history
+        .runs
+        .iter()
+        .any(|it| it.cause == "hand" && covers(it, time))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,5 +139,12 @@ mod tests {
         );
         assert_eq!(dropped_times(&diamond(), WAVES), None);
         assert_eq!(dropped_times(&diamond()[..3], WAVES + 1), None);
+    }
+
+    #[test]
+    fn only_a_manual_run_can_have_had_other_parameters() {
+        assert!(was_manual(&after_one_run("hand", "failed"), 5.0));
+        assert!(!was_manual(&after_one_run("hand", "failed"), 6.0));
+        assert!(!was_manual(&after_one_run("schedule", "failed"), 5.0));
     }
 }

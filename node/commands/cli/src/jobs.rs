@@ -172,7 +172,9 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
         JobCommand::Rerun(flags) => {
             let due = flags.due.map(Timestamp::as_seconds);
             let made = client.post(&own(&flags.job, "rerun"), &to_json(&RerunJob { due }))?;
-            let times = times(&made)?.join(" ");
+            let Ordered { times, .. } = read(&made)?;
+            job_warnings::print(job_warnings::lost_parameters(client, &flags.job, &times));
+            let times = calendar(times.first().copied());
             let line = format!("job {} queued again for {times}\n", flags.job);
             confirm(form, &made, &line)
         }
@@ -206,11 +208,6 @@ fn backfill(client: &Client, form: OutputForm, flags: &BackfillFlags) -> Result<
     job_warnings::print(job_warnings::dropped_times(&lineage, count));
     let line = format!("job {} queued for {count} scheduled times\n", flags.job);
     confirm(form, &made, &line)
-}
-
-fn times(made: &Value) -> Result<Vec<String>, Failure> {
-    let Ordered { times, .. } = read(made)?;
-    Ok(times.into_iter().map(|at| calendar(Some(at))).collect())
 }
 
 fn report_pause(form: OutputForm, is_paused: bool) {
