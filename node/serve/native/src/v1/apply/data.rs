@@ -146,9 +146,11 @@ pub fn external_data(spec: &ServiceSpec) -> BTreeSet<&str> {
 pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) -> Option<String> {
     let old = state.services.service(id).map(|row| &*row.spec);
     let paths = newly_omitted(old, new, TargetRecord::of(&state.records).is_some());
-    (!paths.is_empty()).then(|| format!(
+    (!paths.is_empty()).then(|| {
+        format!(
             "{id}: snapshots and off-site backups omit host and NFS mounts; back up {paths:.300} separately"
-))
+        )
+    })
 }
 
 fn newly_omitted(old: Option<&ServiceSpec>, new: &ServiceSpec, has_target: bool) -> String {

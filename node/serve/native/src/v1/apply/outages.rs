@@ -67,10 +67,12 @@ fn renumbered(old: &ServiceSpec, new: &ServiceSpec, indexes: &BTreeSet<u32>) -> 
     let has_gap = indexes.range(..new.instances).count() < new.instances as usize;
     // The gaps of a batch are its finished indexes.
     let is_new = !old.has_dense_indexes() && new.has_dense_indexes() && !new.tracks_finished();
-    (has_gap && is_new).then(|| format!(
+    (has_gap && is_new).then(|| {
+        format!(
             "`kill_first = \"highest_index\"` stops the instances from index {first} upwards at once; the \
              missing lower indexes start instead, without the data of those instances"
-))
+        )
+    })
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ pub(super) fn warn_of_discarded(
             plan.warnings.push(format!(
                 "{id} has no volume for its image's VOLUME {paths:.300}, so every restart erases that data; mount \
                  a volume there, or accept it with `image.keep_volumes = false`"
-));
+            ));
         }
     }
 }

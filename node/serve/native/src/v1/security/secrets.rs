@@ -180,8 +180,10 @@ fn rollout_reference(rollout: &Rollout, name: &SecretName) -> Option<Reference> 
 /// During a migration to TLS, any caller can launch a task that prints a secret.
 fn unprotected(records: &Records, name: &SecretName) -> Option<String> {
     Authority::of(records).ok()?.permissive.then(|| {
-format!("callers without a token can read secret {name} until you run `shoal cluster enforce`; rotate it afterwards")
-})
+        format!(
+            "callers without a token can read secret {name} until you run `shoal cluster enforce`; rotate it afterwards"
+        )
+    })
 }
 
 /// A definition may omit the leading slash.
