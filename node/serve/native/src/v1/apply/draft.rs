@@ -125,6 +125,17 @@ impl Planner {
                     .map_err(|why| Refusal::new(StatusCode::BAD_REQUEST, &why, ""))
                     .map_err(about("job", name.as_str()))?;
             }
+            // A job whose schedule has ended disables itself.
+            let old = self
+                .view
+                .state
+                .jobs
+                .job(name)
+                .filter(|it| it.left != Some(0));
+            if let Some((old, new)) = old.zip(staged.jobs.job(name)) {
+                let warning = super::warnings::enabled_again(name.as_str(), &old.spec, &new.spec);
+                draft.outcomes.warnings.extend(warning);
+            }
         }
         for change in &mut draft.services {
             let row = staged.services.service(&change.service);

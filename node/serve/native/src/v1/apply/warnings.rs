@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use shoal_api::job::{JobSpec, Switch};
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::services::{Moment, Others, ServiceChange};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::batch::Step;
 use shoal_master::{State, View};
 use shoal_serve_core::state::Api;
+use shoal_workload::model::Job;
 
 use super::{data, outages, routes};
 use crate::v1::updates::unmeasured;
@@ -62,14 +64,51 @@ fn merged(name: &str, warnings: &[String]) -> Vec<String> {
     all.collect()
 }
 
+/// Warns if `new` enables a job that was disabled by something other than its file.
+pub(super) fn enabled_again(name: &str, old: &JobSpec, new: &JobSpec) -> Option<String> {
+    let is_enabled = old.switch == Switch::Off && new.switch == Switch::On;
+    if !is_enabled || Job::stored(&old.definition).is_some_and(|it| it.disabled) {
+        return None;
+    }
+    Some(format!(
+        "this file enables the disabled job {name}; to keep it disabled, set `disabled = true`"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
+    use super::*;
+
     #[test]
     fn sites_share_a_warning() {
         let all = ["/db/a: one", "/db/b: one", "/db/b: two"].map(str::to_owned);
         assert_eq!(
-            super::merged("/db", &all),
+            merged("/db", &all),
             ["/db/a: one (2 sites have this warning)", "/db/b: two"]
         );
+    }
+
+    #[test]
+    fn enabling_a_job_has_a_warning_unless_its_file_had_disabled_it() {
+        let [on, off] = [false, true].map(|disabled| {
+            let keys = json!({ "command": "true", "schedule": "0 3 * * *", "disabled": disabled });
+            let job = serde_json::from_value(keys).unwrap();
+            let now = shoal_api::Timestamp::from_seconds(1.8e9);
+            shoal_spec::store::job("a", &job, shoal_api::FormatLevel::NEWEST, now)
+                .unwrap()
+                .spec
+        });
+        let mut switched = on.clone();
+        switched.switch = Switch::Off;
+        assert!(
+            enabled_again("a", &switched, &on)
+                .unwrap()
+                .contains("job a;")
+        );
+        assert_eq!(enabled_again("a", &switched, &off), None);
+        assert_eq!(enabled_again("a", &off, &on), None);
+        assert_eq!(enabled_again("a", &on, &on), None);
     }
 }
