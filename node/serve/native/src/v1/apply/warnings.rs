@@ -9,7 +9,7 @@ use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::batch::Step;
 use shoal_master::{State, View};
 use shoal_serve_core::state::Api;
-use shoal_workload::model::Job;
+use shoal_workload::model::{Job, Service};
 
 use super::{data, outages, routes};
 use crate::v1::updates::unmeasured;
@@ -27,6 +27,11 @@ pub(super) fn all(
         all.extend(data::not_backed_up(state, id, new));
         all.extend(outages::warnings(state, id, new));
         all.extend(unmeasured(state, id, new));
+        let old = state.services.service(id).map(|row| &*row.spec);
+        if old.and_then(ServiceSpec::private_networks) != new.private_networks() {
+            let others = || state.services.services().map(|(_, row)| &*row.spec);
+            all.extend(not_internal(new, others).map(|it| format!("{id}: {it}")));
+        }
     }
     let services = services.iter().copied();
     all.extend(routes::warnings(state, staged, api.secrets_key(), services));
@@ -75,6 +80,35 @@ pub(super) fn enabled_again(name: &str, old: &JobSpec, new: &JobSpec) -> Option<
     ))
 }
 
+/// In Docker, `internal` belongs to a network. Here each member declares it.
+fn not_internal<'a, I>(new: &ServiceSpec, others: impl Fn() -> I) -> Option<String>
+where
+    I: Iterator<Item = &'a ServiceSpec>,
+{
+    let project = |spec: &ServiceSpec| Service::stored(&spec.definition).and_then(|it| it.project);
+    let networks = &new.private_networks()?.networks;
+    let (own, mut names) = (project(new)?, Vec::new());
+    for open in networks.iter().filter(|it| !it.internal) {
+        others().find(|other| {
+            let mut joined = other
+                .private_networks()
+                .into_iter()
+                .flat_map(|it| &it.networks);
+            joined.any(|it| it.internal && it.name == open.name)
+                && project(other).as_ref() != Some(&own)
+        })?;
+        names.push(&*open.name);
+    }
+    if names.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "it can connect to the outside, although other services declare {} internal; \
+         add `internal: true` to the network in this file too",
+        names.join(", ")
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -110,5 +144,28 @@ mod tests {
         assert_eq!(enabled_again("a", &switched, &off), None);
         assert_eq!(enabled_again("a", &off, &on), None);
         assert_eq!(enabled_again("a", &on, &on), None);
+    }
+
+    #[test]
+    fn joining_only_internal_networks_of_another_project_has_a_warning() {
+        let spec = |project: &str, networks: serde_json::Value| {
+            let keys = json!({ "image": "a", "project": project, "private_network": networks });
+            let (name, service) = (
+                format!("{project}/web"),
+                serde_json::from_value(keys).unwrap(),
+            );
+            shoal_workload::compile::service(&name, &service).unwrap().1
+        };
+        let internal = json!({ "name": "a/back", "internal": true });
+        let owner = spec("a", internal.clone());
+        let warning = |new: ServiceSpec| not_internal(&new, || std::iter::once(&owner));
+        assert!(
+            warning(spec("b", json!("a/back")))
+                .unwrap()
+                .contains("declare /a/back internal")
+        );
+        assert_eq!(warning(spec("b", json!(["a/back", "default"]))), None);
+        assert_eq!(warning(spec("b", internal)), None);
+        assert_eq!(warning(spec("a", json!("a/back"))), None);
     }
 }
