@@ -1,4 +1,4 @@
-//! Warns of changes that interrupt a service at once, whatever its update policy.
+//! Warns of changes that interrupt or expose a service at once, whatever its update policy.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,16 @@ fn moved(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
         (decoded.exposures().iter()).any(|(_, it)| it.publish.is_some() || !it.hostnames.is_empty())
     };
     let [before, after] = [old, new].map(|spec| spec.site().map(|it| &it.site));
-    let site = after.filter(|_| before != after && is_served(old) && is_served(new))?;
+    if before == after || !is_served(old) || !is_served(new) {
+        return None;
+    }
+    let Some(site) = after else {
+        let site = before?;
+        return Some(format!(
+            "without `site`, agents outside site {site} will serve its ports and host names; \
+             to prevent that, restore `site`"
+        ));
+    };
     Some(format!(
         "only the agents of site {site} will serve its ports and host names, and not before an instance is \
          healthy there; point its clients at those agents"
@@ -88,11 +97,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_new_site_of_a_published_service_has_a_warning() {
+    fn only_a_changed_site_of_a_published_service_has_a_warning() {
         let ports = json!({ "web": { "publish": 8080 } });
         let old = spec(json!({ "ports": ports }));
         let new = spec(json!({ "ports": ports, "site": "a" }));
         assert!(moved(&old, &new).unwrap().contains("of site a will"));
+        assert!(moved(&new, &old).unwrap().contains("outside site a will"));
         assert_eq!(moved(&new, &new), None);
         assert_eq!(moved(&spec(json!({})), &new), None);
     }
