@@ -4,6 +4,7 @@ use shoal_builtin::limits::WAVES;
 use shoal_client::client::Client;
 use shoal_http::query::encode;
 use shoal_spec::export::{self, Specs};
+use shoal_spec::model::{Job, Overlap};
 use shoal_v1::jobs::{JobGraph, JobHistory, JobInfo, JobRun};
 
 use crate::output::{printable, say};
@@ -68,9 +69,7 @@ pub(crate) fn lost_parameters(client: &Client, job: &str, times: &[f64]) -> Opti
     if !was_manual(&history(client, job), *times.first()?) {
         return None;
     }
-    let specs = client.get(&format!("{}/{}", export::PATH, encode(job)));
-    let specs = specs.and_then(parse::<Specs>).ok()?;
-    (!specs.document.job.get(job)?.parameters.is_empty()).then(|| {
+    (!definition(client, job)?.parameters.is_empty()).then(|| {
         format!("the rerun uses the default parameters, not those of the manual run; for others, use `shoal job kill {job}` and `shoal job run --param`")
     })
 }
@@ -80,6 +79,29 @@ fn was_manual(history: &JobHistory, time: f64) -> bool {
         .runs
         .iter()
         .any(|it| it.cause == "hand" && covers(it, time))
+}
+
+pub(crate) fn definition(client: &Client, job: &str) -> Option<Job> {
+    let specs = client.get(&format!("{}/{}", export::PATH, encode(job)));
+    specs
+        .and_then(parse::<Specs>)
+        .ok()?
+        .document
+        .job
+        .remove(job)
+}
+
+/// A run that replaces the active one also cancels the queued ones.
+pub(crate) fn replaced(job: &JobInfo, overlap: Option<Overlap>) -> Option<String> {
+    let is_triggered = job.enabled && (job.next.is_some() || !job.parents.is_empty());
+    if !is_triggered || overlap != Some(Overlap::Replace) {
+        return None;
+    }
+    Some(format!(
+        "the next run of job {} cancels the rest of this backfill; to prevent that, change \
+         `overlap` from \"replace\" to \"queue\"",
+        job.name
+    ))
 }
 
 #[cfg(test)]
@@ -146,5 +168,15 @@ mod tests {
         assert!(was_manual(&after_one_run("hand", "failed"), 5.0));
         assert!(!was_manual(&after_one_run("hand", "failed"), 6.0));
         assert!(!was_manual(&after_one_run("schedule", "failed"), 5.0));
+    }
+
+    #[test]
+    fn only_an_upcoming_run_that_replaces_cancels_a_backfill() {
+        let [manual, child, disabled, _] = diamond();
+        let replace = Some(Overlap::Replace);
+        assert!(replaced(&child, replace).unwrap().contains("job b cancels"));
+        assert_eq!(replaced(&child, None), None);
+        assert_eq!(replaced(&manual, replace), None);
+        assert_eq!(replaced(&disabled, replace), None);
     }
 }

@@ -206,6 +206,8 @@ fn backfill(client: &Client, form: OutputForm, flags: &BackfillFlags) -> Result<
     let (count, lineage) = (times.len(), job_warnings::lineage(client, &flags.job));
     job_warnings::print(job_warnings::repeats(&before, &times).filter(|_| !flags.all));
     job_warnings::print(job_warnings::dropped_times(&lineage, count));
+    let overlap = job_warnings::definition(client, &flags.job).and_then(|it| it.overlap);
+    job_warnings::print(job_warnings::replaced(&before.job, overlap).filter(|_| count > 0));
     let line = format!("job {} queued for {count} scheduled times\n", flags.job);
     confirm(form, &made, &line)
 }
