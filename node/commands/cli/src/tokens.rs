@@ -19,6 +19,7 @@ use crate::limits::ADMIN_EXPIRY_WARNING;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
 use crate::response::{read, to_json};
+use crate::trust_warnings;
 
 const ADMIN_HINT: &str = "root on a master can create one with `shoal cluster admin-token`";
 
@@ -157,6 +158,7 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
             confirm(form, &document, &line)
         }
         TokenCommand::Revoke { token } => {
+            let frameworks = trust_warnings::list_frameworks(client);
             let document = client.send("POST", &revoke_path(public_part(token)), None)?;
             let RevokedToken { info, admins_left } = read(&document)?;
             confirm(
@@ -164,7 +166,8 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
                 &document,
                 &format!("revoked token {} ({})\n", info.name, info.id),
             )?;
-            crate::trust_warnings::after_revocation(client);
+            trust_warnings::warn(trust_warnings::lost_frameworks(&info.name, &frameworks));
+            trust_warnings::after_revocation(client);
             if admins_left == 0 {
                 say(format_args!(
                     "warning: no valid admin token remains; {ADMIN_HINT}"

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use shoal_client::client::Client;
 use shoal_v1::agents::{self, AgentList, AgentVolume};
+use shoal_v1::frameworks::{self, FrameworkList, FrameworkSummary};
 use shoal_v1::lifecycle::{NODES_PATH, NodeEntry, NodeList, NodeTrust};
 use shoal_v1::named_volumes::NamedVolume;
 
@@ -50,7 +51,7 @@ fn trusted_nodes(client: &Client) -> Vec<NodeEntry> {
     nodes
 }
 
-fn warn(warning: Option<String>) {
+pub(crate) fn warn(warning: Option<String>) {
     if let Some(warning) = warning {
         say(format!("warning: {}", printable(&warning)));
     }
@@ -97,6 +98,28 @@ fn unaware_nodes(nodes: &[NodeEntry]) -> Option<String> {
     let names = listed(away.map(|it| it.name.as_str()))?;
     Some(format!(
         "these unreachable nodes accept a revoked token until they reconnect or it expires: {names}"
+    ))
+}
+
+/// Call it before a revocation, which can remove a framework at once.
+pub(crate) fn list_frameworks(client: &Client) -> Vec<FrameworkSummary> {
+    let list = client
+        .get(frameworks::PATH)
+        .and_then(parse::<FrameworkList>);
+    list.map(|it| it.frameworks).unwrap_or_default()
+}
+
+/// The frameworks that lose their tasks without the token of this name.
+pub(crate) fn lost_frameworks(token: &str, all: &[FrameworkSummary]) -> Option<String> {
+    let principal = Some(format!("token:{token}"));
+    let own = all
+        .iter()
+        .filter(|it| it.tasks > 0 && it.principal == principal);
+    let own = Vec::from_iter(own.map(|it| format!("{} ({} s)", it.name, it.failover_timeout)));
+    let names = listed(own.iter().map(String::as_str))?;
+    Some(format!(
+        "without another token named {token}, these frameworks lose their tasks after their \
+         `failover_timeout`: {names}"
     ))
 }
 
@@ -172,5 +195,22 @@ mod tests {
     fn a_revocation_misses_the_unreachable_nodes() {
         assert!(unaware_nodes(&nodes()).unwrap().ends_with(": c, d, f"));
         assert_eq!(unaware_nodes(&nodes()[..2]), None);
+    }
+
+    #[test]
+    fn a_revocation_names_the_frameworks_of_its_token_that_have_tasks() {
+        let all = [2, 0].map(|tasks| {
+            let keys = serde_json::json!({
+                "id": "1", "name": "spark", "status": "connected", "principal": "token:a",
+                "roles": [], "failover_timeout": 60.0, "tasks": tasks, "offers": 0,
+            });
+            serde_json::from_value::<FrameworkSummary>(keys).unwrap()
+        });
+        assert!(
+            lost_frameworks("a", &all)
+                .unwrap()
+                .ends_with(": spark (60 s)")
+        );
+        assert_eq!(lost_frameworks("b", &all), None);
     }
 }
