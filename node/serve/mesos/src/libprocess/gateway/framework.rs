@@ -55,6 +55,12 @@ impl Framework {
         self.id.as_ref().map_or("", |id| id.value()).to_owned()
     }
 
+    /// Whether its tasks outlive its subscription.
+    pub(super) fn has_failover_timeout(&self) -> bool {
+        let info = self.subscribe.framework_info.as_ref();
+        info.is_some_and(|it| it.failover_timeout() > 0.0)
+    }
+
     fn call(&self, kind: Type) -> Call {
         Call {
             framework_id: self.id.clone(),
@@ -222,5 +228,14 @@ mod tests {
         let lost = br#"{"update":{"status":{"task_id":{"value":"t"},"state":"TASK_LOST"}}}"#;
         framework.received(&Codec::Json.decode(lost).unwrap());
         assert_eq!(sizes(&framework), [0]);
+    }
+
+    #[test]
+    fn a_framework_has_no_failover_timeout_by_default() {
+        let mut framework = framework();
+        assert!(!framework.has_failover_timeout());
+        let info = framework.subscribe.framework_info.as_mut().unwrap();
+        info.failover_timeout = Some(60.0);
+        assert!(framework.has_failover_timeout());
     }
 }

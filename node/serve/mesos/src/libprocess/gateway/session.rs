@@ -125,6 +125,13 @@ impl Session {
             return Ok(());
         };
         self.announce("FrameworkRegistered", &current).await;
+        if !lock(&self.framework).has_failover_timeout() {
+            tracing::warn!(
+                framework = self.id(),
+                "the framework has no `failover_timeout`, so stopping the gateway or revoking its \
+                 token kills the framework's tasks"
+            );
+        }
         let mut recovery = Vec::new();
         loop {
             let end = tokio::select! {
