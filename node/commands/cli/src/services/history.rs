@@ -150,6 +150,13 @@ pub(super) fn start_rollback(
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
+    for name in &target.missing_secrets {
+        let name = printable(name);
+        say(format!(
+            "warning: version {number} of {service} cannot start without the secret {name}; \
+             unless the agents have it in `secrets_dir`, run `shoal secret set {name}`"
+        ));
+    }
     let version = earlier.map(|_| number);
     let made = actions::start(
         client,
