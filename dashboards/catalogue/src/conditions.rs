@@ -153,4 +153,6 @@ conditions! {
         "A job has been due for a minute, and the leader has not acted on it.";
     CLOCK_BEHIND = "clock_behind", "job", Some(PROBLEM_ALERT),
         "A job waits because it was written or has run at a time that the clock has not reached.";
+    JOB_BLOCKED = "job_blocked", "job", Some(PROBLEM_ALERT),
+        "An unusually long run, of over an hour, blocks its schedule.";
 }

@@ -1,9 +1,9 @@
 //! The status of jobs.
 
 use shoal_api::Timestamp;
-use shoal_api::job::{JobName, Switch, Trigger};
+use shoal_api::job::{JobName, Overlap, Switch, Trigger};
 use shoal_builtin::jobs::site::HistoryEntry;
-use shoal_builtin::jobs::{JobRow, RunRow, Stage};
+use shoal_builtin::jobs::{Fate, JobRow, RunRow, Stage};
 use shoal_chronos::show;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_serve_core::visibility::sees;
@@ -14,7 +14,7 @@ use super::super::jobs::describe;
 use super::definitions::unreadable;
 use super::nodes::subject;
 use super::{Inspector, blocker, problem};
-use crate::limits::{STATUS_HISTORY, STATUS_STALLED};
+use crate::limits::{STATUS_HISTORY, STATUS_HUNG_RUN, STATUS_STALLED};
 
 impl Inspector<'_> {
     /// Summarizes the visible jobs, and adds their problems.
@@ -76,6 +76,33 @@ impl Inspector<'_> {
             )
         });
         ahead.into_iter().chain(stalled)
+    }
+
+    fn blocked_schedule(&self, name: &JobName, row: &JobRow) -> Option<Problem> {
+        let jobs = &self.view.state.jobs;
+        let waits = matches!(row.spec.overlap, Overlap::Skip | Overlap::Queue);
+        let due = row
+            .taken
+            .filter(|_| waits && row.spec.switch == Switch::On)?;
+        let since = jobs
+            .runs_of(row.number)
+            .find_map(|(_, run)| match run.stage {
+                Stage::Placed { staged, .. } => run.is_blocking().then_some(staged),
+                Stage::Paused | Stage::Behind | Stage::Waiting => None,
+            })?;
+        let successes = jobs.ended_of(row.number).filter_map(|(_, run)| {
+            let place = run.place.as_ref().filter(|_| run.fate == Fate::Succeeded)?;
+            Some(run.ended.as_seconds() - place.staged.as_seconds())
+        });
+        if !is_hung(due.as_seconds() - since.as_seconds(), successes) {
+            return None;
+        }
+        let message = format!(
+            "job {name} has been running since {since}, which blocks its schedule; if it hangs, \
+             kill it and set `timeout`"
+        );
+        let next = format!("shoal logs {}", shell_word(name.as_str()));
+        Some(problem(Severity::Warning, conditions::JOB_BLOCKED, message, next).about(name))
     }
 
     /// Describes the job with this name, if it is visible, and adds its problems.
@@ -176,6 +203,7 @@ impl Inspector<'_> {
                 .about(name),
             );
         }
+        problems.extend(self.blocked_schedule(name, row));
         let next = row.next.filter(|_| is_enabled && !jobs.is_paused());
         let summary = JobSummary {
             job: name.to_string(),
@@ -224,5 +252,22 @@ fn open(run: &RunRow) -> RunStatus {
         host,
         started: started.map(Timestamp::as_seconds),
         ..RunStatus::default()
+    }
+}
+
+/// Compares a run's age at the latest scheduled time with the durations of earlier runs, in seconds.
+fn is_hung(age: f64, mut successes: impl Iterator<Item = f64>) -> bool {
+    age > STATUS_HUNG_RUN.as_secs_f64() && successes.all(|it| age > 2.0 * it)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_hangs_after_an_hour_and_twice_the_longest_success() {
+        assert!(is_hung(3_601.0, [5.0, 1_800.0].into_iter()));
+        assert!(!is_hung(3_601.0, [5.0, 1_801.0].into_iter()));
+        assert!(!is_hung(3_599.0, [5.0].into_iter()));
     }
 }
