@@ -516,7 +516,7 @@ groups:
   - name: shoal-problems
     rules:
       - alert: ShoalProblem
-        expr: "max by (job, condition) (shoal_problems{condition=~\"offsite_stale|offsite_paused|offsite_damaged|controller_failing|sso_unavailable|token_expiring|store_full|no_agents|forwarding_failing|forwarding_dropping|nfs_failing|site_instance_unreachable|site_job_unprepared|lease_waiting|local_override|service_unreachable|orphans_running|definition_unreadable|image_unavailable|data_at_risk|upgrade_halted|upgrade_stalled|ingress_certificate_failing|ingress_certificate_expiring|route_auth_unavailable|route_unsupported|ingress_without_agents|private_network_failing|volume_move_stalled|snapshot_failing|snapshot_unavailable|volume_diverged|volume_writes_lost|volume_lost|port_taken|floating_address_failed|rollout_unmeasured|rollout_failed|schedules_stalled|clock_behind|job_blocked\"}) > 0"
+        expr: "max by (job, condition) (shoal_problems{condition=~\"offsite_stale|offsite_paused|offsite_damaged|controller_failing|sso_unavailable|token_expiring|store_full|no_agents|forwarding_failing|forwarding_dropping|nfs_failing|site_instance_unreachable|site_job_unprepared|lease_waiting|local_override|service_unreachable|orphans_running|definition_unreadable|image_unavailable|data_at_risk|upgrade_halted|upgrade_stalled|ingress_certificate_failing|ingress_certificate_expiring|route_auth_unavailable|route_unsupported|ingress_without_agents|private_network_failing|volume_move_stalled|snapshot_failing|snapshot_unavailable|volume_diverged|volume_writes_lost|volume_lost|port_taken|floating_address_failed|rollout_unmeasured|rollout_failed|schedules_stalled|clock_behind|job_blocked|framework_disconnected\"}) > 0"
         for: 5m
         labels:
           severity: warning

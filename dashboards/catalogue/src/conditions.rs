@@ -155,4 +155,6 @@ conditions! {
         "A job waits because it was written or has run at a time that the clock has not reached.";
     JOB_BLOCKED = "job_blocked", "job", Some(PROBLEM_ALERT),
         "An unusually long run, of over an hour, blocks its schedule.";
+    FRAMEWORK_DISCONNECTED = "framework_disconnected", "framework", Some(PROBLEM_ALERT),
+        "A framework with tasks is disconnected.";
 }

@@ -2,6 +2,7 @@
 
 mod checks;
 mod cluster;
+mod deadlines;
 mod definitions;
 mod floating;
 mod forwarding;
@@ -166,6 +167,7 @@ impl<'a> Inspector<'a> {
                 .problems
                 .extend(cluster::unavailable_providers(api));
             overview.problems.extend(self.unmanaged_tasks());
+            overview.problems.extend(self.disconnected_frameworks());
             overview.problems.extend(self.upgrade_problem());
             overview
                 .problems
