@@ -157,4 +157,6 @@ conditions! {
         "An unusually long run, of over an hour, blocks its schedule.";
     FRAMEWORK_DISCONNECTED = "framework_disconnected", "framework", Some(PROBLEM_ALERT),
         "A framework with tasks is disconnected.";
+    NOTIFICATIONS_DELAYED = "notifications_delayed", "masters", Some(PROBLEM_ALERT),
+        "A notification is undelivered after 15 minutes.";
 }

@@ -138,6 +138,8 @@ pub const STORE_WARNING_PERCENT: u64 = 90;
 pub const STORE_FULL_BYTES: u64 = 1024;
 /// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
 pub const STATUS_STALLED: Duration = Duration::from_secs(60);
+/// How long a notification may be queued before `shoal status` reports it. Ours.
+pub const STATUS_UNDELIVERED: Duration = Duration::from_secs(900);
 /// The shortest run that `shoal status` reports as blocking its schedule. Ours.
 pub const STATUS_HUNG_RUN: Duration = Duration::from_secs(3_600);
 
