@@ -2,3 +2,4 @@
 
 pub(crate) mod level1;
 pub(crate) mod level2;
+pub(crate) mod level3;

@@ -25,7 +25,8 @@ impl Offers {
         effects: &mut Vec<Effect>,
     ) -> Result<(), Rejection> {
         let framework = info.id.as_ref().expect("a row's framework has an id");
-        if let Err(mut rejection) = validate_hosted(&self.tasks, framework, hosted, pool) {
+        let level = context.header.level();
+        if let Err(mut rejection) = validate_hosted(&self.tasks, framework, hosted, pool, level) {
             if hosted.grouped && rejection.reason == Reason::TaskInvalid {
                 rejection.reason = Reason::TaskGroupInvalid;
             }

@@ -6,8 +6,11 @@ use std::sync::Arc;
 use shoal_api::call::{AgentName, Launch};
 use shoal_api::executor::Hosted;
 use shoal_api::limits::{STATUS_MESSAGE_BYTES, TASKS_PER_ACCEPT};
-use shoal_api::{AgentId, FrameworkId, Reason, Resources, Role, TaskKey, TaskSpec, TaskState};
+use shoal_api::{
+    AgentId, FormatLevel, FrameworkId, Reason, Resources, Role, TaskKey, TaskSpec, TaskState,
+};
 
+use crate::compat::level3;
 use crate::limits;
 use crate::model::notices;
 use crate::state::tasks::{TaskRef, Tasks};
@@ -159,6 +162,7 @@ pub(crate) fn validate_hosted(
     framework: &FrameworkId,
     hosted: &Hosted,
     pool: &Pool,
+    level: FormatLevel,
 ) -> Result<(), Rejection> {
     let (agent, executor) = (&hosted.agent, &hosted.executor);
     if let Some(why) = &hosted.denied {
@@ -187,7 +191,8 @@ pub(crate) fn validate_hosted(
     if let Some(why) = &executor.unsupported {
         return Err(Rejection::error(Reason::Unsupported, why));
     }
-    match tasks.executor(framework, &executor.id.executor(), pool.agent) {
+    let running = tasks.executor(framework, &executor.id.executor(), pool.agent);
+    match &running {
         Some(running) if running.row.assignment.spec.raw != executor.raw => {
             return Err(Rejection::invalid(format!(
                 "ExecutorInfo is not compatible with existing ExecutorInfo with same ExecutorID. Executor \
@@ -210,10 +215,16 @@ pub(crate) fn validate_hosted(
                 .to_owned(),
         ));
     }
-    if tasks.len() + hosted.tasks.len() >= limits::TASKS {
+    if !fits_table(tasks.len() + hosted.tasks.len(), running.is_some(), level) {
         return Err(Rejection::full());
     }
     Ok(())
+}
+
+/// Whether the task table can hold `rows`, and one more for an executor that must start.
+fn fits_table(rows: usize, executor_runs: bool, level: FormatLevel) -> bool {
+    let needs_row = !executor_runs || level3::counts_running_executors_twice(level);
+    rows + usize::from(needs_row) <= limits::TASKS
 }
 
 /// Whether a group has the same `share_cgroups` setting as its executor's existing tasks. Source: Mesos.
@@ -267,4 +278,22 @@ fn overlap(hosted: &Hosted, role: &Role) -> String {
     // Every task of the group receives a copy.
     text.truncate(text.floor_char_boundary(STATUS_MESSAGE_BYTES));
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_task_of_a_running_executor_gets_the_last_row_from_level_4() {
+        for (executor_runs, level, most) in [
+            (true, 4, 2_000_000),
+            (false, 4, 1_999_999),
+            (true, 3, 1_999_999),
+            (false, 3, 1_999_999),
+        ] {
+            assert!(fits_table(most, executor_runs, FormatLevel(level)));
+            assert!(!fits_table(most + 1, executor_runs, FormatLevel(level)));
+        }
+    }
 }
