@@ -132,6 +132,9 @@ impl<'a> Candidate<'a> {
         }
         let peers = self.peers();
         self.is_listed = peers.contains(&self.parts.identity.node);
+        if self.problem.is_none() {
+            self.problem = exclusion(&peers, self.parts.identity.node);
+        }
         self.step(Input::Peers(peers)).await;
         self.step(Input::Health(self.health())).await;
         is_assigned
@@ -250,10 +253,32 @@ impl<'a> Candidate<'a> {
     }
 }
 
+/// The problem of an agent for which the election has no room.
+fn exclusion(peers: &[NodeId], node: NodeId) -> Option<String> {
+    let limit = limits::FLOATING_CANDIDATES;
+    (peers.len() >= limit && !peers.contains(&node)).then(|| {
+        format!("the election is limited to {limit} agents; give the address to fewer agents")
+    })
+}
+
 /// Records each time that the agent's main loop answers.
 async fn ping(window: AgentHandle, answered: watch::Sender<Instant>) {
     while window.snapshot().await.is_some() {
         answered.send_replace(clock::now());
         sleep(limits::FLOATING_STALL / 4).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_agent_outside_a_full_election_has_a_problem() {
+        let peers = Vec::from_iter((1..=32).map(NodeId));
+        let problem = exclusion(&peers, NodeId(33)).unwrap();
+        assert!(problem.starts_with("the election is limited to 32 agents"));
+        assert_eq!(exclusion(&peers, NodeId(32)), None);
+        assert_eq!(exclusion(&peers[1..], NodeId(33)), None);
     }
 }
