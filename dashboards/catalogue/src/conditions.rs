@@ -63,6 +63,8 @@ conditions! {
         "An API token with a lifetime of more than 28 days expires within 14 days.";
     STORE_FULL = "store_full", "store", Some(PROBLEM_ALERT),
         "The key-value store uses at least 90 % of `kv_quota`.";
+    SIZE_LIMIT = "size_limit", "masters", Some(PROBLEM_ALERT),
+        "The ledger's snapshot, the ingress's certificates, a trash or a site is near or beyond its size limit.";
     NO_AGENTS = "no_agents", "agents", Some(PROBLEM_ALERT),
         "The cluster has no agents.";
     AGENT_DISCONNECTED = "agent_disconnected", "agents", Some("ShoalAgentsUnreachable"),

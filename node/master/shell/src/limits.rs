@@ -5,6 +5,7 @@ use std::time::Duration;
 pub(crate) use shoal_host::limits::NODE_END;
 pub(crate) use shoal_http::limits::{HTTP_REQUEST, UNREAD};
 pub(crate) use shoal_peer::limits::{PEER_BATCH, PEER_HANDSHAKE, PEER_QUEUE};
+pub use shoal_quorum::limits::SNAPSHOT_BYTES;
 
 /// Changes of the coordination store that a watcher may lag. More: ZooKeeper clients must reconnect.
 pub const KV_FEED: usize = 512;

@@ -1,6 +1,7 @@
 //! What handlers may read without asking a machine: the latest picture that each machine gave.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
 
 use shoal_api::agent::HostPort;
@@ -9,6 +10,7 @@ use shoal_api::{Incarnation, Index, Timestamp};
 use shoal_ledger::StateHash;
 use shoal_ledger::records::Records;
 use shoal_master::{Leadership, MasterInfo, State};
+use shoal_quorum::Snapshot;
 use tokio::sync::{broadcast, watch};
 
 use crate::events::ring::Ring;
@@ -32,6 +34,7 @@ pub struct Board {
     leadership: RwLock<Option<Leadership>>,
     elected: RwLock<Option<Timestamp>>,
     events: Ring,
+    snapshot_bytes: AtomicUsize,
     disk_full: watch::Sender<bool>,
     failing_controllers: watch::Sender<BTreeSet<&'static str>>,
     records: watch::Sender<AppliedRecords>,
@@ -53,6 +56,7 @@ impl Board {
             leadership: RwLock::default(),
             elected: RwLock::default(),
             events: Ring::default(),
+            snapshot_bytes: AtomicUsize::new(0),
             disk_full: watch::Sender::new(false),
             failing_controllers: watch::Sender::default(),
             records: watch::Sender::default(),
@@ -61,6 +65,18 @@ impl Board {
             applied: watch::Sender::new(Index(0)),
             definitions: watch::Sender::new(StateHash::EMPTY),
             kv: broadcast::Sender::new(crate::limits::KV_FEED),
+        }
+    }
+
+    /// The size of this master's latest snapshot, as another master would receive it.
+    pub fn snapshot_bytes(&self) -> usize {
+        self.snapshot_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn measure_snapshot(&self, snapshot: Option<&Snapshot>) {
+        if let Some(snapshot) = snapshot {
+            let bytes = snapshot.chunks.iter().map(bytes::Bytes::len).sum();
+            self.snapshot_bytes.store(bytes, Ordering::Relaxed);
         }
     }
 

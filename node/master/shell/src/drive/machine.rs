@@ -380,8 +380,14 @@ impl Machine {
                 PeerMessage::Raft(_) => self.raft.push((to, message)),
                 PeerMessage::Ledger(_) => self.addresses.send(to, &message),
             },
-            Output::Persist { ticket, batch } => self.disk.persist(ticket, batch),
-            Output::SaveSnapshot(snapshot) => self.disk.save_snapshot(snapshot),
+            Output::Persist { ticket, batch } => {
+                self.board.measure_snapshot(batch.snapshot.as_ref());
+                self.disk.persist(ticket, batch);
+            }
+            Output::SaveSnapshot(snapshot) => {
+                self.board.measure_snapshot(Some(&snapshot));
+                self.disk.save_snapshot(snapshot);
+            }
             Output::Compact(through) => self.disk.compact(through),
             Output::TakeSnapshot { index, image } => self.serialise(index, image),
             Output::ToAgent { conn, message } => self.letters.push(conn, message),

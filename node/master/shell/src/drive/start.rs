@@ -80,6 +80,7 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         let (directory, hint) = (log.display(), remedy(&log));
         tracing::warn!(%directory, hint, "this master has no snapshot, and waits for one from the leader");
     }
+    parts.board.measure_snapshot(recovered.snapshot.as_ref());
     belong(parts.data, parts.found.cluster)?;
     let config = Config {
         node: me.node,
@@ -109,11 +110,8 @@ pub fn start(parts: MasterParts<'_>) -> Result<Running, Failure> {
         clear_obsolete_halt(parts.data);
     }
     let refused = |error: io::Error| {
-        Failure::new(
-            Exit::Failed,
-            format!("cannot start the master's thread: {error}"),
-            "",
-        )
+        let message = format!("cannot start the master's thread: {error}");
+        Failure::new(Exit::Failed, message, "")
     };
     let (broken, events) = mpsc::channel(limits::PEER_EVENTS);
     let runtime = machine::runtime().map_err(refused)?;

@@ -1,5 +1,6 @@
 //! `/shoal/v1/status` and `/shoal/v1/plan`: what is wrong, and what would not fit.
 
+mod capacity;
 mod checks;
 mod cluster;
 mod deadlines;
@@ -175,6 +176,8 @@ impl<'a> Inspector<'a> {
                 .extend(offsite::problems(&self.view.state));
             overview.problems.extend(self.network_problems(api));
             overview.problems.extend(routes::oversized_tables(api));
+            let snapshot = capacity::large_snapshot(api.board.snapshot_bytes());
+            overview.problems.extend(snapshot);
             overview.problems.extend(self.forwarding_problems(api));
             overview.problems.extend(self.nfs_problems(api));
             floating::describe(
