@@ -1,6 +1,8 @@
 //! The size limits that a cluster can outgrow without any request being refused.
 
 use shoal_host::telemetry::metrics::catalogue::conditions::{Condition, SIZE_LIMIT};
+use shoal_master::limits::SITE_MEMBERS;
+use shoal_master::{Site, State};
 use shoal_master_shell::limits::SNAPSHOT_BYTES;
 use shoal_v1::status::{Problem, Severity};
 
@@ -30,6 +32,28 @@ pub(super) fn large_snapshot(bytes: usize) -> Option<Problem> {
     Some(problem(severity, of_kind("masters"), message, next))
 }
 
+/// A site's plan prefers the agents that have its work, so idle agents beyond the limit do no harm.
+pub(super) fn large_site(state: &State, name: &str, site: &Site<'_>) -> Option<Problem> {
+    if site.members.len() <= SITE_MEMBERS {
+        return None;
+    }
+    let busy = site.members.iter().filter(|(agent, _)| {
+        let mut tasks = state.offers.tasks_of_agent(*agent);
+        tasks.any(|task| task.row.assignment.spec.site().is_some())
+    });
+    too_many_agents(name, busy.count())
+}
+
+fn too_many_agents(site: &str, busy: usize) -> Option<Problem> {
+    (busy > SITE_MEMBERS).then(|| {
+        let message = format!(
+            "site {site} has tasks on {busy} agents, but only {SITE_MEMBERS} take part in takeovers; split the site"
+        );
+let next = format!("shoal site status {site}");
+problem(Severity::Warning, of_kind("site"), message, next).about(site)
+})
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -41,5 +65,12 @@ mod tests {
         assert_eq!(severity(2 << 30), Some(Severity::Warning));
         assert_eq!(severity(4 << 30), Some(Severity::Warning));
         assert_eq!(severity((4 << 30) + 1), Some(Severity::Error));
+    }
+
+    #[test]
+    fn a_site_is_reported_from_its_33rd_busy_agent() {
+        assert!(too_many_agents("a", 32).is_none());
+        let message = too_many_agents("a", 33).unwrap().message;
+        assert!(message.starts_with("site a has tasks on 33 agents, but only 32 "));
     }
 }

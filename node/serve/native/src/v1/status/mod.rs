@@ -178,6 +178,10 @@ impl<'a> Inspector<'a> {
             overview.problems.extend(routes::oversized_tables(api));
             let snapshot = capacity::large_snapshot(api.board.snapshot_bytes());
             overview.problems.extend(snapshot);
+            for (name, site) in self.sites() {
+                let found = capacity::large_site(&self.view.state, name, site);
+                overview.problems.extend(found);
+            }
             overview.problems.extend(self.forwarding_problems(api));
             overview.problems.extend(self.nfs_problems(api));
             floating::describe(
