@@ -1,10 +1,9 @@
 //! Sends each agent the settings of its ingress, with only the certificates that it presents.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::{AgentInfo, NodeId};
-use shoal_feed::limits::TABLE_BYTES;
 use shoal_feed::{FeedRequest, Publisher, Table, Version};
 use shoal_master::{Request, State};
 use shoal_peer::Connection;
@@ -16,7 +15,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
 use crate::inventory::{Cache, Host, Inventory};
-use crate::limits;
+use crate::limits::{self, TABLE_BYTES};
 use crate::master::Master;
 
 /// The services that an agent routes to. With TLS, masters have checked it against the agent's certificate.
@@ -72,6 +71,26 @@ impl Audience {
         }
         setup
     }
+}
+
+/// The approximate size of the largest table that an agent needs, whichever master it follows.
+pub fn largest_table(state: &State, inventory: &Inventory) -> usize {
+    let selects = inventory.settings.filter(state);
+    let agents = state.offers.agents().filter(|(_, row)| selects(&row.info));
+    largest_of(
+        agents.map(|(_, row)| Audience::of(&row.info)).collect(),
+        inventory,
+    )
+}
+
+/// Measures the certificates outside all sites only once, because there can be thousands of sites.
+pub(crate) fn largest_of(audiences: BTreeSet<Audience>, inventory: &Inventory) -> usize {
+    let bytes = |site, is_confined| {
+        prost::Message::encoded_len(&Audience { site, is_confined }.setup(inventory))
+    };
+    let shared = bytes(None, false) - bytes(None, true);
+    let total = |it: Audience| bytes(it.site, true) + if it.is_confined { 0 } else { shared };
+    audiences.into_iter().map(total).max().unwrap_or(0)
 }
 
 /// One connected agent. Dropping it closes the connection.

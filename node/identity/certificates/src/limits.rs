@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use shoal_feed::limits::TABLE_BYTES;
+
 const DAY: u64 = 86_400;
 
 /// Bytes in a certificate chain, and in any response of an ACME server. More: the certificate is rejected.

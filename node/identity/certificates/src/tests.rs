@@ -14,7 +14,7 @@ use shoal_pki::ClusterKey;
 use shoal_proxy::setup::grants::{Dns01, NamedIssuer, WildcardGrant};
 use shoal_proxy::setup::{Acme, Settings};
 
-use crate::delivery::Audience;
+use crate::delivery::{Audience, largest_of};
 use crate::inventory::{Host, Inventory, Source};
 use crate::issuer::{Issuer, version};
 use crate::records::HostRecord;
@@ -270,6 +270,19 @@ fn the_names_of_one_secret_share_a_copy_of_its_certificate() {
     let sent = audience.setup(&cluster.inventory()).config.certificates;
     assert_eq!(sent.len(), 2);
     assert_eq!(sent[0].hosts, names);
+}
+
+#[test]
+fn the_estimated_size_of_a_table_is_within_a_length_prefix_of_its_encoding() {
+    let ports = [(None, named("a.test")), (Some("shop"), named("b.test"))];
+    let inventory = Cluster::new(&ports).inventory();
+    for (site, is_confined) in [(None, false), (Some("shop"), false), (Some("shop"), true)] {
+        let site = site.map(Into::into);
+        let audience = Audience { site, is_confined };
+        let sent = shoal_feed::Table::of(&audience.setup(&inventory));
+        let estimate = largest_of([audience].into(), &inventory);
+        assert!(estimate.abs_diff(sent.bytes().len()) < 4);
+    }
 }
 
 #[test]

@@ -48,9 +48,8 @@ pub(crate) fn stored(records: &Records) -> Settings {
 }
 
 /// The host names with TLS that a caller can see, in alphabetical order.
-pub(crate) fn hosts(api: &Api, state: &State, sight: &Sight) -> Vec<Host> {
-    let mut hosts =
-        Inventory::of(state, api.secrets_key(), now()).map_or_else(Vec::new, |it| it.hosts);
+pub(crate) fn hosts(inventory: Option<Inventory>, state: &State, sight: &Sight) -> Vec<Host> {
+    let mut hosts = inventory.map_or_else(Vec::new, |it| it.hosts);
     hosts.retain(|it| match &it.service {
         Some(id) => state
             .services
@@ -122,7 +121,7 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
             .into_iter()
             .filter_map(|(name, it)| Some((name, wildcard(it, sight)?)))
             .collect(),
-        certificates: hosts(api, state, sight)
+        certificates: hosts(Inventory::of(state, api.secrets_key(), now()), state, sight)
             .into_iter()
             .map(certificate)
             .collect(),

@@ -136,6 +136,8 @@ pub const SUMMARY_CHANGES: usize = 12;
 pub const STORE_WARNING_PERCENT: u64 = 90;
 /// The share of its limit from which `shoal status` warns about the ledger's snapshot. Ours: large snapshots are rare.
 pub const SNAPSHOT_WARNING_PERCENT: usize = 50;
+/// The same for the table of certificates that an agent receives. Ours.
+pub const CERTIFICATES_WARNING_PERCENT: usize = 90;
 /// With less than this left of `kv_quota`, the store counts as full. Ours: a few small nodes.
 pub const STORE_FULL_BYTES: u64 = 1024;
 /// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.

@@ -7,8 +7,9 @@ use shoal_api::job::JobName;
 use shoal_api::{FormatLevel, ServiceId};
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
-use shoal_certificates::inventory::{Host, Source};
+use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::passwords::Passwords;
+use shoal_certificates::records::now;
 use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName, Stored};
 use shoal_controllers::restarts;
 use shoal_controllers::rollouts::Member;
@@ -116,7 +117,7 @@ impl Call<'_> {
     /// Why visible hosts and routes cannot use the latest version of a secret.
     fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<String> {
         let (sight, passwords) = (self.sight(), Passwords::of(state, Some(key)));
-        let hosts = ingress::hosts(self.api, state, &sight);
+        let hosts = ingress::hosts(Inventory::of(state, Some(key), now()), state, &sight);
         let certificates = hosts.iter().filter_map(|it| rejected_certificate(it, name));
         let services = state.services.services();
         let visible = services.filter(|(id, row)| sight.service(id, &row.spec));

@@ -1,5 +1,6 @@
 //! The size limits that a cluster can outgrow without any request being refused.
 
+use shoal_certificates::limits::TABLE_BYTES;
 use shoal_host::telemetry::metrics::catalogue::conditions::{Condition, SIZE_LIMIT};
 use shoal_master::limits::SITE_MEMBERS;
 use shoal_master::{Site, State};
@@ -7,7 +8,7 @@ use shoal_master_shell::limits::SNAPSHOT_BYTES;
 use shoal_v1::status::{Problem, Severity};
 
 use super::problem;
-use crate::limits::SNAPSHOT_WARNING_PERCENT;
+use crate::limits::{CERTIFICATES_WARNING_PERCENT, SNAPSHOT_WARNING_PERCENT};
 
 fn of_kind(kind: &'static str) -> Condition {
     Condition { kind, ..SIZE_LIMIT }
@@ -54,6 +55,17 @@ problem(Severity::Warning, of_kind("site"), message, next).about(site)
 })
 }
 
+pub(super) fn large_certificates(bytes: usize) -> Option<Problem> {
+    let severity = severity(bytes, TABLE_BYTES, CERTIFICATES_WARNING_PERCENT)?;
+    let (used, limit) = (bytes >> 20, TABLE_BYTES >> 20);
+    let message = format!(
+        "the certificates and password files of the ingress use {used} of {limit} MiB: beyond the limit, agents \
+         receive no renewals or other changes; remove host names, or use wildcard certificates"
+    );
+    let next = "shoal ingress status".to_owned();
+    Some(problem(severity, of_kind("certificate"), message, next))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,5 +84,13 @@ mod tests {
         assert!(too_many_agents("a", 32).is_none());
         let message = too_many_agents("a", 33).unwrap().message;
         assert!(message.starts_with("site a has tasks on 33 agents, but only 32 "));
+    }
+
+    #[test]
+    fn certificates_are_reported_before_they_cannot_be_sent() {
+        let severity = |bytes| large_certificates(bytes).map(|it| it.severity);
+        assert_eq!(severity(14 << 20), None);
+        assert_eq!(severity(15 << 20), Some(Severity::Warning));
+        assert_eq!(severity((16 << 20) + 1), Some(Severity::Error));
     }
 }

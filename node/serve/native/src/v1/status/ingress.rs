@@ -1,5 +1,7 @@
 //! The problems of the ingress: its certificates, its ports and its agents.
 
+use shoal_certificates::delivery::largest_table;
+use shoal_certificates::inventory::Inventory;
 use shoal_certificates::records::now;
 use shoal_host::telemetry::metrics::catalogue::conditions::{
     INGRESS_CERTIFICATE_EXPIRING, INGRESS_CERTIFICATE_FAILING, INGRESS_WITHOUT_AGENTS, PORT_TAKEN,
@@ -9,21 +11,20 @@ use shoal_serve_core::state::Api;
 use shoal_v1::status::Problem;
 use shoal_v1::status::Severity::{Error, Warning};
 
-use super::{Inspector, problem};
+use super::{Inspector, capacity, problem};
 use crate::ingress;
 
 impl Inspector<'_> {
     pub(super) fn ingress_problems(&self, api: &Api) -> Vec<Problem> {
-        let new = |severity, condition, message| {
-            problem(
-                severity,
-                condition,
-                message,
-                "shoal ingress status".to_owned(),
-            )
-        };
+        let next = "shoal ingress status";
+        let new = |severity, condition, text| problem(severity, condition, text, next.to_owned());
         let (mut problems, now) = (Vec::new(), now());
-        for host in ingress::hosts(api, &self.view.state, self.sight) {
+        let inventory = Inventory::of(&self.view.state, api.secrets_key(), now);
+        if let Some(all) = inventory.as_ref().filter(|_| self.sees_nodes()) {
+            let bytes = largest_table(&self.view.state, all);
+            problems.extend(capacity::large_certificates(bytes));
+        }
+        for host in ingress::hosts(inventory, &self.view.state, self.sight) {
             let name = &host.name;
             let service = &host
                 .service
