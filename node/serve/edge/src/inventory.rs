@@ -10,15 +10,18 @@ use shoal_agent_shell::runtime::trash::{InventoryStamp, VolumeTrash};
 use shoal_api::HostPort;
 use shoal_auth::purpose::Purpose;
 use shoal_client::copy::Snapshot;
-use shoal_client::trash::Reason;
+use shoal_client::trash::{Entry, Reason};
 use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_SETTLE_TICKS, INVENTORY_TICK};
 use shoal_controllers::snapshots::inventory::{HeldSnapshot, Inventory, Notices, Prompt};
 use shoal_host::clock::next_tick;
 use shoal_peer::masters::backoff;
 use shoal_peer::{Identity, dial};
+use shoal_volumes::limits::TRASH_ENTRIES;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, sleep_until, timeout};
+
+use crate::limits::TRASH_WARNING_PERCENT;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -145,6 +148,7 @@ impl Reporter {
 
 fn list(trash: &VolumeTrash) -> io::Result<Inventory> {
     let entries = trash.store.list()?.into_iter();
+    let trash_limit = approached_limit(entries.as_slice());
     let diverged = entries.filter(|it| it.reason == Reason::Diverged);
     Ok(Inventory {
         snapshots: trash
@@ -158,8 +162,15 @@ fn list(trash: &VolumeTrash) -> io::Result<Inventory> {
         notices: Some(Notices {
             diverged: diverged.map(|it| (it.id, it.service)).collect(),
             failures: trash.inventory.stamp().failures,
+            trash_limit,
         }),
     })
+}
+
+/// The limit of a trash that is nearly full. Entries that never expire do not count.
+fn approached_limit(entries: &[Entry]) -> Option<u64> {
+    let counted = entries.iter().filter(|it| it.expires != Entry::NEVER);
+    (counted.count() * 100 >= TRASH_ENTRIES * TRASH_WARNING_PERCENT).then_some(TRASH_ENTRIES as u64)
 }
 
 fn describe(snapshot: Snapshot) -> (String, HeldSnapshot) {
@@ -174,4 +185,17 @@ fn describe(snapshot: Snapshot) -> (String, HeldSnapshot) {
         frozen_ms: snapshot.frozen_ms,
     };
     (snapshot.id, held)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trash_is_reported_from_9000_entries_that_expire() {
+        let mut entries = vec![Entry::default(); 9000];
+        assert_eq!(approached_limit(&entries), Some(10_000));
+        entries[0].expires = Entry::NEVER;
+        assert_eq!(approached_limit(&entries), None);
+    }
 }

@@ -88,3 +88,5 @@ pub const SNAPSHOT_RETRY_MOST: Duration = Duration::from_secs(300);
 pub const FAILOVER_SNAPSHOTS: usize = 3;
 /// How long a restore on another agent may take to begin, and to be stored after its copy. Longer: it is reported as failed.
 pub const TAKEOVER_STEP: Duration = Duration::from_secs(5);
+/// The share of its limit on entries from which `shoal status` warns about an agent's trash. Ours.
+pub const TRASH_WARNING_PERCENT: usize = 90;

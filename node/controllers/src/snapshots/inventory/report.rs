@@ -72,6 +72,9 @@ pub struct Notices {
     /// Why the latest snapshot of a site's schedule failed, by series.
     #[prost(btree_map = "string, string", tag = "2")]
     pub failures: BTreeMap<String, String>,
+    /// The trash's limit on entries, while it is nearly reached. A count would cost a commit for each entry.
+    #[prost(uint64, optional, tag = "3")]
+    pub trash_limit: Option<u64>,
 }
 
 impl Inventory {
@@ -105,12 +108,14 @@ impl Inventory {
         if let Some(Notices {
             mut diverged,
             failures,
+            trash_limit,
         }) = difference.notices
         {
             diverged.retain(|id, _| is_id(id));
             self.notices = Some(Notices {
                 diverged: bounded(diverged),
                 failures: bounded(failures),
+                trash_limit,
             });
         }
         if self.snapshots.len() > INVENTORY_SNAPSHOTS || self.encoded_len() > INVENTORY_BYTES {

@@ -1,12 +1,14 @@
 //! The size limits that a cluster can outgrow without any request being refused.
 
 use shoal_certificates::limits::TABLE_BYTES;
+use shoal_controllers::snapshots::inventory::InventoryRecord;
 use shoal_host::telemetry::metrics::catalogue::conditions::{Condition, SIZE_LIMIT};
 use shoal_master::limits::SITE_MEMBERS;
 use shoal_master::{Site, State};
 use shoal_master_shell::limits::SNAPSHOT_BYTES;
 use shoal_v1::status::{Problem, Severity};
 
+use super::super::volume_data::select;
 use super::problem;
 use crate::limits::{CERTIFICATES_WARNING_PERCENT, SNAPSHOT_WARNING_PERCENT};
 
@@ -50,9 +52,9 @@ fn too_many_agents(site: &str, busy: usize) -> Option<Problem> {
         let message = format!(
             "site {site} has tasks on {busy} agents, but only {SITE_MEMBERS} take part in takeovers; split the site"
         );
-let next = format!("shoal site status {site}");
-problem(Severity::Warning, of_kind("site"), message, next).about(site)
-})
+        let next = format!("shoal site status {site}");
+        problem(Severity::Warning, of_kind("site"), message, next).about(site)
+    })
 }
 
 pub(super) fn large_certificates(bytes: usize) -> Option<Problem> {
@@ -64,6 +66,20 @@ pub(super) fn large_certificates(bytes: usize) -> Option<Problem> {
     );
     let next = "shoal ingress status".to_owned();
     Some(problem(severity, of_kind("certificate"), message, next))
+}
+
+pub(super) fn full_trashes(state: &State) -> impl Iterator<Item = Problem> {
+    let records = state.records.list::<InventoryRecord>();
+    records.filter_map(|(agent, record)| {
+        let limit = record.notices.trash_limit?;
+        let agent = select::known_agent(state, agent.parse().ok()?)?;
+        let message = format!(
+            "the trash of agent {agent} is at or near its limit of {limit} entries: beyond it, the oldest are purged \
+             before they expire; make room with `shoal trash purge`"
+        );
+        let next = "shoal trash list".to_owned();
+        Some(problem(Severity::Warning, of_kind("agents"), message, next).about(&agent))
+    })
 }
 
 #[cfg(test)]

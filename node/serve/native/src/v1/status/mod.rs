@@ -182,6 +182,9 @@ impl<'a> Inspector<'a> {
                 let found = capacity::large_site(&self.view.state, name, site);
                 overview.problems.extend(found);
             }
+            overview
+                .problems
+                .extend(capacity::full_trashes(&self.view.state));
             overview.problems.extend(self.forwarding_problems(api));
             overview.problems.extend(self.nfs_problems(api));
             floating::describe(
