@@ -22,7 +22,7 @@ impl Membership {
         }
         let changed = (self.rt.outputs().iter().skip(before))
             .any(|output| matches!(output, Output::Event(_)));
-        if changed {
+        if changed && self.rt.phase != Phase::Ended {
             self.rt.stats.syncs_with_changes += 1;
             self.push_pull.accelerate(&mut self.rt);
         }

@@ -302,6 +302,10 @@ impl Membership {
     fn finish_step(&mut self) {
         if self.gate.is_overdue(self.rt.now) {
             self.open_gate();
+            // A held packet may have superseded this node.
+            if self.rt.phase == Phase::Ended {
+                return;
+            }
         }
         self.fetcher.send_due(&mut self.rt, &mut self.table);
         let is_joined = self.is_joined();

@@ -9,11 +9,12 @@ use super::Membership;
 use crate::config::Config;
 use crate::io::Input;
 use crate::limits;
+use crate::runtime::Via;
 use crate::stats::DropReason;
 use crate::wire::identity::tests::identity;
 use crate::wire::{
-    Carrier, EventBody, Identity, Label, Life, Meta, Part, Received, SwimPacket, Writer, kind,
-    proto,
+    Carrier, Entry, EventBody, Identity, Label, Life, Meta, Part, Received, SwimPacket, Writer,
+    kind, proto,
 };
 
 fn machine() -> Membership {
@@ -189,6 +190,40 @@ fn a_higher_generation_supersedes_this_node() {
         feed(&mut machine, again);
         assert_eq!(machine.stats().dropped(DropReason::Ended), 1);
     }
+}
+
+#[test]
+fn a_packet_held_until_the_join_times_out_can_supersede_this_node() {
+    let mut machine = machine();
+    let sender = identity(2, 1, 0, "10.0.0.2:1");
+    add_member(&mut machine, sender);
+    machine.gate.close();
+    machine.gate.on_welcome(&machine.rt, NodeId(3));
+    // A copy of this node has the same generation, so the packet does not bypass the gate.
+    let bytes = gossip(&mut machine, sender, &[identity(1, 1, 0, "10.0.0.9:1")]);
+    feed(&mut machine, bytes);
+    assert!(machine.next_deadline().is_some());
+    let overdue = Instant::ZERO + machine.rt.timing.sync_quick * 2;
+    machine.step(overdue, Input::Wake);
+    assert_eq!(machine.next_deadline(), None);
+}
+
+#[test]
+fn the_last_entry_of_a_sync_can_supersede_this_node() {
+    let mut machine = machine();
+    let sender = identity(2, 1, 0, "10.0.0.2:1");
+    let entries = [sender, identity(1, 2, 0, "10.0.0.9:1")].map(|identity| Entry {
+        identity,
+        incarnation: 0,
+        gone: false,
+        leaving: false,
+        removed: false,
+        brief: false,
+        age: std::time::Duration::ZERO,
+        meta: None,
+    });
+    machine.on_entries(Via::Datagram(sender.address()), entries.into());
+    assert_eq!(machine.next_deadline(), None);
 }
 
 fn decode(item: &[u8]) -> Option<Vec<Received>> {
