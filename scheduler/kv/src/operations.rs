@@ -105,6 +105,11 @@ impl Editor<'_> {
             Error::BadArguments,
         )?;
         let parent = path::parent(&operation.path).ok_or(Error::BadArguments)?;
+        // ZooKeeper rejects a NUL before it looks at the ACL or the parent, and other invalid characters afterwards.
+        require(
+            self.level < 4 || !operation.path.contains('\0'),
+            Error::BadArguments,
+        )?;
         let acl = (!operation.inherits_acl)
             .then(|| self.caller.resolve(&operation.acl, self.level))
             .transpose()?;

@@ -286,6 +286,21 @@ fn from_level_3_only_bytes_limit_a_transaction() {
 }
 
 #[test]
+fn a_nul_in_a_path_is_reported_before_an_invalid_acl_from_level_4() {
+    for (level, path, error) in [
+        (4, "/a\0", Error::BadArguments),
+        (4, "/a\x1f", Error::InvalidAcl),
+        (3, "/a\0", Error::InvalidAcl),
+    ] {
+        let request = Write {
+            level,
+            ..admin(vec![Operation::new(Kind::Create, path)])
+        };
+        assert_eq!(write(&mut Kv::default(), request).err(), Some(error));
+    }
+}
+
+#[test]
 fn a_master_opens_its_session_beyond_the_limit() {
     let mut kv = Kv::default();
     let mut open = |is_internal| {
