@@ -3,6 +3,7 @@
 import socket
 import struct
 from enum import IntEnum
+from itertools import groupby
 from typing import Any, NamedTuple, Self
 
 from servers import dial
@@ -131,7 +132,10 @@ class Reader:
             case Op.GET_DATA:
                 return self.buffer(), self.stat()
             case Op.GET_ACL:
-                return [(self.number(), self.string(), self.string()) for _ in range(self.number())], self.stat()
+                entries = [(self.number(), self.string(), self.string()) for _ in range(self.number())]
+                # ZooKeeper expands the scheme `auth` from a hash set, so those neighbours have no defined order.
+                runs = groupby(entries, lambda entry: entry[:2])
+                return [entry for _, run in runs for entry in sorted(run)], self.stat()
             case Op.GET_CHILDREN | Op.GET_EPHEMERALS:
                 return sorted(self.string() for _ in range(self.number()))
             case Op.GET_CHILDREN2:
