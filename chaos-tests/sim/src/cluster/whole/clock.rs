@@ -8,6 +8,7 @@ use shoal_api::job::{CatchUp, Delivery, Failure, JobName, JobSpec, Switch, Trigg
 use shoal_api::{AgentId, Amount, FormatLevel, Instant, Prng, Resources, Timestamp};
 use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
+use shoal_builtin::limits::CLOCK_AHEAD;
 use shoal_master::Request;
 
 use super::Phase;
@@ -26,7 +27,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const MONTH: Duration = Duration::from_hours(30 * 24);
 /// The error of an agent that extrapolates another member's time with its own monotonic clock.
 const DRIFT: Duration = Duration::from_secs(1);
-/// How long the clocks are wrong.
+/// How long the clocks are wrong, at least.
 const JUMP: Duration = Duration::from_secs(15);
 
 /// A period in which some clocks are ahead.
@@ -82,12 +83,17 @@ impl Cluster {
 
     /// Begins or ends the jump.
     pub(super) fn set_clocks(&mut self) {
+        let (now, jobs) = (self.true_time(), &self.newest.1.jobs);
         let Some(jump) = self.whole.as_mut().and_then(|whole| whole.jump.as_mut()) else {
             return;
         };
+        // Without a leader, only the agents would have been ahead, which `draw` excludes for a short jump.
+        let awaits_leader = jump.is_active
+            && jump.ahead < CLOCK_AHEAD
+            && !jobs.jobs().any(|(_, row)| row.is_ahead_of(now));
         // Schedules resume only from level 3.
         let is_active = self.newest.1.level() >= FormatLevel(3)
-            && (jump.at..jump.at + JUMP).contains(&self.queue.now());
+            && (awaits_leader || (jump.at..jump.at + JUMP).contains(&self.queue.now()));
         if std::mem::replace(&mut jump.is_active, is_active) != is_active {
             let ahead = jump.ahead.as_nanos() as i64 * i64::from(is_active);
             for host in jump.hosts.clone() {
