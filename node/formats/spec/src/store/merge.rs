@@ -2,6 +2,8 @@
 //!
 //! The client has seen only a rendering. Its changes to that rendering are applied to the workload, so the other keys stay.
 
+use std::path::Path;
+
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -118,11 +120,41 @@ fn patch(target: &mut Value, old: &Value, new: &Value) {
             target.retain(|_, value| !value.is_null());
         }
         // A string is short for the `name` of an image or a network.
-        (Value::Object(target), Value::String(_), Value::String(_))
-            if target.contains_key("name") =>
-        {
-            target.insert("name".to_owned(), new.clone());
+        (target, Value::String(name), _) if target.get("name").is_some() => {
+            patch(target, &json!({ "name": name }), new)
+        }
+        (target, Value::Object(_), Value::String(name)) if target.get("name").is_some() => {
+            patch(target, old, &json!({ "name": name }))
+        }
+        (Value::Array(target), Value::Array(before), Value::Array(after)) => {
+            let patched = |it| patched_volume(target, before, it).unwrap_or_else(|| it.clone());
+            *target = after.iter().map(patched).collect();
         }
         (target, ..) => target.clone_from(new),
     }
+}
+
+/// The volume of `target` at the path of `new`, with the client's changes. `None` if `new` is no such volume, or
+/// has another kind of storage.
+fn patched_volume(target: &[Value], before: &[Value], new: &Value) -> Option<Value> {
+    let path = Path::new(new["path"].as_str()?);
+    let is_same = |it: &&Value| it["path"].as_str().map(Path::new) == Some(path);
+    let (mut kept, old) = (
+        target.iter().find(is_same)?.clone(),
+        before.iter().find(is_same)?,
+    );
+    // Chronos' reader gives a volume without a host path a directory that is named after its position.
+    let [old, new] = &[old, new].map(|it| {
+        let mut own = it.clone();
+        let is_numbered = it["host"]
+            .as_str()
+            .is_some_and(|it| it.starts_with("volume-"));
+        if is_numbered && kept["host"].is_null() {
+            own["host"] = Value::Null;
+        }
+        own
+    });
+    let kind = |it: &Value| ["host", "size", "secret"].map(|key| it[key].is_null());
+    patch(&mut kept, old, new);
+    (kind(old) == kind(new)).then_some(kept)
 }

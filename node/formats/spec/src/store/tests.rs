@@ -472,3 +472,53 @@ fn route_options_need_level_4_restart_nothing_and_survive_marathon() {
         );
     }
 }
+
+#[test]
+fn an_edit_of_the_volumes_or_the_image_keeps_their_native_keys() {
+    let text = |image: &str, volume: &str| {
+        format!(
+            "image = {{ name = 'a', docker_rules = true{image} }}\n\
+             volumes = [{{ path = '/db', source = 'db' }}{volume}]"
+        )
+    };
+    let plain = text("", "");
+    let pulled = text(", pull = 'always'", "");
+    let mounted = text("", ", { path = '/a', host = '/b' }");
+    let replaced = plain.replace("source = 'db'", "host = '/db'");
+    for (before, after) in [
+        (&plain, &pulled),
+        (&pulled, &plain),
+        (&plain, &mounted),
+        (&mounted, &plain),
+        (&plain, &replaced),
+    ] {
+        let [old, new] = [before, after].map(|it| stored(it, 4).unwrap());
+        let mut given = shoal_marathon::stored(&old);
+        given["container"] = shoal_marathon::stored(&new)["container"].clone();
+        let merged = marathon_update(&id(), Some(&old), &given).unwrap().unwrap();
+        let [merged, new] = [merged.spec, new].map(|it| export::service(&it).native);
+        assert_eq!((merged.image, merged.volumes), (new.image, new.volumes));
+
+        let [old, new] = [before, after]
+            .map(|it| toml::from_str::<Job>(&format!("command = 'a'\n{it}")).unwrap());
+        let old = job("a", &old, FormatLevel(4), VALIDATED_AT).unwrap();
+        let given = shoal_chronos::render("a", &new);
+        let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
+        chronos_update(&old.spec, &mut sent, VALIDATED_AT).unwrap();
+        let merged = export::job(&sent.spec).native;
+        assert_eq!((merged.image, merged.volumes), (new.image, new.volumes));
+    }
+}
+
+#[test]
+fn a_named_volume_survives_another_position_in_a_chronos_job() {
+    let [old, new] = ["", "{ path = '/a', host = '/b' },"].map(|first| {
+        let text = format!("command = 'a'\nvolumes = [{first} {{ path = '/db', source = 'db' }}]");
+        toml::from_str::<Job>(&text).unwrap()
+    });
+    let old = job("a", &old, LEVEL, VALIDATED_AT).unwrap();
+    let given = shoal_chronos::render("a", &new);
+    let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
+    chronos_update(&old.spec, &mut sent, VALIDATED_AT).unwrap();
+    assert_eq!(export::job(&sent.spec).native.volumes, new.volumes);
+}
