@@ -8,8 +8,9 @@ use shoal_builtin::extension::protection;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
 use shoal_http::reply::Reply;
 use shoal_marathon::{Problem, keep_equivalent};
-use shoal_master::{Answer, Request, View};
+use shoal_master::{Answer, Request, View, listeners};
 use shoal_serve_core::{audit, authorization, changes, publishing};
+use shoal_spec::model::Service;
 
 use super::{Call, Flag, Unchanged, allowed, refused};
 
@@ -49,7 +50,7 @@ impl Call<'_> {
             && let Ok(change) = plan(&view).map(|change| change.keeping_equivalent(&view))
             && self.may_change(&view, &change).is_ok()
         {
-            match self.make(change, others, None).await {
+            match self.make(&view, change, others, None).await {
                 Ok(made) => return Ok((made, view)),
                 // It may be another one once it is asked for what is current.
                 Err(Unchanged::Ledger(_)) => {}
@@ -61,11 +62,20 @@ impl Call<'_> {
 
     async fn make(
         &self,
+        view: &View,
         mut change: Change,
         others: Others,
         indexes: Option<Vec<(u32, u32)>>,
     ) -> Result<Deployed, Unchanged> {
         (change.services.iter()).for_each(|one| audit::name_object(one.service.as_str()));
+        let foreign = change.services.iter().filter(|_| !self.is_native);
+        let hidden = Vec::from_iter(foreign.filter_map(|one| {
+            let old = &view.state.services.service(&one.service)?.spec;
+            Some((
+                one.service.clone(),
+                hidden_changes(old, one.wanted.spec()?)?,
+            ))
+        }));
         let command = match indexes {
             Some(indexes) => ServicesCommand::ChangeIndexes {
                 change: change.services.pop().expect("indexes are for one service"),
@@ -79,6 +89,9 @@ impl Call<'_> {
             },
         };
         let made = self.order(command).await?;
+        for (service, keys) in hidden {
+            tracing::warn!(%service, keys, "a Marathon client changed keys that its API does not show");
+        }
         Ok(made.expect("a change has a deployment"))
     }
 
@@ -99,7 +112,7 @@ impl Call<'_> {
                 return Ok((made, view));
             }
             let others = self.others_for(&view, &change, others);
-            match self.make(change, others, indexes).await {
+            match self.make(&view, change, others, indexes).await {
                 Ok(made) => return Ok((made, view)),
                 Err(Unchanged::Ledger(refusal)) if refusal.is_race() => {
                     last = Some(Unchanged::Ledger(refusal));
@@ -172,5 +185,68 @@ impl Call<'_> {
         }
         let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
         checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))
+    }
+}
+
+/// The changed native keys that guard data or access. A rollback restores them, although its client cannot see them.
+fn hidden_changes(old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    if old.definition == new.definition {
+        return None;
+    }
+    let [before, after] = [old, new].map(|it| Service::stored(&it.definition).unwrap_or_default());
+    let confines = |own: &Service| own.images().any(|it| it.docker_rules || it.confined);
+    let [old_site, new_site] = [old, new].map(|spec| spec.site().map(|it| &it.site));
+    let headers = |spec| {
+        let all = listeners::of(spec);
+        Vec::from_iter(
+            all.values()
+                .map(|it| it.proxy_protocol)
+                .filter(|it| *it != 0),
+        )
+    };
+    let all = [
+        ("image.confined", confines(&before) != confines(&after)),
+        (
+            "private_network",
+            before.private_network != after.private_network,
+        ),
+        ("proxy_protocol", headers(old) != headers(new)),
+        ("site", old_site != new_site),
+        ("snapshots", before.snapshots != after.snapshots),
+        (
+            "volumes.source",
+            old.named_volumes()
+                .any(|it| new.named_volumes().all(|kept| kept.name != it.name)),
+        ),
+    ];
+    let changed = Vec::from_iter(all.iter().filter(|it| it.1).map(|it| it.0));
+    (!changed.is_empty()).then(|| changed.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_native_keys_are_hidden_changes() {
+        let volumes = json!([{ "path": "data", "source": "db" }]);
+        let [plain, other, kept] = [
+            json!({ "command": "a" }),
+            json!({ "command": "b" }),
+            json!({ "command": "a", "volumes": volumes, "snapshots": { "every": "1h" } }),
+        ]
+        .map(|keys| {
+            let service = serde_json::from_value(keys).unwrap();
+            shoal_spec::store::service("db", &service, shoal_api::FormatLevel::NEWEST)
+                .unwrap()
+                .spec
+        });
+        assert_eq!(hidden_changes(&plain, &other), None);
+        assert_eq!(
+            hidden_changes(&kept, &plain).unwrap(),
+            "snapshots, volumes.source"
+        );
     }
 }
