@@ -33,6 +33,7 @@ pub(super) fn warnings<'a>(
             continue;
         }
         all.extend(old.and_then(|old| opened(id, old, new)));
+        all.extend(old.and_then(|old| rerouted(id, old, new)));
         let files = BTreeSet::from_iter(password_files(new));
         let has_tls = Decoded::of(new).exposures().iter().any(|(_, it)| it.tls);
         if (has_tls || !files.is_empty())
@@ -65,6 +66,24 @@ fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String
     Some(format!(
         "{id} will serve a route without its {kind}; if that is unintended, apply the earlier file"
     ))
+}
+
+/// Warns of a location that falls to another existing port, whose `allow` has other entries.
+fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let allowed = |spec, port: &str| Decoded::of(spec).http(port)?.allow.clone();
+    let [before, after] = [old, new].map(|spec| routes(spec, |it| it.allow.is_some()));
+    before.iter().find_map(|route| {
+        let (location, own) = (&route.location, allowed(old, &route.port)?);
+        let port = &receiver(&after, location)?.port;
+        let is_other = *port != route.port && before.iter().any(|it| it.port == *port);
+        let added = allowed(new, port)?
+            .into_iter()
+            .find(|it| is_other && !own.contains(it))?;
+        Some(format!(
+            "{id} will serve {location} through port {port}, whose `http.allow` admits {added}; \
+             if that is unintended, apply the earlier file"
+        ))
+    })
 }
 
 /// Whether a port has one kind of protection.
@@ -214,5 +233,18 @@ mod tests {
                 "{ports}"
             );
         }
+    }
+
+    #[test]
+    fn a_location_that_falls_to_another_allow_list_has_a_warning() {
+        let port =
+            |host: &str, range: &str| json!({ "hostnames": [host], "http": { "allow": [range] } });
+        let (admin, web) = (port("a.test/admin", "::1"), port("a.test", "10.0.0.0/8"));
+        let (id, old) = service(&json!({ "admin": admin, "web": web }));
+        let warning = |ports: Value| rerouted(&id, &old, &service(&ports).1);
+        let found = warning(json!({ "web": web })).unwrap();
+        assert!(found.contains("a.test/admin/ through port web, whose `http.allow` admits 10."));
+        assert_eq!(warning(json!({ "renamed": admin, "web": web })), None);
+        assert_eq!(warning(json!({ "web": port("a.test", "::1") })), None);
     }
 }
