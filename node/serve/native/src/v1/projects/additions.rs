@@ -77,16 +77,13 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
     plan.additions.insert(id.to_owned(), all);
 }
 
-/// Warns of each `VOLUME` that a single instance loses without Docker's rules. Docker keeps it across restarts.
+/// Warns of each `VOLUME` that an instance loses without Docker's rules. Docker keeps it across restarts.
 pub(super) fn warn_of_discarded(
     subject: &Subject<'_>,
     latest: &BTreeMap<&str, &Answer>,
     plan: &mut ProjectPlan,
 ) {
     let (id, service) = (subject.id, &subject.wanted.service);
-    if !is_single(service) {
-        return;
-    }
     for own in containers(service).values() {
         let image = own.image.as_ref().map(|it| &it.0);
         let image = image.filter(|it| !it.docker_rules && it.keep_volumes != Some(false));

@@ -108,6 +108,9 @@ impl<'a> Inspections<'a> {
                 let (need, mut inspection) = (resolver.need(&image), inspection(service, &image));
                 match version {
                     Version::Running if image.inspected.is_some() => continue,
+                    Version::Latest if resolver.needs_volumes(service, &image) => {
+                        inspection.image.fresh = false
+                    }
                     Version::Latest if need == Need::Nothing => continue,
                     Version::Latest => {
                         (inspection.resolves, inspection.image.fresh) = (true, need == Need::Pull)

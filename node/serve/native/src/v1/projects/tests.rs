@@ -260,12 +260,28 @@ fn an_unmounted_volume_has_a_warning_without_dockers_rules() {
             earlier(json!({ "image": { "keep_volumes": false } })),
             false,
         ),
-        (earlier(json!({ "instances": 2 })), false),
+        (earlier(json!({ "instances": 2 })), true),
         (definition("docker_rules", json!({})), false),
     ] {
         let (mut own, mut plan) = (subject(json!({}), None), ProjectPlan::default());
         own.wanted = wanted;
         additions::warn_of_discarded(&own, &[("web:1", &answer)].into(), &mut plan);
         assert_eq!(plan.warnings.concat().contains("VOLUME /data, so"), warns);
+    }
+}
+
+#[test]
+fn an_unpinned_image_is_inspected_for_its_volumes() {
+    for (image, is_needed) in [
+        (json!({ "pin": false }), true),
+        (json!({ "pin": false, "keep_volumes": false }), false),
+        (json!({}), false),
+    ] {
+        let service = earlier(json!({ "image": image })).service;
+        let image = service.images().next().unwrap();
+        assert_eq!(
+            Resolver::default().needs_volumes(&service, image),
+            is_needed
+        );
     }
 }
