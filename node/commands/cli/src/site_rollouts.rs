@@ -323,7 +323,10 @@ pub(crate) fn rollback(
     wanted: &MultiSite,
     wait: Wait,
 ) -> Result<(), Failure> {
+    let preview = path(wanted.kind, &wanted.name, "") + "&rollback=true";
+    let before = fetch::<SiteRollout>(client, &preview).ok().flatten();
     let (rollout, name) = (post(client, wanted, "rollback")?, &wanted.name);
+    crate::job_warnings::print(before.into_iter().flat_map(|it| it.rollback_warnings));
     let restored = rollout.restores.unwrap_or_default();
     let Some(timeout) = wait else {
         let line = format!("{name}: rollback to version {restored} started\n");
@@ -474,6 +477,7 @@ mod tests {
             version: 2,
             restores: None,
             rollback_to: None,
+            rollback_warnings: Vec::new(),
             state: RolloutState::Paused,
             sites: Vec::new(),
         }

@@ -277,6 +277,7 @@ impl Rollout {
             restores: self.target.restores,
             rollback_to: self.earlier.as_ref().map(|version| version.number),
             state: self.state(),
+            rollback_warnings: Vec::new(),
         }
     }
 }

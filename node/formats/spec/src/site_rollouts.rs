@@ -75,6 +75,9 @@ pub struct SiteRollout {
     pub state: RolloutState,
     /// Its sites, by name.
     pub sites: Vec<SiteProgress>,
+    /// The risks of a rollback, if the request has `rollback=true`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollback_warnings: Vec<String>,
 }
 
 /// The state of a rollout.

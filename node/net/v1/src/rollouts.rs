@@ -97,7 +97,7 @@ pub struct Version {
     /// Whether a rollback without a version restores this one.
     #[serde(default)]
     pub rollback_target: bool,
-    /// Its secrets that the cluster does not store, apart from those that the current version uses.
+    /// The risks of restoring it, if the parameter `rollback` has its number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub missing_secrets: Vec<String>,
+    pub rollback_warnings: Vec<String>,
 }

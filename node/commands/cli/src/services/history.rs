@@ -150,13 +150,15 @@ pub(super) fn start_rollback(
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
     }
-    for name in &target.missing_secrets {
-        let name = printable(name);
-        say(format!(
-            "warning: version {number} of {service} cannot start without the secret {name}; \
-             unless the agents have it in `secrets_dir`, run `shoal secret set {name}`"
-        ));
-    }
+    // A failed lookup must not prevent the rollback.
+    let preview = client.get(&format!(
+        "{HISTORY_PATH}/{}?rollback={number}",
+        encode(service)
+    ));
+    let versions = preview
+        .and_then(parse::<History>)
+        .into_iter()
+        .flat_map(|it| it.history);
     let version = earlier.map(|_| number);
     let made = actions::start(
         client,
@@ -165,6 +167,7 @@ pub(super) fn start_rollback(
         &RollBackService { version, force },
     )
     .or_else(|failure| old_master::rollback(client, failure, service, &target.version, force))?;
+    crate::job_warnings::print(versions.flat_map(|it| it.rollback_warnings));
     let started = format!("{service}: rollback to version {number} started");
     let done = match made["unchanged"] == true {
         true => format!(

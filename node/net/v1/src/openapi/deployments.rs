@@ -45,7 +45,9 @@ fn definitions() -> Vec<Operation> {
         Operation::get("specs/{name}", "Get the definitions of a name or a group")
             .paged()
             .returns::<Specs>(),
-        Operation::get("history/{service}", "List the versions of a service").returns::<History>(),
+        Operation::get("history/{service}", "List the versions of a service")
+            .query::<u64>("rollback", "The version that gets `rollback_warnings`.")
+            .returns::<History>(),
         Operation::get("definitions/{service}", "Get a stored definition")
             .query::<String>("version", "The timestamp of an earlier version.")
             .returns::<StoredDefinition>(),

@@ -38,7 +38,8 @@ pub(super) fn operations() -> Vec<Operation> {
 
 fn of_one_rollout() -> [Operation; 5] {
     let operations = [
-        Operation::get("site-rollouts/{name}", "Get a rollout across sites"),
+        Operation::get("site-rollouts/{name}", "Get a rollout across sites")
+            .query::<bool>("rollback", "Whether to add `rollback_warnings`."),
         Operation::post("site-rollouts/{name}/pause", "Pause a rollout"),
         Operation::post(
             "site-rollouts/{name}/resume",

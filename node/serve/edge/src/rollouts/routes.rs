@@ -20,6 +20,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::route::rollouts::{RolloutRoute, RolloutVerb};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page, responses};
+use shoal_serve_native::v1::apply::rollback;
 use shoal_serve_native::v1::paging::Paging;
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
@@ -146,7 +147,11 @@ impl Call {
             RolloutRoute::List => Ok((json(&self.list(&view.state)?), None)),
             RolloutRoute::One(name) => {
                 let (rollout, target) = self.find(&view.state, name)?;
-                Ok((json(&rollout.describe(target)), None))
+                let mut described = rollout.describe(target);
+                if query(self.query.as_deref(), "rollback").as_deref() == Some("true") {
+                    described.rollback_warnings = rollback::of_sites(&self.api, view, &rollout);
+                }
+                Ok((json(&described), None))
             }
             RolloutRoute::Steer(verb, name) => self.steer(&view.state, *verb, name),
             RolloutRoute::Apply => {

@@ -1,24 +1,24 @@
 //! `/shoal/v1/rollouts`, `history` and `definitions`: the versions of services, and whether they work.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::StatusCode;
 use shoal_api::service::{DeploymentId, Verdict};
-use shoal_api::{ServiceId, ServiceSpec, Timestamp};
+use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
-use shoal_builtin::services::{ActionKind, DeploymentRow, Revision, ServiceRow, secrets_of};
-use shoal_client::secrets::SecretName;
+use shoal_builtin::services::{ActionKind, DeploymentRow, Revision, ServiceRow};
 use shoal_controllers::updates::unhealthy;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{STANDARD_WATCH, format_indexes};
 use shoal_master::View;
-use shoal_secrets::references::service_uses;
 use shoal_serve_core::releases;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
 use shoal_workload::Decoded;
 
+use super::apply::rollback;
 use super::deployments::unknown;
 use super::{Call, Outcome, listing};
 
@@ -97,18 +97,12 @@ impl Call<'_> {
         let services = &view.state.services;
         let revisions = services.history(&id, view.time);
         let target = releases::rollback_target(&view, &id).map(|it| it.number);
-        // Without a key, all secrets are files on the agents.
-        let has_key = self.api.secrets_key().is_some();
-        let stored = shoal_secrets::store::list(&view.state.records).map(|it| it.name.to_string());
-        let stored = BTreeSet::from_iter(stored);
-        let is_missing = |name: &str| has_key && !stored.contains(name);
         let history = revisions
             .iter()
             .enumerate()
             .rev()
             .map(|(at, revision)| Version {
                 rollback_target: Some(revision.number) == target,
-                missing_secrets: missing_secrets(revision.spec, &row.spec, is_missing),
                 new_release: revisions[..at]
                     .last()
                     .is_none_or(|it| !releases::is_same_release(it.spec, revision.spec)),
@@ -119,7 +113,20 @@ impl Call<'_> {
             current.failed_task = Some(defect.task);
         }
         let versions = history.iter().map(|one| one.version.clone()).collect();
-        Ok(listing(&view, &History { versions, history }))
+        let asked = self
+            .parameter("rollback")
+            .and_then(|it| it.parse::<u64>().ok());
+        let Some(asked) = revisions.iter().find(|it| Some(it.number) == asked) else {
+            return Ok(listing(&view, &History { versions, history }));
+        };
+        let (api, number, past) = (Arc::clone(self.api), asked.number, asked.spec.clone());
+        self.written(view, move |view| {
+            if let Some(own) = history.iter_mut().find(|it| it.number == number) {
+                own.rollback_warnings = rollback::of_service(&api, view, &id, past);
+            }
+            History { versions, history }
+        })
+        .await
     }
 }
 
@@ -212,39 +219,5 @@ fn watch(row: &ServiceRow, action: ActionKind) -> Duration {
         (ActionKind::Restart, Verdict::Undo | Verdict::Pause) => STANDARD_WATCH,
         (ActionKind::Start, _) => CREATION_WATCH,
         (ActionKind::Scale | ActionKind::Stop, _) => Duration::ZERO,
-    }
-}
-
-/// A secret of `current` cannot be deleted by accident, so it is probably a file on the agents.
-fn missing_secrets(
-    past: &ServiceSpec,
-    current: &ServiceSpec,
-    is_missing: impl Fn(&str) -> bool,
-) -> Vec<String> {
-    let names = secrets_of(past)
-        .into_iter()
-        .filter_map(|it| it.parse::<SecretName>().ok());
-    // `secrets_of` also lists keys of the coordination store.
-    let dropped = names.filter(|it| service_uses(past, it) && !service_uses(current, it));
-    dropped
-        .map(|it| it.to_string())
-        .filter(|it| is_missing(it))
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_version_misses_the_deleted_secrets_that_only_it_uses() {
-        let [old, new] = ["a", "b"].map(|name| {
-            let keys = serde_json::json!({ "command": "true", "env": { "K": { "secret": name } } });
-            let service = serde_json::from_value(keys).unwrap();
-            shoal_workload::compile::service("web", &service).unwrap().1
-        });
-        assert_eq!(missing_secrets(&old, &new, |_| true), ["/a"]);
-        assert!(missing_secrets(&old, &new, |_| false).is_empty());
-        assert!(missing_secrets(&old, &old, |_| true).is_empty());
     }
 }

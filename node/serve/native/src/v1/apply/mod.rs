@@ -10,6 +10,7 @@ mod outages;
 mod plan;
 mod preview;
 mod refusal;
+pub mod rollback;
 mod routes;
 mod warnings;
 

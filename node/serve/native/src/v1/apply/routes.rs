@@ -55,7 +55,7 @@ pub(super) fn warnings<'a>(
 }
 
 /// Warns of a removed protection. Other addresses or another kind of authentication cause no warning.
-fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+pub(super) fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let kinds: [(&str, Guard); 2] = [
         ("`http.allow`", |it| it.allow.is_some()),
         ("authentication", |it| {

@@ -40,6 +40,11 @@ pub(super) fn all(
 
 /// The warnings about the definition `name` with `sites`, whose rollout will make these changes.
 pub fn site_warnings(api: &Api, view: &View, name: &str, changes: &[ServiceChange]) -> Vec<String> {
+    merged(name, &of_changes(api, view, changes))
+}
+
+/// The warnings about changes that are not staged yet.
+pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> Vec<String> {
     let written = || changes.iter().filter(|it| it.wanted.spec().is_some());
     let staged = || {
         let mut now = Moment::new(view.time, shoal_host::clock::calendar());
@@ -52,7 +57,7 @@ pub fn site_warnings(api: &Api, view: &View, name: &str, changes: &[ServiceChang
         Some(view.state.stage(vec![step], now).ok()?.services)
     };
     let specs = written().filter_map(|it| Some((&it.service, it.wanted.spec()?)));
-    merged(name, &all(api, &view.state, &Vec::from_iter(specs), staged))
+    all(api, &view.state, &Vec::from_iter(specs), staged)
 }
 
 /// Keeps the first of the warnings that differ only in the site's service.

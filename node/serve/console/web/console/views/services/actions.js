@@ -87,9 +87,18 @@ export function RollBack({ service, target: { number, failure }, small }) {
   return html`
     <${Action} label="Roll back" small=${small} needs="POST services/{service}/rollback" confirm="Roll ${id} back to version ${number}?" run=${run}>
       ${failure && html`<${Notice} tone="warning" title="Version ${number} failed before">${failure}<//>`}
+      <${RollbackWarnings} id=${id} number=${number} />
       <p>A deployment makes these changes:</p>
       <${VersionDiff} id=${id} from=${service.version} to=${number} />
       <${Force} service=${service} supersedes />
     <//>
   `;
+}
+
+/** @param {{id: string, number: number}} props */
+function RollbackWarnings({ id, number }) {
+  /** @type {Resource<Api<"History">>} */
+  const preview = useResource(path`history/${id}`, { rollback: number });
+  const warnings = preview.data?.history.flatMap((it) => it.rollback_warnings ?? []);
+  return warnings?.map((warning) => html`<${Notice} tone="warning"><${Message} text=${warning} /><//>`);
 }
