@@ -97,6 +97,9 @@ pub struct Version {
     /// Whether a rollback without a version restores this one.
     #[serde(default)]
     pub rollback_target: bool,
+    /// For the rollback target, how restoring it would change the access control of a route.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_protection: Option<String>,
     /// The risks of restoring it, if the parameter `rollback` has its number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,

@@ -118,6 +118,11 @@ impl<'a> ProjectChange<'a> {
         if changed.is_empty() {
             return Err(self.lacks("release to roll back to", "history"));
         }
+        if !self.flags.force {
+            changed
+                .iter()
+                .try_for_each(|id| check_protection(&histories[id]))?;
+        }
         // The release may still be in progress, in one deployment for several services.
         let force = self.flags.force || !project::shares_deployment(self.client, path)?;
         let stages = self.stages(|id| changed.contains(&id));
@@ -195,6 +200,15 @@ impl<'a> ProjectChange<'a> {
     }
 }
 
+/// The master skips this check for a forced request, which a project sends even without `--force`.
+fn check_protection(history: &[Version]) -> Result<(), Failure> {
+    let lost = history.iter().find_map(|it| it.lost_protection.as_ref());
+    lost.map_or(Ok(()), |it| {
+        let hint = "use `shoal apply`, or confirm with --force";
+        Err(Failure::new(Exit::Failed, format!("a rollback {it}"), hint))
+    })
+}
+
 fn is_automatic(version: &Version) -> bool {
     version.author.as_deref() == Some("automatic rollback")
 }
@@ -230,5 +244,16 @@ mod tests {
         ]);
         let ids = Vec::from_iter(last_release(&histories).into_iter().map(|it| it.0));
         assert_eq!(ids, ["c", "b"]);
+    }
+
+    #[test]
+    fn a_rollback_that_changes_a_protection_is_refused() {
+        let mut history = [Version::default(), Version::default()];
+        assert!(check_protection(&history).is_ok());
+        history[1].lost_protection = Some("would remove it".to_owned());
+        assert_eq!(
+            check_protection(&history).unwrap_err().error,
+            "a rollback would remove it"
+        );
     }
 }

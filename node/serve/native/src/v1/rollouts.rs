@@ -7,6 +7,7 @@ use std::time::Duration;
 use http::StatusCode;
 use shoal_api::service::{DeploymentId, Verdict};
 use shoal_api::{ServiceId, Timestamp};
+use shoal_builtin::extension::protection;
 use shoal_builtin::limits::{CREATION_WATCH, STABLE_UPTIME};
 use shoal_builtin::services::{ActionKind, DeploymentRow, Revision, ServiceRow};
 use shoal_controllers::updates::unhealthy;
@@ -103,6 +104,9 @@ impl Call<'_> {
             .rev()
             .map(|(at, revision)| Version {
                 rollback_target: Some(revision.number) == target,
+                lost_protection: target
+                    .filter(|it| *it == revision.number)
+                    .and_then(|_| protection::lost(&id, &row.spec, revision.spec)),
                 new_release: revisions[..at]
                     .last()
                     .is_none_or(|it| !releases::is_same_release(it.spec, revision.spec)),
