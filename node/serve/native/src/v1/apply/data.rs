@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use shoal_api::isolation::Mount;
+use shoal_api::job::JobName;
 use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_controllers::offsite::TargetRecord;
@@ -118,9 +119,19 @@ fn fewer_snapshots(old: &Service, new: &Service, count: impl Fn() -> usize) -> O
 
 /// The writable host paths and NFS exports of a service, apart from those that hold no data.
 pub fn external_data(spec: &ServiceSpec) -> BTreeSet<&str> {
-    let of_containers = spec.containers().iter().flat_map(|it| &it.demands);
+    let of_containers = spec
+        .containers()
+        .iter()
+        .flat_map(|it| external_mounts(&it.demands));
+    of_containers
+        .chain(external_mounts(&spec.demands))
+        .collect()
+}
+
+/// As [`external_data`], for a job or one container.
+pub fn external_mounts(demands: &[Demand]) -> BTreeSet<&str> {
     let mut all = BTreeSet::new();
-    for demand in spec.demands.iter().chain(of_containers) {
+    for demand in demands {
         let Demand::Mounts(mounts) = demand else {
             continue;
         };
@@ -135,7 +146,7 @@ pub fn external_data(spec: &ServiceSpec) -> BTreeSet<&str> {
         }
     }
     all.extend(
-        spec.nfs_volumes()
+        shoal_api::nfs::mounts(demands)
             .filter(|it| !it.read_only)
             .map(|it| &*it.export),
     );
@@ -151,6 +162,25 @@ pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) ->
             "{id}: snapshots and off-site backups omit host and NFS mounts; back up {paths:.300} separately"
         )
     })
+}
+
+/// As [`not_backed_up`], for a job.
+pub(super) fn job_not_backed_up(state: &State, name: &JobName, new: &[Demand]) -> Option<String> {
+    TargetRecord::of(&state.records)?;
+    let old = state
+        .jobs
+        .job(name)
+        .map(|row| state.jobs.demands_of(row.number));
+    let paths = added_mounts(old.unwrap_or_default(), new);
+    (!paths.is_empty()).then(|| {
+        format!(
+            "job {name}: off-site backups omit host and NFS mounts; back up {paths:.300} separately"
+        )
+    })
+}
+
+fn added_mounts(old: &[Demand], new: &[Demand]) -> String {
+    Vec::from_iter(&external_mounts(new) - &external_mounts(old)).join(", ")
 }
 
 fn newly_omitted(old: Option<&ServiceSpec>, new: &ServiceSpec, has_target: bool) -> String {
@@ -241,5 +271,24 @@ mod tests {
         );
         assert_eq!(newly_omitted(None, &old, false), "");
         assert_eq!(newly_omitted(Some(&old), &old, true), "");
+    }
+
+    #[test]
+    fn the_mounts_of_a_job_are_reported_once_if_there_is_a_target() {
+        let keys = json!({ "image": "db", "command": ["true"], "volumes": [
+            { "path": "/a", "host": "/srv/a" },
+            { "path": "/d", "nfs": "nas:/d" },
+        ] });
+        let (job, now) = (
+            serde_json::from_value(keys).unwrap(),
+            shoal_host::clock::calendar(),
+        );
+        let job = shoal_workload::compile::job("dump", &job, now).unwrap();
+        assert_eq!(added_mounts(&[], &job.demands), "/srv/a, nas:/d");
+        assert_eq!(added_mounts(&job.demands, &job.demands), "");
+        assert_eq!(
+            job_not_backed_up(&State::default(), &job.name, &job.demands),
+            None
+        );
     }
 }

@@ -180,6 +180,8 @@ impl Planner {
             let step = command.map(|it| (("job", name.clone()), Step::Jobs(it)));
             draft.steps.extend(step);
         }
+        let omitted = super::data::job_not_backed_up(&self.view.state, &job.name, &job.demands);
+        draft.outcomes.warnings.extend(omitted);
         draft.outcomes.jobs.insert(name, outcome);
         draft.jobs.push(job);
         Ok(())

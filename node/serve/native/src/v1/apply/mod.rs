@@ -32,7 +32,7 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page, releases};
 use shoal_spec::apply::{Applied, Apply};
 
-pub(super) use data::external_data;
+pub(super) use data::{external_data, external_mounts};
 pub use deployments::check_anonymous;
 pub use draft::Planner;
 pub(super) use draft::may_deploy;

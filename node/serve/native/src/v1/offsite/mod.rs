@@ -26,7 +26,7 @@ use shoal_v1::offsite::{NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteSt
 use tokio::task::spawn_blocking;
 
 use self::session::Session;
-use super::apply::external_data;
+use super::apply::{external_data, external_mounts};
 use super::trash::patiently;
 use super::volume_data::records::now;
 use super::{Call, Outcome, refusal};
@@ -227,6 +227,11 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
     }));
     let services = state.services.services();
     let omitted = services.filter(|(_, row)| !external_data(&row.spec).is_empty());
+    let jobs = state
+        .jobs
+        .jobs()
+        .filter(|(_, row)| !external_mounts(state.jobs.demands_of(row.number)).is_empty())
+        .map(|(name, _)| format!("job:{name}"));
     OffsiteStatus {
         paused: target.is_paused(state.incarnation()),
         location: Some(target.location),
@@ -236,7 +241,7 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         prune_error: target.prune_error,
         verified: target.verified,
         damage: target.damage,
-        omitted_mounts: omitted.map(|(id, _)| id.to_string()).collect(),
+        omitted_mounts: omitted.map(|(id, _)| id.to_string()).chain(jobs).collect(),
     }
 }
 
