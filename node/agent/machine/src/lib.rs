@@ -54,3 +54,6 @@ pub use io::{
     Process, RequestNumber, SessionChange, Signal, Spawn, Start, Use,
 };
 pub use tasks::TaskView;
+
+/// What an agent reports for a scheduled time that it skips because of an active run. `shoal status` looks for it.
+pub const OVERLAP_MESSAGE: &str = "the previous run had not ended";

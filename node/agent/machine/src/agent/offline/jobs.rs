@@ -51,7 +51,7 @@ fn waits(job: &JobSpec, at: Option<Timestamp>, now: Timestamp) -> bool {
 /// The result and the message of a time without a run.
 type Skip = (LocalResult, &'static str);
 
-const OVERLAPPED: Skip = (LocalResult::Skipped, "the previous run had not ended");
+const OVERLAPPED: Skip = (LocalResult::Skipped, crate::OVERLAP_MESSAGE);
 
 fn skipped(job: &LocalJob, times: Times, (result, why): Skip, progress: Progress) -> LocalReport {
     LocalReport {

@@ -1,9 +1,12 @@
 //! The status of jobs.
 
+use std::collections::BTreeMap;
+
+use shoal_agent::OVERLAP_MESSAGE;
 use shoal_api::Timestamp;
-use shoal_api::job::{JobName, Overlap, Switch, Trigger};
+use shoal_api::job::{Delivery, JobName, Overlap, Schedule, Switch, Trigger};
 use shoal_builtin::jobs::site::HistoryEntry;
-use shoal_builtin::jobs::{Fate, JobRow, RunRow, Stage};
+use shoal_builtin::jobs::{EndedRow, Fate, JobRow, RunRow, Stage, calendar};
 use shoal_chronos::show;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_serve_core::visibility::sees;
@@ -84,25 +87,69 @@ impl Inspector<'_> {
         let due = row
             .taken
             .filter(|_| waits && row.spec.switch == Switch::On)?;
-        let since = jobs
-            .runs_of(row.number)
-            .find_map(|(_, run)| match run.stage {
-                Stage::Placed { staged, .. } => run.is_blocking().then_some(staged),
-                Stage::Paused | Stage::Behind | Stage::Waiting => None,
-            })?;
-        let successes = jobs.ended_of(row.number).filter_map(|(_, run)| {
-            let place = run.place.as_ref().filter(|_| run.fate == Fate::Succeeded)?;
-            Some(run.ended.as_seconds() - place.staged.as_seconds())
-        });
-        if !is_hung(due.as_seconds() - since.as_seconds(), successes) {
-            return None;
-        }
-        let message = format!(
-            "job {name} has been running since {since}, which blocks its schedule; if it hangs, \
-             kill it and set `timeout`"
-        );
+        let successes = || {
+            jobs.ended_of(row.number).filter_map(|(_, run)| {
+                let place = run.place.as_ref().filter(|_| run.fate == Fate::Succeeded)?;
+                Some(run.ended.as_seconds() - place.staged.as_seconds())
+            })
+        };
+        let hangs = |since: Timestamp| is_hung(due.as_seconds() - since.as_seconds(), successes());
+        let message = if row.spec.delivery == Delivery::Local {
+            let (since, place) = self.longest_local_wait(row).filter(|it| hangs(it.0))?;
+            format!(
+                "job {name} has finished no run on {place} since {since}; if one hangs, kill it \
+                 and set `timeout`"
+            )
+        } else {
+            let since = jobs
+                .runs_of(row.number)
+                .find_map(|(_, run)| match run.stage {
+                    Stage::Placed { staged, .. } => run.is_blocking().then_some(staged),
+                    Stage::Paused | Stage::Behind | Stage::Waiting => None,
+                })
+                .filter(|it| hangs(*it))?;
+            format!(
+                "job {name} has been running since {since}, which blocks its schedule; if it \
+                 hangs, kill it and set `timeout`"
+            )
+        };
         let next = format!("shoal logs {}", shell_word(name.as_str()));
         Some(problem(Severity::Warning, conditions::JOB_BLOCKED, message, next).about(name))
+    }
+
+    /// The oldest time of a local job that waits for a run to end, and its agent or site. Agents do not report starts.
+    fn longest_local_wait(&self, row: &JobRow) -> Option<(Timestamp, String)> {
+        let (jobs, offers) = (&self.view.state.jobs, &self.view.state.offers);
+        let Trigger::Schedule(schedule) = &row.spec.trigger else {
+            return None;
+        };
+        let connected = |agent| offers.agent(agent).filter(|it| it.is_connected());
+        // The holders of a site job share one schedule, which a disconnected one may be advancing.
+        let site = jobs.site_of(row.number);
+        if site.is_some() && jobs.pins_of(row.number).any(|it| connected(it.0).is_none()) {
+            return None;
+        }
+        let mut latest = BTreeMap::new();
+        for (_, run) in jobs.ended_of(row.number) {
+            latest.insert(run.taker().filter(|_| site.is_none()), run);
+        }
+        let waits = jobs.pins_of(row.number).filter_map(|(agent, pin)| {
+            let run = jobs
+                .run(pin.run?)
+                .filter(|run| run.pin.is_some_and(|it| !it.ends))?;
+            let Stage::Placed { staged, .. } = run.stage else {
+                return None;
+            };
+            let reached = pin.progress.taken.max(pin.progress.again.map(|it| it.at));
+            let last = latest.get(&site.is_none().then_some(agent)).copied();
+            Some((
+                waits_since(schedule, staged, reached, last)?,
+                connected(agent)?,
+            ))
+        });
+        let (since, agent) = waits.min_by_key(|it| it.0)?;
+        let site = site.map(|it| format!("site {}", it.site));
+        Some((since, site.unwrap_or_else(|| agent.info.name.to_string())))
     }
 
     /// Describes the job with this name, if it is visible, and adds its problems.
@@ -255,6 +302,21 @@ fn open(run: &RunRow) -> RunStatus {
     }
 }
 
+/// The first time that an agent has skipped for its active run, or else the first after its last report.
+fn waits_since(
+    schedule: &Schedule,
+    assigned: Timestamp,
+    reached: Option<Timestamp>,
+    last: Option<&EndedRow>,
+) -> Option<Timestamp> {
+    if let Some(skipped) = last.filter(|it| &*it.message == OVERLAP_MESSAGE && it.due > assigned) {
+        return Some(skipped.due);
+    }
+    let reported = reached.max(last.map(|it| it.ended)).unwrap_or(assigned);
+    let from = calendar::just_after(reported.max(assigned)).max(schedule.first);
+    calendar::between(schedule, from, calendar::END, 1).pop()
+}
+
 /// Compares a run's age at the latest scheduled time with the durations of earlier runs, in seconds.
 fn is_hung(age: f64, mut successes: impl Iterator<Item = f64>) -> bool {
     age > STATUS_HUNG_RUN.as_secs_f64() && successes.all(|it| age > 2.0 * it)
@@ -269,5 +331,36 @@ mod tests {
         assert!(is_hung(3_601.0, [5.0, 1_800.0].into_iter()));
         assert!(!is_hung(3_601.0, [5.0, 1_801.0].into_iter()));
         assert!(!is_hung(3_599.0, [5.0].into_iter()));
+    }
+
+    #[test]
+    fn a_local_job_waits_from_its_first_skipped_or_unreported_time() {
+        let hour = |it: i64| Timestamp::from_nanos(it * 3_600_000_000_000);
+        let keys = serde_json::json!({ "command": ["true"], "schedule": "0 * * * *" });
+        let job = serde_json::from_value(keys).unwrap();
+        let job = shoal_workload::compile::job("a", &job, hour(1)).unwrap();
+        let Trigger::Schedule(schedule) = &job.spec.trigger else {
+            panic!("it has a schedule")
+        };
+        let since = |assigned, message: &str| {
+            let last = EndedRow {
+                due: hour(5),
+                more: Some((4, hour(9))),
+                attempt: 0,
+                cause: shoal_builtin::jobs::Cause::Time,
+                place: None,
+                ended: hour(9),
+                exit: None,
+                fate: Fate::Skipped,
+                message: message.into(),
+                elements: 0,
+                local: None,
+            };
+            waits_since(schedule, hour(assigned), Some(hour(9)), Some(&last))
+        };
+        assert_eq!(since(2, OVERLAP_MESSAGE), Some(hour(5)));
+        assert_eq!(since(2, "the agent was down"), Some(hour(10)));
+        assert_eq!(since(20, OVERLAP_MESSAGE), Some(hour(21)));
+        assert_eq!(waits_since(schedule, hour(2), None, None), Some(hour(3)));
     }
 }
