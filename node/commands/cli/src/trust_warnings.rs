@@ -7,6 +7,7 @@ use shoal_v1::agents::{self, AgentList, AgentVolume};
 use shoal_v1::frameworks::{self, FrameworkList, FrameworkSummary};
 use shoal_v1::lifecycle::{NODES_PATH, NodeEntry, NodeList, NodeTrust};
 use shoal_v1::named_volumes::NamedVolume;
+use shoal_v1::tokens::{self, TokenInfo, TokenList};
 
 use crate::limits::WARNING_NAMES;
 use crate::named_volumes;
@@ -123,6 +124,36 @@ pub(crate) fn lost_frameworks(token: &str, all: &[FrameworkSummary]) -> Option<S
     ))
 }
 
+/// As [`lost_frameworks`], for the client's own token.
+pub(crate) fn lost_with_own_token(client: &Client) -> Option<String> {
+    let own: TokenInfo = client.get(tokens::SELF_PATH).and_then(parse).ok()?;
+    lost_frameworks(&own.name, &list_frameworks(client))
+}
+
+/// The valid tokens of single sign-on.
+pub(crate) fn list_sign_ins(client: &Client) -> Vec<TokenInfo> {
+    let list = client.get(tokens::LIST_PATH).and_then(parse::<TokenList>);
+    let mut all = list.map(|it| it.tokens).unwrap_or_default();
+    all.retain(|it| it.sso_rule.is_some() && !it.expired);
+    all
+}
+
+/// As [`lost_frameworks`], for the tokens that these rules have issued.
+pub(crate) fn lost_with_rules(
+    rules: &[String],
+    tokens: &[TokenInfo],
+    all: &[FrameworkSummary],
+) -> Vec<String> {
+    let revoked = tokens
+        .iter()
+        .filter(|it| it.sso_rule.as_ref().is_some_and(|it| rules.contains(it)));
+    let names = BTreeSet::from_iter(revoked.map(|it| &it.name));
+    names
+        .iter()
+        .filter_map(|it| lost_frameworks(it, all))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -212,5 +243,13 @@ mod tests {
                 .ends_with(": spark (60 s)")
         );
         assert_eq!(lost_frameworks("b", &all), None);
+        let token = serde_json::json!({
+            "id": "1", "name": "a", "role": "admin", "allow_root": false, "created": 0,
+            "expired": false, "sso_rule": "ops",
+        });
+        let tokens = vec![serde_json::from_value(token).unwrap(); 2];
+        let lost = |rule: &str| lost_with_rules(&[rule.to_owned()], &tokens, &all);
+        assert_eq!(lost("ops"), [lost_frameworks("a", &all).unwrap()]);
+        assert!(lost("ci").is_empty());
     }
 }

@@ -21,6 +21,7 @@ use crate::list::confirm;
 use crate::output::{OutputForm, escaped, say};
 use crate::response::{parse, to_json};
 use crate::tokens::summary;
+use crate::trust_warnings;
 use destination::Destination;
 
 const ID_TOKEN_VARIABLE: &str = "SHOAL_ID_TOKEN";
@@ -186,10 +187,13 @@ fn logout(target: &Target, form: OutputForm, name: Option<&str>) -> Result<(), F
             "`shoal token revoke` revokes a token, and `shoal context remove` deletes a context";
         return Err(Failure::new(Exit::Failed, error, hint));
     }
+    let client = sign_in_client(&located, &context).ok();
+    let warning = client.and_then(|it| trust_warnings::lost_with_own_token(&it));
     let revoked = revoke(&located, &context).map_err(|failure| Failure {
         hint: format!("the token may still be valid; try again, or discard it with `shoal context remove {name}`"),
         ..failure
     })?;
+    trust_warnings::warn(warning);
     (context.token, context.login_id) = (None, None);
     context.save(&located.path)?;
     signed_out(
