@@ -85,8 +85,15 @@ fn lost_volumes(agent: &str, volumes: &[NamedVolume], sized: &[AgentVolume]) -> 
         .iter()
         .filter(|it| it.agent == agent && it.agent_status != "gone");
     let sized = sized.iter().filter(|it| it.agent == agent);
+    let sized = BTreeSet::from_iter(sized.map(|it| {
+        format!(
+            "{} ({})",
+            it.service.as_ref().unwrap_or(&it.volume),
+            it.path
+        )
+    }));
     let names = held.map(|it| it.name.as_str());
-    let names = listed(names.chain(sized.map(|it| it.volume.as_str())))?;
+    let names = listed(names.chain(sized.iter().map(String::as_str)))?;
     Some(format!(
         "the cluster loses the volumes on {agent}, including {names}; only `shoal drain --move-volumes {agent}` before the eviction keeps them"
     ))
@@ -216,9 +223,12 @@ mod tests {
             "volume": "pg", "agent": "d", "agent_id": "", "agent_status": "connected",
             "path": "data", "size_mib": 1, "shared": false,
         });
-        let sized = [serde_json::from_value(sized).unwrap()];
+        let mut sized = [serde_json::from_value(sized).unwrap()];
         let warning = lost_volumes("d", &volumes, &sized).unwrap();
-        assert!(warning.contains("on d, including pg;"));
+        assert!(warning.contains("on d, including pg (data);"));
+        sized[0].service = Some("/shop/db".to_owned());
+        let warning = lost_volumes("d", &volumes, &sized).unwrap();
+        assert!(warning.contains("on d, including /shop/db (data);"));
         assert_eq!(lost_volumes("c", &volumes, &sized), None);
     }
 

@@ -149,6 +149,9 @@ pub struct AgentVolume {
     pub shared: bool,
     /// Its disk, as a `DiskInfo.Source` of Mesos. Null on the agent's own disk.
     pub disk: Option<Value>,
+    /// The service that owns it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub service: Option<String>,
 }
 
 /// One agent, with its volumes and the progress of its drain.

@@ -85,7 +85,7 @@ impl Call<'_> {
                 agent,
                 registered: row.registered.as_seconds(),
                 master_name: master.map(|master| master.name.to_string()),
-                volumes: volumes::of_agent(&sight, id, row),
+                volumes: volumes::of_agent(&view.state, &sight, id, row),
                 progress: is_draining.then(|| drains::status_of(view, &sight, id)),
             }
         })
