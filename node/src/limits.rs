@@ -6,6 +6,8 @@ pub(crate) use shoal_host::limits::{DEV_RESTART, NODE_END};
 pub(crate) use shoal_http::limits::HTTP_CONNECTIONS;
 pub(crate) use shoal_peer::limits::PEER_HANDSHAKES;
 
+/// The time between two listings of `secrets_dir`. Ours.
+pub const SECRET_FILES_INTERVAL: Duration = Duration::from_secs(10);
 /// Free disk space below which `shoal doctor` reports a problem. Ours: twice a log and its snapshots.
 pub const DOCTOR_ROOM_BYTES: u64 = 256 * 1024 * 1024;
 /// The `fsync` latency that `shoal doctor` reports as slow. Ours: a commit takes a millisecond on a good disk.

@@ -3,11 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use shoal_agent_shell::runtime::network::private;
 use shoal_agent_shell::runtime::{AgentHandle, AgentRuntime, RuntimeConfig, scope};
 use shoal_api::FormatLevel;
+use shoal_client::secrets::SecretName;
 use shoal_config::node::NodeConfig;
 use shoal_dataplane::Supervisor;
 use shoal_dataplane::components::Ports;
@@ -70,11 +71,43 @@ pub fn start(
         feed: feed.clone(),
         ports: dataplane.component::<Ports>(),
     };
+    let has_secrets = agent.identity.trust.is_some() || agent.identity.dev_secrets_key.is_some();
+    if let Some(directory) = config.isolation.secrets.clone().filter(|_| has_secrets) {
+        tokio::spawn(report_secret_files(feed.clone(), directory));
+    }
     // Masters of release 0.1.0 serve no routes.
     let masters =
         masters::watch_supporting(gossip.watch_members(), agent.info.node, FormatLevel(2));
     tokio::spawn(agent::run(settings, masters, stop.clone()));
     link
+}
+
+/// Reports the names in `secrets_dir` to the masters, because they hide cluster secrets.
+async fn report_secret_files(feed: Feed, directory: PathBuf) {
+    loop {
+        let directory = directory.clone();
+        let names = tokio::task::spawn_blocking(move || secret_files(&directory)).await;
+        feed.report(|it| it.secret_files = names.unwrap_or_default());
+        tokio::time::sleep(crate::limits::SECRET_FILES_INTERVAL).await;
+    }
+}
+
+fn secret_files(root: &Path) -> Vec<String> {
+    let (mut names, mut pending) = (Vec::new(), vec![(root.to_owned(), String::new())]);
+    let mut room = shoal_proxy::limits::SECRET_FILES;
+    while let Some((path, name)) = pending.pop() {
+        if !path.is_dir() {
+            names.extend(name.parse::<SecretName>().is_ok().then_some(name));
+            continue;
+        }
+        for entry in path.read_dir().into_iter().flatten().flatten().take(room) {
+            room -= 1;
+            let name = format!("{name}/{}", entry.file_name().to_string_lossy());
+            pending.push((entry.path(), name));
+        }
+    }
+    names.sort_unstable();
+    names
 }
 
 /// Reports failing NFS servers to the masters.
@@ -155,5 +188,21 @@ fn addresses(own: IpAddr, extra: Option<IpAddr>) -> Vec<IpAddr> {
         Some(extra) if includes(extra, own) => vec![extra],
         Some(extra) if !includes(own, extra) => vec![own, extra],
         Some(_) | None => vec![own],
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_listed_by_their_secret_names() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("shop")).unwrap();
+        for name in ["shop/db", "key", "not a name"] {
+            std::fs::write(root.path().join(name), "x").unwrap();
+        }
+        assert_eq!(secret_files(root.path()), ["/key", "/shop/db"]);
+        assert!(secret_files(&root.path().join("none")).is_empty());
     }
 }

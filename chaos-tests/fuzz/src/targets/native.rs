@@ -164,6 +164,7 @@ fn route_messages() -> Vec<Vec<u8>> {
         network: Some(Default::default()),
         forwarding: Some(Default::default()),
         nfs: Some(Default::default()),
+        secret_files: vec![Default::default()],
         floating: Some(Default::default()),
         failures: vec![Failure {
             service: route.service.clone(),

@@ -56,3 +56,5 @@ pub const PROBES: usize = 1024;
 pub const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The same for one that does not. The second failure is reported.
 pub const PROBE_RETRY: Duration = Duration::from_secs(2);
+/// Entries of `secrets_dir` that an agent reports. More: `shoal secret set` does not warn of them.
+pub const SECRET_FILES: usize = 1_000;

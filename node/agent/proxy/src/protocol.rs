@@ -113,6 +113,9 @@ pub struct Greeting {
     /// An NFS export that its tasks cannot use, and why.
     #[prost(string, optional, tag = "89")]
     pub nfs: Option<String>,
+    /// The secret names that files in its `secrets_dir` claim.
+    #[prost(string, repeated, tag = "88")]
+    pub secret_files: Vec<String>,
 }
 
 /// An agent's problems with forwarding logs and metrics. An empty message means none.

@@ -95,7 +95,11 @@ pub fn run(
                     hint: failure.hint.replace("?force=true", "--force"),
                     ..failure
                 })?;
-            confirm(form, &deleted, &format!("deleted secret {name}\n"))
+            confirm(form, &deleted, &format!("deleted secret {name}\n"))?;
+            for warning in parse::<Stored>(&deleted)?.warnings {
+                say(format!("warning: {}", printable(&warning)));
+            }
+            Ok(())
         }
     }
 }

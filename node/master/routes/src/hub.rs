@@ -36,6 +36,8 @@ pub struct Hub {
     pub forwarding: Reports<Forwarding>,
     /// The problems of agents with NFS servers.
     pub nfs: Reports<String>,
+    /// The secret names that files on agents claim.
+    pub secret_files: Reports<Vec<String>>,
     /// The services to which agents cannot forward clients.
     pub broken_paths: Reports<Vec<Failure>>,
     /// The holders of floating addresses.
@@ -186,6 +188,13 @@ impl Hub {
         self.forwarding.set(node, stamp, forwarding);
         self.nfs
             .set(node, stamp, report.nfs.as_deref().map(printable));
+        let files = report
+            .secret_files
+            .iter()
+            .take(shoal_proxy::limits::SECRET_FILES);
+        let files = Vec::from_iter(files.map(|it| printable(it)));
+        self.secret_files
+            .set(node, stamp, Some(files).filter(|it| !it.is_empty()));
         self.floating.store(node, stamp, report.floating);
         self.networks.store(node, stamp, report.network);
     }

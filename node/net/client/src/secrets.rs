@@ -149,14 +149,14 @@ pub struct Summary {
     pub updated: u64,
 }
 
-/// A secret after a new version was stored.
+/// A secret that was stored or deleted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "StoredSecret")]
 pub struct Stored {
     /// The secret.
     #[serde(flatten)]
     pub summary: Summary,
-    /// Problems of the new version, such as a route that cannot use it.
+    /// Problems of the change, such as a route that cannot use the new version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }

@@ -1,7 +1,7 @@
 //! The operations on tokens, secrets, certificates and the audit log.
 
 use shoal_auth::audit::query::Report;
-use shoal_client::secrets::{Listing, NewValue, Revealed, Stored, Summary};
+use shoal_client::secrets::{Listing, NewValue, Revealed, Stored};
 
 use super::Operation;
 use crate::ingress::{Ingress, IngressChange, IngressRenewal, IngressWildcard, IssuerDefinition};
@@ -101,7 +101,7 @@ fn secrets() -> Vec<Operation> {
             .returns::<Stored>(),
         Operation::post("secrets/{secret}/delete", "Delete all versions of a secret")
             .query::<bool>("force", "Delete it even if a service, job or task uses it.")
-            .returns::<Summary>(),
+            .returns::<Stored>(),
     ]
 }
 

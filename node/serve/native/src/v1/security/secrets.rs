@@ -102,6 +102,7 @@ impl Call<'_> {
         });
         let summary = stored.await?;
         let mut warnings = Vec::from_iter(unprotected(&view.state.records, name));
+        warnings.extend(self.hiding_files(&view.state, name));
         let is_for_ingress = view
             .state
             .services
@@ -112,6 +113,16 @@ impl Call<'_> {
             warnings.extend(self.ingress_warnings(&after.state, key, name));
         }
         Ok(document(&Stored { summary, warnings }))
+    }
+
+    /// Warns of the agents that have reported a file of this name.
+    fn hiding_files(&self, state: &State, name: &SecretName) -> Option<String> {
+        let reports = self.api.routes.secret_files.by_node();
+        let agents = reports.iter().filter_map(|(node, files)| {
+            let row = state.offers.agent(state.offers.agent_of(*node)?)?;
+            Some((row.info.name.as_str(), &files[..]))
+        });
+        hidden_on(agents, name)
     }
 
     /// Why visible hosts and routes cannot use the latest version of a secret.
@@ -131,9 +142,10 @@ impl Call<'_> {
     }
 
     async fn delete_secret(&self, name: &SecretName) -> Outcome {
+        let view = self.ask_for_view(Request::Read).await?;
         let users = match self.parameter("force").as_deref() == Some("true") {
             true => Vec::new(),
-            false => users(&self.ask_for_view(Request::Read).await?.state, name),
+            false => users(&view.state, name),
         };
         let deleted = self.update_records(|records, transaction| {
             let deleted = store::delete(records, transaction, name).map_err(rejection)?;
@@ -142,7 +154,9 @@ impl Call<'_> {
                 false => Err(in_use(name, &users, self.caller.prefix())),
             }
         });
-        Ok(document(&deleted.await?))
+        let summary = deleted.await?;
+        let warnings = Vec::from_iter(self.hiding_files(&view.state, name));
+        Ok(document(&Stored { summary, warnings }))
     }
 }
 
@@ -176,6 +190,22 @@ fn rollout_reference(rollout: &Rollout, name: &SecretName) -> Option<Reference> 
             Member::Service(_) | Member::Job(_) => None,
         }
     })
+}
+
+fn hidden_on<'a>(
+    agents: impl Iterator<Item = (&'a str, &'a [String])>,
+    name: &SecretName,
+) -> Option<String> {
+    let mut hiding = agents.filter(|(_, files)| files.iter().any(|it| it == name.as_str()));
+    let (agent, _) = hiding.next()?;
+    let others = match hiding.count() {
+        0 => String::new(),
+        more => format!(" and {more} more"),
+    };
+    Some(format!(
+        "tasks on {agent}{others} still read {name} from a file in `secrets_dir`; delete the \
+         file, and restart them"
+    ))
 }
 
 /// During a migration to TLS, any caller can launch a task that prints a secret.
@@ -352,5 +382,18 @@ mod tests {
             "the certificate of a.test cannot be renewed: why"
         );
         assert_eq!(rejected_certificate(&host, &name("/tls2")), None);
+    }
+
+    #[test]
+    fn only_a_file_of_the_same_name_hides_a_secret() {
+        let files = ["/key", "/db"].map(str::to_owned);
+        let agents = [("a", &files[..1]), ("b", &files[..]), ("c", &files[1..])];
+        let warning = |secret| hidden_on(agents.into_iter(), &name(secret));
+        assert!(
+            warning("db")
+                .unwrap()
+                .contains("on b and 1 more still read /db ")
+        );
+        assert_eq!(warning("db/user"), None);
     }
 }
