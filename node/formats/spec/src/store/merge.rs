@@ -98,7 +98,17 @@ fn merge<T: Serialize + DeserializeOwned>(
         ));
     }
     let mut merged = json!(workload);
-    patch(&mut merged, &json!(shown.native), &json!(sent.native));
+    let [old, new] = [shown, sent].map(|it| {
+        let mut keys = json!(it.native);
+        // The absence of these tables means defaults, and must not remove the native keys in them.
+        for table in ["update", "restart"] {
+            if keys[table].is_null() {
+                keys[table] = json!({});
+            }
+        }
+        keys
+    });
+    patch(&mut merged, &old, &new);
     serde_json::from_value(merged).map_err(|error| error.to_string())
 }
 

@@ -522,3 +522,16 @@ fn a_named_volume_survives_another_position_in_a_chronos_job() {
     chronos_update(&old.spec, &mut sent, VALIDATED_AT).unwrap();
     assert_eq!(export::job(&sent.spec).native.volumes, new.volumes);
 }
+
+#[test]
+fn an_edit_of_the_upgrade_strategy_keeps_the_native_keys_of_update() {
+    let plain = "ports.a.hostnames = ['a.test']\nupdate.max_error_rate = '5%'";
+    let tuned = &*format!("{plain}\nupdate.min_healthy = '30%'");
+    for texts in [[plain, tuned], [tuned, plain]] {
+        let [old, new] = texts.map(|it| stored(it, 4).unwrap());
+        let given = shoal_marathon::stored(&new);
+        let merged = marathon_update(&id(), Some(&old), &given).unwrap().unwrap();
+        let [merged, new] = [merged.spec, new].map(|it| export::service(&it).native);
+        assert_eq!(merged.update, new.update);
+    }
+}
