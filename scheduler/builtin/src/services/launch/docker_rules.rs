@@ -72,7 +72,12 @@ fn default_hostname(service: &ServiceId, definition: Definition<'_>) -> Arc<str>
         definition.spec.config
     };
     let text = format!("{service} {}", definition.index.unwrap_or(0));
-    format!("{:012x}", StateHash::of_row(seed, text.as_bytes()).0 >> 80).into()
+    let mut name = format!("{:012x}", StateHash::of_row(seed, text.as_bytes()).0 >> 80);
+    // A name without a letter looks like an address, and does not resolve.
+    if name.bytes().all(|it| it.is_ascii_digit()) {
+        name.replace_range(..1, "a");
+    }
+    name.into()
 }
 
 /// All that the scheduler adds, except the index and `PORT_NAME`.
@@ -171,6 +176,15 @@ mod tests {
         assert_eq!(task(0, 1).hostname().unwrap().len(), 12);
         assert_eq!(task(0, 1).hostname(), task(0, 2).hostname());
         assert_ne!(task(0, 1).hostname(), task(1, 1).hostname());
+    }
+
+    #[test]
+    fn a_hostname_is_never_a_number() {
+        for index in 0..2_000 {
+            let task = task(index, 1);
+            let name = task.hostname().unwrap();
+            assert!(name.len() == 12 && name.parse::<u64>().is_err(), "{name}");
+        }
     }
 
     #[test]
