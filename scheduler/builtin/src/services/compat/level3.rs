@@ -26,3 +26,8 @@ pub(crate) fn stops_all_at_once(level: FormatLevel) -> bool {
 pub(crate) fn ignores_local_restarts(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether an instance whose process ended in a reboot counts as running once its unreachable agent is back.
+pub(crate) fn forgets_interruptions(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

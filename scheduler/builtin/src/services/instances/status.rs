@@ -20,6 +20,15 @@ impl Seen<'_> {
         self.reason == Some(Reason::AgentRestarted) && !level2::ignores_shutdowns(now.level)
     }
 
+    /// Whether it only says that the agent is back, after that agent has reported an interruption.
+    fn follows_interruption(&self, placed: &Placed, now: Moment) -> bool {
+        let container = placed.container_of(self.task);
+        let state = container.map_or(placed.state, |at| placed.containers[at].state);
+        (self.reason, self.state) == (Some(Reason::AgentReregistered), TaskState::Running)
+            && state == TaskState::Killing
+            && !level3::forgets_interruptions(now.level)
+    }
+
     /// The update as a failure of this instance.
     fn as_failure(&self, row: &InstanceRow, now: Moment) -> Failure {
         let placed = row.placed();
@@ -181,6 +190,11 @@ impl Services {
             None => {
                 out.push(Consequence::Kill(Arc::clone(seen.task), None));
                 false
+            }
+            Some(row) if (row.placed()).is_some_and(|it| seen.follows_interruption(it, now)) => {
+                // It has no process, so even a replacement that is still starting is ahead of it.
+                self.stop_if_replaced(id, |it| it.fate == Fate::Stays && it.lost.is_none(), out);
+                true
             }
             Some(row) if row.placed().is_some_and(Placed::is_pod) => {
                 self.observe_container(id, row, seen, now, out)
@@ -522,6 +536,42 @@ mod tests {
             let row = world.services.service(&id("/web")).unwrap();
             assert_eq!(row.failure.as_ref().map(|it| &*it.message), expected);
             assert_eq!(row.goal.failures, 0);
+        }
+    }
+
+    #[test]
+    fn a_starting_replacement_outlasts_an_instance_that_returns_from_a_reboot() {
+        for (level, reason, keeps_replacement) in [
+            (4, Some(Reason::AgentRestarted), true),
+            (3, Some(Reason::AgentRestarted), false),
+            (4, None, false),
+        ] {
+            let (mut world, mut spec, mut out) = (World::new(2), spec(1, 1), Vec::new());
+            world.now.level = shoal_api::FormatLevel(level);
+            spec.unreachable = shoal_api::service::Unreachable::Replace {
+                inactive: Duration::ZERO,
+                expunge: Duration::from_secs(600),
+            };
+            world.set(&[("/web", spec)]).unwrap();
+            let task = &world.place()[0];
+            world.status(task, TaskState::Unreachable);
+            let [old, new] = [task, &world.claim()[0]].map(|it| InstanceId::parse(it).unwrap());
+            for reason in [reason, Some(Reason::AgentReregistered)] {
+                let seen = Seen {
+                    task,
+                    state: TaskState::Running,
+                    reason,
+                    findings: Findings::default(),
+                    message: &Arc::from(""),
+                    networks: &[],
+                };
+                world.services.observe(old, &seen, world.now, &mut out);
+            }
+            let now = world.now.with(&world.agents);
+            world.services.reconcile(old.service, now, &mut out);
+            world.follow(out);
+            let kept = [old, new].map(|it| world.services.instance(it).is_some());
+            assert_eq!(kept, [!keeps_replacement, keeps_replacement]);
         }
     }
 

@@ -113,14 +113,23 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) {
         let spec = self.service_of(id).map(|(_, row)| &row.goal.spec);
-        if !spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
-            return;
+        if spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
+            self.stop_if_replaced(id, Placed::serves, out);
         }
+    }
+
+    /// Kills an instance if its index has another one that is better.
+    pub(super) fn stop_if_replaced(
+        &mut self,
+        id: InstanceId,
+        is_better: impl Fn(&Placed) -> bool,
+        out: &mut Vec<Consequence>,
+    ) {
         let index = self.index_of(id);
         let is_replaced = (self.instances.identified(id.service)).any(|(other, row, identity)| {
             other != id
                 && identity.is_some_and(|identity| Some(identity.index) == index)
-                && row.placed().is_some_and(|placed| placed.serves())
+                && row.placed().is_some_and(&is_better)
         });
         if is_replaced {
             self.stop(id, out);
