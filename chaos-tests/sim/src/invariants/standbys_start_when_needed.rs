@@ -16,10 +16,14 @@ pub const NAME: &str = "a standby starts only if it is ready and a process is mi
 const NOTE_AGE: Duration = Duration::from_secs(7);
 
 impl StandbysStartWhenNeeded {
-    fn record_shortages(&mut self, site: &SitePicture) {
+    /// `starting` is a standby that takes over now. It does not fill the vacancy that justifies it.
+    fn record_shortages(&mut self, site: &SitePicture, starting: Option<&TaskKey>) {
         for service in &site.services {
             for (at, member) in site.members.iter().enumerate() {
-                let healthy = service.tasks.iter().filter(|task| task.is_healthy);
+                let healthy = service
+                    .tasks
+                    .iter()
+                    .filter(|task| task.is_healthy && Some(&task.key) != starting);
                 // After a restart, gossip accepts a neighbour's notes only once that has answered a challenge.
                 let is_linked = |other: usize| site.reaches(other, at) && site.reaches(at, other);
                 let seen = healthy.filter(|task| is_linked(task.member));
@@ -89,11 +93,12 @@ impl Invariant for StandbysStartWhenNeeded {
         let Fact::Site(site, event) = fact else {
             return Ok(());
         };
-        self.record_shortages(site);
+        self.record_shortages(site, None);
         match event {
             SiteEvent::Starts(member, task) if task.spec.is_standby() => {
                 let is_takeover = self.serving.insert(task.key.clone());
                 let service = site.service_of(task).filter(|_| is_takeover);
+                self.record_shortages(site, is_takeover.then_some(&task.key));
                 let why = service.and_then(|service| self.objection(site, *member, service));
                 why.map_or(Ok(()), |why| Err(format!("{} starts, but {why}", task.key)))
             }
