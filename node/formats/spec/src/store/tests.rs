@@ -513,7 +513,9 @@ fn an_edit_of_the_volumes_or_the_image_keeps_their_native_keys() {
 #[test]
 fn a_named_volume_survives_another_position_in_a_chronos_job() {
     let [old, new] = ["", "{ path = '/a', host = '/b' },"].map(|first| {
-        let text = format!("command = 'a'\nvolumes = [{first} {{ path = '/db', source = 'db' }}]");
+        let text = format!(
+            "command = 'a'\nimage = 'a'\nvolumes = [{first} {{ path = '/db', source = 'db' }}]"
+        );
         toml::from_str::<Job>(&text).unwrap()
     });
     let old = job("a", &old, LEVEL, VALIDATED_AT).unwrap();
