@@ -1,5 +1,7 @@
 //! Jobs at their times in simulated clusters, judged as Jepsen judged Chronos.
 
+use std::time::Duration;
+
 use shoal_sim::cluster::Cluster;
 use shoal_sim::jepsen::Terms;
 
@@ -12,6 +14,22 @@ fn each_time_has_its_run_whatever_breaks() {
         assert!(kept > least, "{}: only {kept} times were due", terms.name);
         assert!(trial.is_kept(&terms), "{}: {trial:?}", terms.name);
     }
+}
+
+/// Runs the first five minutes of a trial.
+fn assert_kept(terms: &str, seed: u64) {
+    let terms = Terms {
+        adds: Duration::from_secs(280),
+        rest: Duration::from_secs(20),
+        ..Terms::named(terms).unwrap()
+    };
+    let trial = Cluster::keep_times(seed, terms);
+    assert!(trial.is_kept(&terms), "{trial:?}");
+}
+
+#[test]
+fn a_master_that_catches_up_does_not_launch_a_moved_run() {
+    assert_kept("ring", 1_798_929_706);
 }
 
 #[test]

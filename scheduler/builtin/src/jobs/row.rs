@@ -136,7 +136,7 @@ impl RunRow {
         }
     }
 
-    pub(super) fn place(&self) -> Option<Place> {
+    pub fn place(&self) -> Option<Place> {
         match &self.stage {
             Stage::Placed {
                 agent,

@@ -6,6 +6,7 @@
 pub(crate) mod connections;
 mod dependencies;
 pub(crate) mod files;
+mod late_launches;
 pub(crate) mod protocols;
 mod relay;
 pub(crate) mod run_starts;
@@ -24,6 +25,7 @@ use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
 use self::connections::{Connections, Due, KnownTasks, Phase};
 use self::dependencies::DependencyWatch;
+use self::late_launches::LateLaunches;
 use self::protocols::Protocols;
 use self::run_starts::Starts;
 use crate::input::{Conn, Output};
@@ -41,6 +43,7 @@ pub(crate) struct SessionManager {
     /// The status updates received since the last poll.
     updates: BTreeMap<(AgentId, Epoch), Vec<StatusUpdate>>,
     starts: Starts,
+    late_launches: LateLaunches,
     dependencies: DependencyWatch,
 }
 
@@ -233,7 +236,7 @@ impl SessionManager {
         };
         for key in tasks {
             if let Some(desired) = replica.state.offers.desired_of(agent, key) {
-                self.send_desired(replica, agent, epoch, desired);
+                self.send_or_delay(replica, agent, epoch, desired);
             }
         }
     }
@@ -318,7 +321,7 @@ impl SessionManager {
             self.session_changed(replica, agent);
             if let Some(epoch) = session_epoch(replica, agent) {
                 for desired in Vec::from_iter(replica.state.offers.desired(agent)) {
-                    self.send_desired(replica, agent, epoch, desired);
+                    self.send_or_delay(replica, agent, epoch, desired);
                 }
             }
         }
@@ -336,6 +339,7 @@ impl SessionManager {
     }
 
     pub(crate) fn tick(&mut self, replica: &mut Replica) {
+        self.send_late_launches(replica);
         for (agent, epoch) in self.connections.take_due_closes(replica.now) {
             // After a successful redirect, the ledger has a newer session.
             if session_epoch(replica, agent) == Some(epoch) {
