@@ -33,6 +33,11 @@ fn a_master_that_catches_up_does_not_launch_a_moved_run() {
 }
 
 #[test]
+fn a_run_does_not_move_to_an_agent_with_an_overdue_ping() {
+    assert_kept("bridge", 1_798_929_691);
+}
+
+#[test]
 fn one_seed_is_one_trial() {
     let trial = |seed| Cluster::keep_times(seed, Terms::SHORT).trace;
     assert_eq!(trial(7), trial(7));

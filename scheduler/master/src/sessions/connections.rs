@@ -262,9 +262,11 @@ impl Connections {
     /// The sessions to ping or close. `status` returns a node's state in gossip.
     ///
     /// Gossip alone closes no session: an agent that loses datagrams but answers pings stays connected.
+    /// `has_moving_run` says that a job run is about to move, so any agent may receive a launch that is already late.
     pub fn due(
         &mut self,
         now: Instant,
+        has_moving_run: bool,
         status: impl Fn(NodeId) -> Option<MemberStatus>,
     ) -> Vec<Due> {
         let stall = now.since(self.checked_at).saturating_sub(CHECK_GAP_MAX);
@@ -293,7 +295,7 @@ impl Connections {
             };
             let ping_age = session.pinged.map(|at| now.since(at));
             let is_gone = has_failed && ping_age.is_some_and(|ping_age| ping_age >= ANSWER_WITHIN);
-            let blocks_launch = session.launched.is_some()
+            let blocks_launch = (has_moving_run || session.launched.is_some())
                 && ping_age.is_some_and(|ping_age| ping_age >= CLOSE_AFTER_LAUNCH);
             if silent >= CLOSE_AFTER || is_gone || blocks_launch {
                 due.push(Due::Silent(*conn));
@@ -316,6 +318,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_silent_agent_is_disconnected_sooner_while_a_run_moves() {
+        let agent = shoal_offers::sample::hello(NodeId(1), &Name::new("a").unwrap()).info;
+        for (has_moving_run, expected) in [(false, 150), (true, 75)] {
+            let (mut sessions, conn) = (Connections::default(), Conn(1));
+            sessions.begin(conn, &agent, KnownTasks::default(), Instant::ZERO);
+            let closed = (1..=300).find(|tick| {
+                let now = Instant::ZERO + Duration::from_millis(100 * tick);
+                sessions.due(now, has_moving_run, |_| None) == [Due::Silent(conn)]
+            });
+            assert_eq!(closed, Some(expected));
+        }
+    }
+
+    #[test]
     fn a_remote_agent_gets_more_time_whatever_gossip_says() {
         let mut agent = shoal_offers::sample::hello(NodeId(1), &Name::new("a").unwrap()).info;
         agent.attributes.push(Attribute {
@@ -326,7 +342,7 @@ mod tests {
         sessions.begin(conn, &agent, KnownTasks::default(), Instant::ZERO);
         let ticks = (1..=300).flat_map(|tick| {
             let now = Instant::ZERO + Duration::from_millis(100 * tick);
-            let due = sessions.due(now, |_| Some(MemberStatus::Left));
+            let due = sessions.due(now, false, |_| Some(MemberStatus::Left));
             due.into_iter().map(move |due| (tick, due))
         });
         let expected = [(100, Due::Ping(conn)), (300, Due::Silent(conn))];

@@ -347,7 +347,8 @@ impl SessionManager {
             }
         }
         let status = |node| replica.members.status(node);
-        for due in self.connections.due(replica.now, status) {
+        let has_moving_run = run_starts::has_moving_run(replica);
+        for due in self.connections.due(replica.now, has_moving_run, status) {
             match due {
                 Due::Ping(conn) => {
                     replica.send_agent(conn, MasterMessage::Ping);

@@ -21,6 +21,9 @@ pub(crate) const REDIALS_WITHIN: Duration = Duration::from_millis(2_500);
 /// How long a report may stay uncommitted. It leaves the agent time to reconnect within [`REDIALS_WITHIN`].
 const COMMIT_WITHIN: Duration = Duration::from_millis(1_500);
 
+/// How long after its launch a run on a disconnected agent is expected to move. An `at-most-once` run never does.
+const MOVES_WITHIN: Duration = Duration::from_secs(10);
+
 /// The report of one start.
 #[derive(Debug)]
 pub(crate) struct Start {
@@ -33,6 +36,15 @@ pub(crate) struct Start {
 
 /// The uncommitted reports, by run.
 pub(crate) type Starts = BTreeMap<JobRunId, Start>;
+
+/// Whether an agent has disconnected before it confirmed a recent launch.
+pub(super) fn has_moving_run(replica: &Replica) -> bool {
+    replica.state.jobs.sent().any(|(_, staged, agent)| {
+        let row = replica.state.offers.agent(agent);
+        row.is_some_and(|row| row.presence.master().is_none())
+            && !shoal_builtin::has_elapsed(staged, MOVES_WITHIN, replica.wall)
+    })
+}
 
 impl SessionManager {
     /// Records the updates that report the start of a job run, in a session or in its hello.
