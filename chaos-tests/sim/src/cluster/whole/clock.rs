@@ -16,6 +16,7 @@ use crate::cluster::builtin::any;
 use crate::cluster::controllers::records::is_member;
 use crate::cluster::operator::DESK;
 use crate::cluster::{Cluster, MASTERS, NODES, alone};
+use crate::faults::Fault;
 use crate::invariants::{Fact, Firing};
 use crate::network::{Host, between};
 
@@ -150,8 +151,23 @@ impl Cluster {
         if agent.is_none_or(|agent| agent.trusts_clock()) {
             return own;
         }
-        let ahead = self.past_jump().map_or(Duration::ZERO, |jump| jump.ahead);
-        own.max(self.true_time()) + ahead + DRIFT
+        // After the jump, correct clocks are behind the agent's last known time, and cannot outvote one that is ahead.
+        let ahead = self
+            .past_jump()
+            .map(|jump| jump.ahead.max(self.largest_clock_fault()));
+        own.max(self.true_time()) + ahead.unwrap_or_default() + DRIFT
+    }
+
+    /// How far a fault has set a single clock ahead so far.
+    fn largest_clock_fault(&self) -> Duration {
+        let begun = self.plan.iter().filter(|it| it.at <= self.queue.now());
+        let errors = begun.filter_map(|planned| {
+            let Fault::Clock { ahead, .. } = planned.fault else {
+                return None;
+            };
+            u64::try_from(ahead).ok()
+        });
+        Duration::from_nanos(errors.max().unwrap_or(0))
     }
 
     /// An agent has started a run by itself.
