@@ -115,11 +115,12 @@ fn is_far(start: &str) -> bool {
 }
 
 /// A period such as `P1Y2M3W4DT5H6M7.5S`, in either letter case; weeks are days. It may be zero.
+/// Its time part is capped at 584 years, which is longer than the supported range of times.
 pub fn period(text: &str) -> Option<Step> {
     let text = text.to_ascii_uppercase().replace(',', ".");
     let rest = text.strip_prefix('P')?;
     let (date, time) = rest.split_once('T').unwrap_or((rest, ""));
-    let (mut months, mut days, mut nanos) = (0_u32, 0_u32, 0_u64);
+    let (mut months, mut days, mut millis) = (0_u32, 0_u32, 0_u64);
     for (number, unit) in parts(date)? {
         let number: u32 = number.parse().ok()?;
         match unit {
@@ -141,8 +142,9 @@ pub fn period(text: &str) -> Option<Step> {
             .parse()
             .ok()
             .filter(|number| (0.0..1e9).contains(number))?;
-        nanos = nanos.checked_add((number * 1e3).round() as u64 * 1_000_000 * seconds)?;
+        millis = millis.saturating_add((number * 1e3).round() as u64 * seconds);
     }
+    let nanos = millis.min(u64::MAX / 1_000_000) * 1_000_000;
     Some(Step::Period {
         months,
         days,
@@ -230,6 +232,15 @@ fn show_period(months: u32, days: u32, nanos: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_very_long_period_does_not_wrap_around() {
+        let longest = period("PT5124095H34M33.709S");
+        assert!(longest.is_some());
+        for text in ["PT5124096H", "PT999999999M", "PT999999999H59M"] {
+            assert_eq!(period(text), longest, "{text}");
+        }
+    }
 
     #[test]
     fn schedules_are_read_and_written() {
