@@ -98,7 +98,7 @@ fn merge<T: Serialize + DeserializeOwned>(
         ));
     }
     let mut merged = json!(workload);
-    let [old, new] = [shown, sent].map(|it| {
+    let [mut old, mut new] = [shown, sent].map(|it| {
         let mut keys = json!(it.native);
         // The absence of these tables means defaults, and must not remove the native keys in them.
         for table in ["update", "restart"] {
@@ -108,8 +108,61 @@ fn merge<T: Serialize + DeserializeOwned>(
         }
         keys
     });
+    let checks = [&mut merged, &mut old, &mut new].map(take_checks);
     patch(&mut merged, &old, &new);
+    if let all @ [_, ..] = &patched_checks(&checks)[..] {
+        merged["health"] = all.into();
+    }
     serde_json::from_value(merged).map_err(|error| error.to_string())
+}
+
+/// Removes `health`, which is a table if there is one check.
+fn take_checks(keys: &mut Value) -> Vec<Value> {
+    match keys.as_object_mut().and_then(|it| it.remove("health")) {
+        Some(Value::Array(all)) => all,
+        one => Vec::from_iter(one),
+    }
+}
+
+/// The health checks `after`, each with the native keys of the stored check that it continues.
+///
+/// Checks have no names. A check continues an equal one, or else one with the same probe, or else the one at its position.
+fn patched_checks([stored, before, after]: &[Vec<Value>; 3]) -> Vec<Value> {
+    // Marathon does not show the image's check. As in Docker, a first check of the client's own replaces it.
+    let is_image = |it: &Value| it["image"] == true;
+    let is_replaced = before.is_empty() && !after.is_empty();
+    let image = stored
+        .iter()
+        .enumerate()
+        .find(|it| is_image(it.1) && !is_replaced);
+    let stored = Vec::from_iter(stored.iter().filter(|it| !is_image(it)));
+    let probe = |it: &Value| ["http", "tcp", "command", "port"].map(|key| it[key].clone());
+    let rules: [&dyn Fn(usize, usize) -> bool; 3] = [
+        &|old, new| before[old] == after[new],
+        &|old, new| probe(&before[old]) == probe(&after[new]),
+        &|old, new| old == new,
+    ];
+    let mut free = Vec::from_iter(0..stored.len().min(before.len()));
+    let mut origins = vec![None; after.len()];
+    for continues in rules {
+        for (new, origin) in origins.iter_mut().enumerate().filter(|it| it.1.is_none()) {
+            let found = free.iter().position(|old| continues(*old, new));
+            *origin = found.map(|at| free.remove(at));
+        }
+    }
+    let all = after.iter().zip(origins).map(|(new, origin)| {
+        let Some(old) = origin else {
+            return new.clone();
+        };
+        let mut kept = stored[old].clone();
+        patch(&mut kept, &before[old], new);
+        kept
+    });
+    let mut all = Vec::from_iter(all);
+    if let Some((at, image)) = image {
+        all.insert(at.min(all.len()), image.clone());
+    }
+    all
 }
 
 /// Applies the differences between `old` and `new` to `target`.

@@ -537,3 +537,35 @@ fn an_edit_of_the_upgrade_strategy_keeps_the_native_keys_of_update() {
         assert_eq!(merged.update, new.update);
     }
 }
+
+#[test]
+fn an_edit_of_the_health_checks_keeps_the_native_keys_of_each() {
+    let (image, tcp) = ("{ image = true }", "{ tcp = true }");
+    let lenient = "{ http = '/', failures = 0, update_failures = 7 }";
+    let slower = &*lenient.replace("http", "interval = '9s', http");
+    let moved = &*lenient.replace("'/'", "'/up'");
+    let cases: [(&[&str], &[&str]); 9] = [
+        (&[lenient], &[slower]),
+        (&[lenient], &[tcp, lenient]),
+        (&[tcp, lenient], &[lenient]),
+        (&[tcp, lenient], &[slower, tcp]),
+        (&[tcp, lenient], &[tcp, moved]),
+        (&[lenient], &[]),
+        (&[lenient, image], &[image]),
+        (&[image, lenient], &[image, slower]),
+        (&[image], &[tcp]),
+    ];
+    for (before, after) in cases {
+        let [old, new] = [before, after].map(|checks| {
+            let checks = checks.join(", ");
+            let text = format!(
+                "image = {{ name = 'a', docker_rules = true }}\nports.a = {{}}\nhealth = [{checks}]"
+            );
+            stored(&text, 4).unwrap()
+        });
+        let given = shoal_marathon::stored(&new);
+        let merged = marathon_update(&id(), Some(&old), &given).unwrap().unwrap();
+        let [merged, new] = [merged.spec, new].map(|it| export::service(&it).native);
+        assert_eq!(merged.health, new.health, "{before:?} to {after:?}");
+    }
+}
