@@ -52,7 +52,7 @@ pub struct OffsiteStatus {
     pub verified: Option<u64>,
     /// What it found.
     pub damage: Vec<String>,
-    /// The services and jobs with writable host or NFS mounts, which the backups omit.
+    /// The services, jobs and lanes with writable host or NFS mounts, which the backups omit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted_mounts: Vec<String>,
 }

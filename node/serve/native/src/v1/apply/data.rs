@@ -9,6 +9,7 @@ use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_controllers::offsite::TargetRecord;
 use shoal_controllers::snapshots::record::SnapshotRecord;
+use shoal_lanes::LaneRecord;
 use shoal_master::State;
 use shoal_workload::Decoded;
 use shoal_workload::defaults::{SNAPSHOTS_KEPT, volume_name};
@@ -128,7 +129,7 @@ pub fn external_data(spec: &ServiceSpec) -> BTreeSet<&str> {
         .collect()
 }
 
-/// As [`external_data`], for a job or one container.
+/// As [`external_data`], for a job, a lane or one container.
 pub fn external_mounts(demands: &[Demand]) -> BTreeSet<&str> {
     let mut all = BTreeSet::new();
     for demand in demands {
@@ -166,15 +167,29 @@ pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) ->
 
 /// As [`not_backed_up`], for a job.
 pub(super) fn job_not_backed_up(state: &State, name: &JobName, new: &[Demand]) -> Option<String> {
-    TargetRecord::of(&state.records)?;
     let old = state
         .jobs
         .job(name)
         .map(|row| state.jobs.demands_of(row.number));
-    let paths = added_mounts(old.unwrap_or_default(), new);
+    omitted_mounts(state, &format!("job {name}"), old.unwrap_or_default(), new)
+}
+
+/// As [`not_backed_up`], for a lane.
+pub(super) fn lane_not_backed_up(state: &State, name: &str, new: &[Demand]) -> Option<String> {
+    let old = state
+        .records
+        .get::<LaneRecord>(name)
+        .and_then(|it| it.spec());
+    let old = old.map(|it| it.demands).unwrap_or_default();
+    omitted_mounts(state, &format!("lane {name}"), &old, new)
+}
+
+fn omitted_mounts(state: &State, subject: &str, old: &[Demand], new: &[Demand]) -> Option<String> {
+    TargetRecord::of(&state.records)?;
+    let paths = added_mounts(old, new);
     (!paths.is_empty()).then(|| {
         format!(
-            "job {name}: off-site backups omit host and NFS mounts; back up {paths:.300} separately"
+            "{subject}: off-site backups omit host and NFS mounts; back up {paths:.300} separately"
         )
     })
 }
@@ -290,5 +305,19 @@ mod tests {
             job_not_backed_up(&State::default(), &job.name, &job.demands),
             None
         );
+    }
+
+    #[test]
+    fn the_mounts_of_a_lane_are_reported_if_there_is_a_target() {
+        let volumes = json!([{ "path": "/a", "host": "/srv/a" }]);
+        let keys = json!({ "image": "db", "command": ["true"], "slots": 1, "volumes": volumes });
+        let lane = shoal_workload::compile::lane("fast", &serde_json::from_value(keys).unwrap());
+        let (demands, mut state) = (lane.unwrap().demands, State::default());
+        assert_eq!(lane_not_backed_up(&state, "fast", &demands), None);
+        let mut writes = shoal_ledger::records::Transaction::new(&state.records);
+        writes.put("", &TargetRecord::default());
+        assert!(state.records.apply(writes));
+        let warning = lane_not_backed_up(&state, "fast", &demands).unwrap();
+        assert!(warning.starts_with("lane fast: ") && warning.contains(" /srv/a "));
     }
 }

@@ -219,6 +219,8 @@ impl Planner {
                 writes.put(name, &record);
                 subject = Some(("lane", name.clone()));
             }
+            let omitted = super::data::lane_not_backed_up(&self.view.state, name, &spec.demands);
+            draft.outcomes.warnings.extend(omitted);
             draft.outcomes.lanes.insert(name.clone(), outcome);
         }
         let step = subject.map(|it| (it, Step::Records(Proto(writes))));

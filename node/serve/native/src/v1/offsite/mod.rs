@@ -14,6 +14,7 @@ use shoal_api::site_volumes::LEVEL;
 use shoal_builtin::services::transfers::Subject;
 use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord};
 use shoal_http::reply::{self, Reply};
+use shoal_lanes::LaneRecord;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Refused, State};
 use shoal_master_shell::backups::offsite::set_target;
@@ -232,6 +233,9 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         .jobs()
         .filter(|(_, row)| !external_mounts(state.jobs.demands_of(row.number)).is_empty())
         .map(|(name, _)| format!("job:{name}"));
+    let lanes = state.records.list::<LaneRecord>().filter_map(|(name, it)| {
+        (!external_mounts(&it.spec()?.demands).is_empty()).then(|| format!("lane:{name}"))
+    });
     OffsiteStatus {
         paused: target.is_paused(state.incarnation()),
         location: Some(target.location),
@@ -241,7 +245,11 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         prune_error: target.prune_error,
         verified: target.verified,
         damage: target.damage,
-        omitted_mounts: omitted.map(|(id, _)| id.to_string()).chain(jobs).collect(),
+        omitted_mounts: omitted
+            .map(|(id, _)| id.to_string())
+            .chain(jobs)
+            .chain(lanes)
+            .collect(),
     }
 }
 
