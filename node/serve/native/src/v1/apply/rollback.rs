@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 use shoal_api::secret::Secret;
 use shoal_api::task::Demand;
 use shoal_api::{ServiceId, ServiceSpec};
+use shoal_auth::authorize::Sight;
 use shoal_builtin::extension::protection;
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_client::secrets::SecretName;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::rollouts::{Member, change_to, select};
 use shoal_master::View;
+use shoal_secrets::references::service_uses;
+use shoal_serve_core::releases;
 use shoal_serve_core::state::Api;
 
 use super::{routes, warnings};
@@ -68,6 +71,34 @@ pub fn of_sites(api: &Api, view: &View, rollout: &Rollout) -> Vec<String> {
     all.extend(dropped(&past.name, rollout, |it| selected.contains_key(it)));
     all.extend(warnings::site_warnings(api, view, &past.name, &changes));
     all
+}
+
+/// Warns of the visible services whose rollback needs a secret that was deleted.
+///
+/// Masters, sites and Marathon's clients also roll back, and have no place for a warning of their own.
+pub fn without_secret(view: &View, sight: &Sight, name: &SecretName) -> Option<String> {
+    let services = &view.state.services;
+    let mut found = BTreeSet::new();
+    for (id, row) in services.services() {
+        let is_needed =
+            || releases::rollback_target(view, id).is_some_and(|it| service_uses(it.spec, name));
+        if sight.service(id, &row.spec) && is_needed() {
+            found.insert(id.as_str());
+        }
+    }
+    for (_, deployment) in services.deployments().filter(|it| it.1.runs()) {
+        let needing = deployment.before.iter().filter(|(id, spec)| {
+            spec.as_ref()
+                .is_some_and(|it| sight.service(id, it) && service_uses(it, name))
+        });
+        found.extend(needing.map(|(id, _)| id.as_str()));
+    }
+    let names = Vec::from_iter(found).join(", ");
+    (!names.is_empty()).then(|| {
+        format!(
+            "the previous version of {names:.300} uses secret {name}, so a rollback fails until you set it again"
+        )
+    })
 }
 
 fn dropped(name: &str, rollout: &Rollout, is_selected: impl Fn(&str) -> bool) -> Option<String> {

@@ -25,8 +25,10 @@ use shoal_secrets::references::{
 };
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
+use tokio::task::spawn_blocking;
 
 use super::super::allowed;
+use super::super::apply::rollback;
 use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
 use crate::ingress;
@@ -155,7 +157,11 @@ impl Call<'_> {
             }
         });
         let summary = deleted.await?;
-        let warnings = Vec::from_iter(self.hiding_files(&view.state, name));
+        let mut warnings = Vec::from_iter(self.hiding_files(&view.state, name));
+        let (sight, name) = (self.sight(), name.clone());
+        // This reads the history of every service.
+        let rollbacks = spawn_blocking(move || rollback::without_secret(&view, &sight, &name));
+        warnings.extend(rollbacks.await.unwrap_or_default());
         Ok(document(&Stored { summary, warnings }))
     }
 }
