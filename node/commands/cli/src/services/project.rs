@@ -129,6 +129,10 @@ pub(super) fn stop(
         force: flags.force || !shares_deployment(client, path)?,
         ..flags
     };
+    // With rollouts, each service is stopped and warns by itself.
+    if group.rollouts.is_empty() {
+        removal::warn(client, services.iter().map(ToString::to_string).collect());
+    }
     let stopped = super::stop_order::stop_dependents(client, form, group, flags)?;
     let services = Vec::from_iter(
         services

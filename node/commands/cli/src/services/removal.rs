@@ -1,11 +1,14 @@
-//! Reports what `shoal stop` does to the data of a service.
+//! Reports what `shoal stop` does to the data and the routes of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_client::client::Client;
 use shoal_client::trash::{Fate, PREVIEW_PATH, Preview};
 use shoal_http::query::encode;
+use shoal_spec::apply::Apply;
+use shoal_v1::placement::PlanRequest;
 
+use super::fit;
 use crate::foreign::old_master::{has_volumes, lacks_route};
 
 const DELETED: &str = "warning: its volumes are deleted permanently, because the cluster is at format level 1; \
@@ -24,6 +27,21 @@ pub(super) fn notes(client: &Client, service: &str) -> Vec<String> {
         }
         // The removal reports its own errors.
         Err(_) => Vec::new(),
+    }
+}
+
+/// Prints the master's warnings about the removal of these services. The removal reports its own errors.
+pub(super) fn warn(client: &Client, services: Vec<String>) {
+    let request = PlanRequest {
+        removed: services,
+        apply: Some(Apply {
+            force: true,
+            ..Apply::default()
+        }),
+        ..PlanRequest::default()
+    };
+    if let Ok(Some(plan)) = fit::ask(client, &request) {
+        crate::job_warnings::print(plan.warnings);
     }
 }
 

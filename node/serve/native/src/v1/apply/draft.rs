@@ -145,10 +145,13 @@ impl Planner {
         }
         let ids = draft.services.iter().map(|it| &it.service);
         let specs = ids.filter_map(|id| Some((id, &*staged.services.service(id)?.spec)));
-        let warnings =
-            super::warnings::all(&self.api, &self.view.state, &Vec::from_iter(specs), || {
-                Some(staged.services.clone())
-            });
+        let warnings = super::warnings::all(
+            &self.api,
+            &self.view.state,
+            &Vec::from_iter(specs),
+            removed,
+            || Some(staged.services.clone()),
+        );
         draft.outcomes.warnings.extend(warnings);
         Ok(draft)
     }

@@ -13,17 +13,17 @@ use shoal_secrets::references::password_files;
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
-/// The warnings about new definitions. `staged` returns the services after the change.
+/// The warnings about new definitions. `staged` holds the services after the change.
 pub(super) fn warnings<'a>(
     state: &State,
-    staged: impl FnOnce() -> Option<Services>,
+    staged: &LazyCell<Option<Services>, impl FnOnce() -> Option<Services>>,
     key: Option<&ClusterKey>,
     services: impl Iterator<Item = (&'a ServiceId, &'a ServiceSpec)>,
 ) -> Vec<String> {
     // An inventory decrypts every key, which most requests do not need.
     let inventory = LazyCell::new(|| {
         let mut after = state.clone();
-        after.services = staged()?;
+        after.services = Option::clone(staged)?;
         Inventory::of(&after, key, now())
     });
     let mut all = Vec::new();
@@ -56,13 +56,7 @@ pub(super) fn warnings<'a>(
 
 /// Warns of a removed protection. Other addresses or another kind of authentication cause no warning.
 pub(super) fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
-    let kinds: [(&str, Guard); 2] = [
-        ("`http.allow`", |it| it.allow.is_some()),
-        ("authentication", |it| {
-            it.basic_auth.is_some() || it.forward_auth.is_some()
-        }),
-    ];
-    let (kind, _) = kinds.into_iter().find(|it| loses(old, new, it.1))?;
+    let (kind, _) = GUARDS.into_iter().find(|it| loses(old, new, it.1))?;
     Some(format!(
         "{id} will serve a route without its {kind}; if that is unintended, apply the earlier file"
     ))
@@ -86,8 +80,48 @@ fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<Stri
     })
 }
 
+/// Warns of a protected location that falls to an unprotected route of another service.
+///
+/// `new` is `None` for a removal. `others` returns the other services after the change.
+pub(super) fn uncovered<'a>(
+    id: &ServiceId,
+    (old, new): (&ServiceSpec, Option<&ServiceSpec>),
+    others: impl Fn() -> Vec<&'a ServiceSpec>,
+) -> Option<String> {
+    let is_apart = |other: &ServiceSpec| {
+        let sites = old.site().zip(other.site());
+        sites.is_some_and(|(own, other)| own.site != other.site)
+    };
+    GUARDS.into_iter().find_map(|(kind, guard)| {
+        let kept = new.map(|it| routes(it, guard)).unwrap_or_default();
+        let mut dropped = routes(old, guard);
+        dropped.retain(|it| it.is_protected && kept.iter().all(|own| own.location != it.location));
+        dropped.first()?;
+        let near = others().into_iter().filter(|it| !is_apart(it));
+        let mut all = Vec::from_iter(near.flat_map(|it| routes(it, guard)));
+        // `opened` reports the service's own routes.
+        all.extend(kept.into_iter().map(|it| Route {
+            is_protected: true,
+            ..it
+        }));
+        let is_open = |it: &&Route| receiver(&all, &it.location).is_some_and(|it| !it.is_protected);
+        let location = &dropped.iter().find(is_open)?.location;
+        Some(format!(
+            "another service will serve {location} in place of {id}, without its {kind}; \
+             if that is unintended, protect that service's route too"
+        ))
+    })
+}
+
 /// Whether a port has one kind of protection.
 type Guard = fn(&HttpOptions) -> bool;
+
+const GUARDS: [(&str, Guard); 2] = [
+    ("`http.allow`", |it| it.allow.is_some()),
+    ("authentication", |it| {
+        it.basic_auth.is_some() || it.forward_auth.is_some()
+    }),
+];
 
 /// Whether a protected port, or one of its locations, is still served without that protection.
 fn loses(old: &ServiceSpec, new: &ServiceSpec, guard: Guard) -> bool {
@@ -246,5 +280,29 @@ mod tests {
         assert!(found.contains("a.test/admin/ through port web, whose `http.allow` admits 10."));
         assert_eq!(warning(json!({ "renamed": admin, "web": web })), None);
         assert_eq!(warning(json!({ "web": port("a.test", "::1") })), None);
+    }
+
+    #[test]
+    fn a_protected_location_that_falls_to_another_service_has_a_warning() {
+        let open = |host: &str| service(&json!({ "a": { "hostnames": [host] } })).1;
+        let closed = |host: &str| {
+            service(&json!({ "a": { "hostnames": [host], "http": { "allow": ["::1"] } } })).1
+        };
+        let (id, old) = (service(&json!({})).0, closed("a.test/admin"));
+        for (new, others, warns) in [
+            (None, vec![open("a.test")], true),
+            (None, vec![open("*.test")], true),
+            (Some(closed("b.test")), vec![open("a.test")], true),
+            (Some(closed("a.test")), vec![open("*.test")], false),
+            (Some(open("a.test")), vec![open("*.test")], false),
+            (Some(old.clone()), vec![open("a.test")], false),
+            (None, vec![open("a.test/shop"), open("b.test")], false),
+            (None, vec![open("a.test"), closed("a.test/admin")], false),
+        ] {
+            let warning = uncovered(&id, (&old, new.as_ref()), || others.iter().collect());
+            let start = warning.as_ref().and_then(|it| it.split(',').next());
+            let expected = "another service will serve a.test/admin/ in place of /web";
+            assert_eq!(start, warns.then_some(expected), "{others:?}");
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Collects the warnings of `apply` and `plan`.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use shoal_api::job::{JobSpec, Switch};
@@ -14,14 +15,15 @@ use shoal_workload::model::{Job, Service};
 use super::{data, outages, routes};
 use crate::v1::updates::unmeasured;
 
-/// The warnings about new definitions. `staged` returns the services after the change.
+/// The warnings about new definitions and removals. `staged` returns the services with the new definitions.
 pub(super) fn all(
     api: &Api,
     state: &State,
     services: &[(&ServiceId, &ServiceSpec)],
+    removed: &[ServiceId],
     staged: impl FnOnce() -> Option<Services>,
 ) -> Vec<String> {
-    let mut all = Vec::new();
+    let (mut all, staged) = (Vec::new(), LazyCell::new(staged));
     for (id, new) in services {
         all.extend(data::warnings(state, id, new));
         all.extend(data::not_backed_up(state, id, new));
@@ -33,8 +35,23 @@ pub(super) fn all(
             all.extend(not_internal(new, others).map(|it| format!("{id}: {it}")));
         }
     }
+    let written = services.iter().map(|(id, new)| (*id, Some(*new)));
+    for (id, new) in written.chain(removed.iter().map(|id| (id, None))) {
+        let others = || {
+            let after = staged.iter().flat_map(Services::services);
+            let others = after.filter(|(other, _)| *other != id && !removed.contains(other));
+            others.map(|(_, row)| &*row.spec).collect()
+        };
+        let old = state.services.service(id);
+        all.extend(old.and_then(|old| routes::uncovered(id, (&old.spec, new), others)));
+    }
     let services = services.iter().copied();
-    all.extend(routes::warnings(state, staged, api.secrets_key(), services));
+    all.extend(routes::warnings(
+        state,
+        &staged,
+        api.secrets_key(),
+        services,
+    ));
     all
 }
 
@@ -57,7 +74,7 @@ pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> V
         Some(view.state.stage(vec![step], now).ok()?.services)
     };
     let specs = written().filter_map(|it| Some((&it.service, it.wanted.spec()?)));
-    all(api, &view.state, &Vec::from_iter(specs), staged)
+    all(api, &view.state, &Vec::from_iter(specs), &[], staged)
 }
 
 /// Keeps the first of the warnings that differ only in the site's service.
