@@ -60,7 +60,7 @@ conditions! {
     SSO_UNAVAILABLE = "sso_unavailable", "token", Some(PROBLEM_ALERT),
         "A master cannot use a provider of single sign-on. Existing tokens still work.";
     TOKEN_EXPIRING = "token_expiring", "token", Some(PROBLEM_ALERT),
-        "An API token with a lifetime of more than 28 days expires within 14 days.";
+        "An API token with a lifetime of more than 28 days expires within 14 days, or the last token of a framework with tasks is about to.";
     STORE_FULL = "store_full", "store", Some(PROBLEM_ALERT),
         "The key-value store uses at least 90 % of `kv_quota`.";
     SIZE_LIMIT = "size_limit", "masters", Some(PROBLEM_ALERT),

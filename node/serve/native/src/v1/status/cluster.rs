@@ -15,7 +15,7 @@ use super::super::security::sso;
 use super::{Inspector, problem};
 use crate::limits::{STORE_FULL_BYTES, STORE_WARNING_PERCENT};
 
-const DAY: i64 = 86_400;
+pub(super) const DAY: i64 = 86_400;
 
 impl Inspector<'_> {
     /// This master's certificate, the CA and the API tokens, if they expire soon.

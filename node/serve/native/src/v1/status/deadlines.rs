@@ -1,5 +1,6 @@
 //! What the cluster discards when a timeout expires.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shoal_api::Timestamp;
@@ -7,8 +8,11 @@ use shoal_controllers::limits::NOTIFY_KEEP;
 use shoal_controllers::notifications::ServiceNotification;
 use shoal_host::telemetry::metrics::catalogue::conditions;
 use shoal_master::is_built_in;
+use shoal_pki::certificate::to_seconds;
+use shoal_pki::records::ApiTokenRecord;
 use shoal_v1::status::{Problem, Severity};
 
+use super::cluster::DAY;
 use super::{Inspector, problem};
 use crate::limits::STATUS_UNDELIVERED;
 
@@ -26,6 +30,37 @@ impl Inspector<'_> {
         problems.collect()
     }
 
+    /// The frameworks with tasks whose last token expires soon. `expiring_credentials` omits short-lived tokens.
+    pub(super) fn expiring_frameworks(&self) -> Vec<Problem> {
+        let (state, now) = (&self.view.state, to_seconds(shoal_host::clock::calendar()));
+        let tokens = state.records.list::<ApiTokenRecord>().map(|(_, it)| it);
+        let expiring = seconds_left(tokens, now);
+        let problems = state.offers.frameworks().filter_map(|(id, row)| {
+            let token = row
+                .info
+                .principal
+                .as_ref()?
+                .as_str()
+                .strip_prefix("token:")?;
+            let minutes = expiring.get(token)?.div_ceil(60);
+            let mut tasks = state.offers.tasks_of_framework(id);
+            (self.seen.framework(id) && tasks.any(|it| it.row.holds())).then_some(())?;
+            let message = format!(
+                "the token of framework {:.200} expires within {minutes} min, and its tasks are \
+                 then killed after its `failover_timeout`; run `shoal token extend`, or sign in again",
+                row.info.name
+            );
+            let (condition, next) = (conditions::TOKEN_EXPIRING, "shoal frameworks");
+            Some(problem(
+                Severity::Warning,
+                condition,
+                message,
+                next.to_owned(),
+            ))
+        });
+        problems.collect()
+    }
+
     pub(super) fn delayed_notifications(&self) -> Option<Problem> {
         let state = &self.view.state;
         let of_services = state
@@ -36,6 +71,26 @@ impl Inspector<'_> {
         let oldest = of_services.take(1).chain(of_jobs.take(1)).min()?;
         delayed(oldest, shoal_host::clock::calendar())
     }
+}
+
+/// The names whose last valid token is in the final quarter of its lifetime, and has less than a day left.
+///
+/// A client that renews its token in time never gets there.
+fn seconds_left(tokens: impl Iterator<Item = ApiTokenRecord>, now: i64) -> BTreeMap<String, u64> {
+    let mut last = BTreeMap::new();
+    for token in tokens {
+        let own = (token.expires.unwrap_or(i64::MAX), token.created);
+        let known = last.entry(token.name).or_insert(own);
+        *known = own.max(*known);
+    }
+    let expiring = last.into_iter().filter_map(|(name, (expires, created))| {
+        let notice = (expires.saturating_sub(created) / 4).min(DAY);
+        let left = expires.saturating_sub(now);
+        (1..=notice)
+            .contains(&left)
+            .then(|| (name, left.cast_unsigned()))
+    });
+    expiring.collect()
 }
 
 fn disconnected(name: &str, tasks: usize, left: Duration) -> Option<Problem> {
@@ -73,6 +128,26 @@ mod tests {
                 .contains("within 90 s")
         );
         assert_eq!(disconnected("a", 0, left), None);
+    }
+
+    #[test]
+    fn a_name_expires_with_its_last_token() {
+        let left = |tokens: &[(i64, Option<i64>)], now| {
+            let tokens = tokens.iter().map(|(created, expires)| ApiTokenRecord {
+                created: *created,
+                expires: *expires,
+                ..ApiTokenRecord::default()
+            });
+            seconds_left(tokens, now).into_values().next()
+        };
+        let first = (0, Some(400));
+        assert_eq!(
+            [299, 300, 400].map(|now| left(&[first], now)),
+            [None, Some(100), None]
+        );
+        assert_eq!(left(&[(200, Some(600)), first], 350), None);
+        assert_eq!(left(&[first, (0, None)], 350), None);
+        assert_eq!(left(&[(0, Some(90 * DAY))], 88 * DAY), None);
     }
 
     #[test]

@@ -169,6 +169,7 @@ impl<'a> Inspector<'a> {
                 .extend(cluster::unavailable_providers(api));
             overview.problems.extend(self.unmanaged_tasks());
             overview.problems.extend(self.disconnected_frameworks());
+            overview.problems.extend(self.expiring_frameworks());
             overview.problems.extend(self.delayed_notifications());
             overview.problems.extend(self.upgrade_problem());
             overview
