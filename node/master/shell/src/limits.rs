@@ -84,6 +84,9 @@ pub struct Bound {
 pub const BACKUP_HEADROOM_BYTES: u64 = 256 << 20;
 /// How long a scheduled backup waits after the master's start or a change of keys.
 pub const BACKUP_SETTLE: Duration = Duration::from_secs(10);
+/// How long the inventory connection of an agent without snapshots stays open. Ours: too short for a keepalive probe
+/// on a site's uplink.
+pub const EMPTY_INVENTORY_LINGER: Duration = Duration::from_secs(15);
 /// The pause after a scheduled backup has failed.
 pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
 /// Attempts to commit a transaction of records while other masters commit theirs.

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 use std::sync::Arc;
+use std::time::Duration;
 
 use shoal_api::NodeId;
 use shoal_api::site_volumes::LEVEL;
@@ -13,7 +14,7 @@ use shoal_peer::Connection;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::mailbox::Mailbox;
-use crate::limits::RECORD_ATTEMPTS;
+use crate::limits::{EMPTY_INVENTORY_LINGER, RECORD_ATTEMPTS};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -53,7 +54,7 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
         let difference = loop {
             match timeout(INVENTORY_TICK * 2, connection.receive::<Inventory>()).await {
                 Ok(Ok(difference)) => break difference,
-                Err(_) if prompted.elapsed() < INVENTORY_LINGER => {}
+                Err(_) if prompted.elapsed() < linger(&inventory, &last.prompt) => {}
                 Ok(Err(_)) | Err(_) => return Ok(()),
             }
             // Restored masters may hear of a snapshot before they hear of its volume.
@@ -67,6 +68,14 @@ async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Fail
         inventory.apply(difference)?;
         (last, basis) = commit(master, node, &inventory, basis).await?;
         counter(&catalogue::VOLUME_COPIES, &["inventory", "ok"]).increment(1);
+    }
+}
+
+/// How long to wait for the next report. Without snapshots, a restore has nothing to match again.
+fn linger(inventory: &Inventory, prompt: &Prompt) -> Duration {
+    match inventory.snapshots.is_empty() && !prompt.is_urgent {
+        true => EMPTY_INVENTORY_LINGER,
+        false => INVENTORY_LINGER,
     }
 }
 
@@ -104,4 +113,19 @@ async fn read(master: &Mailbox) -> Result<Arc<State>, Failure> {
         return Err("the masters have no quorum".into());
     };
     Ok(view.state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_confirmed_empty_inventory_closes_its_connection_early() {
+        let (mut inventory, mut prompt) = (Inventory::default(), Prompt::default());
+        assert_eq!(linger(&inventory, &prompt), EMPTY_INVENTORY_LINGER);
+        prompt.is_urgent = true;
+        assert_eq!(linger(&inventory, &prompt), INVENTORY_LINGER);
+        inventory.snapshots.entry("a".to_owned()).or_default();
+        assert_eq!(linger(&inventory, &Prompt::default()), INVENTORY_LINGER);
+    }
 }
