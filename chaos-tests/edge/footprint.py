@@ -14,8 +14,8 @@ from testbed import check
 MOST = {"idle_programs": 0, "start_flushes": 7, "crash_uplink": 30, "other_written": 200}
 # A build that skips work must not pass. The nominal counts are 17,280 and 4,320 a day.
 LEAST = {"idle_checks": 15_000, "crash_restarts": 2_800}
-# Each box closes one connection from the deployment during the idle phase, which adds a tenth to its two minutes.
-MOST_RATIOS = {"idle_memory": 1.0, "idle_uplink": 1.1}
+# One more idle connection on each box adds a tenth to the uplink.
+MOST_RATIOS = {"idle_memory": 1.0, "idle_uplink": 1.05}
 
 
 def measure(binary: str) -> dict[str, tuple[float, str]]:
