@@ -34,6 +34,7 @@ pub mod moment;
 pub mod offsite;
 pub mod origin;
 pub mod page;
+pub mod protected_routes;
 pub mod publishing;
 pub mod reader;
 pub mod releases;

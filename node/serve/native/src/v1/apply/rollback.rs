@@ -13,10 +13,10 @@ use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::rollouts::{Member, change_to, select};
 use shoal_master::View;
 use shoal_secrets::references::service_uses;
-use shoal_serve_core::releases;
 use shoal_serve_core::state::Api;
+use shoal_serve_core::{protected_routes, releases};
 
-use super::{routes, warnings};
+use super::warnings;
 
 /// The warnings for restoring the definition `past`.
 pub fn of_service(api: &Api, view: &View, id: &ServiceId, past: ServiceSpec) -> Vec<String> {
@@ -30,7 +30,7 @@ pub fn of_service(api: &Api, view: &View, id: &ServiceId, past: ServiceSpec) -> 
         &secrets(&past) - &secrets(&row.spec),
     );
     let lost = protection::lost(id, &row.spec, &past);
-    let repeated = routes::opened(id, &row.spec, &past).filter(|_| lost.is_some());
+    let repeated = protected_routes::opened(id, &row.spec, &past).filter(|_| lost.is_some());
     all.extend(lost.map(|it| format!("this rollback {it}")));
     let change = ServiceChange {
         service: id.clone(),

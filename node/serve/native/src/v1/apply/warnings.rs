@@ -9,6 +9,7 @@ use shoal_builtin::services::{Moment, Others, ServiceChange};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::batch::Step;
 use shoal_master::{State, View};
+use shoal_serve_core::protected_routes::uncovered;
 use shoal_serve_core::state::Api;
 use shoal_workload::model::{Job, Service};
 
@@ -43,7 +44,7 @@ pub(super) fn all(
             others.map(|(_, row)| &*row.spec).collect()
         };
         let old = state.services.service(id);
-        all.extend(old.and_then(|old| routes::uncovered(id, (&old.spec, new), others)));
+        all.extend(old.and_then(|old| uncovered(id, (&old.spec, new), others)));
     }
     let services = services.iter().copied();
     all.extend(routes::warnings(
