@@ -177,6 +177,15 @@ def protection_stays(cluster: Cluster, client: Client) -> None:
     client.expect(200, "a.test/app")
 
 
+def protected_path_stays_covered(cluster: Cluster, client: Client) -> None:
+    cluster.apply(service("admin", f"ports.http = {{ hostnames = ['a.test/admin'], http.{BASIC} }}"), "--wait")
+    client.expect(401, "a.test/admin")
+    refused("in place of /shop/admin", lambda: cluster.call("DELETE", "/v2/apps/shop/admin?force=true"))
+    client.expect(401, "a.test/admin")
+    cluster.shoal("stop", "shop/admin")
+    client.expect(200, "a.test/admin")
+
+
 def old_agent(cluster: Cluster, binary: Path) -> None:
     first = cluster.hosts[0]
     host = Host(binary, cluster.directory, 3, first.environment, first.lan)
@@ -234,6 +243,8 @@ def main() -> None:
             old_agent(cluster, old)
         protection_stays(cluster, client)
         print("ok: protection_stays")
+        protected_path_stays_covered(cluster, client)
+        print("ok: protected_path_stays_covered")
         dark_site(cluster, old)
         print("ok: dark_site")
 

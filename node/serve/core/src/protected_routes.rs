@@ -1,6 +1,9 @@
 //! Finds the changes of services that open a protected route of the ingress.
 
+use std::collections::BTreeMap;
+
 use shoal_api::{ServiceId, ServiceSpec};
+use shoal_builtin::Services;
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
@@ -30,10 +33,27 @@ pub fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<
     })
 }
 
-/// Warns of a protected location that falls to an unprotected route of another service.
+/// Describes each protected location that falls to an unprotected route of another service.
 ///
-/// `new` is `None` for a removal. `others` returns the other services after the change.
-pub fn uncovered<'a>(
+/// `changes` has the new definition of each changed service, or `None` for a removal.
+pub fn uncovered(
+    services: &Services,
+    changes: &BTreeMap<&ServiceId, Option<&ServiceSpec>>,
+) -> Vec<String> {
+    let found = changes.iter().filter_map(|(id, new)| {
+        let others = || {
+            let kept = services.services().filter(|it| !changes.contains_key(it.0));
+            let written = changes.iter().filter(|it| it.0 != id);
+            let kept = kept.map(|(_, row)| &*row.spec);
+            kept.chain(written.filter_map(|it| *it.1)).collect()
+        };
+        uncovered_by(id, (&services.service(id)?.spec, *new), others)
+    });
+    found.collect()
+}
+
+/// The same for one service. `others` returns the other services after the change.
+fn uncovered_by<'a>(
     id: &ServiceId,
     (old, new): (&ServiceSpec, Option<&ServiceSpec>),
     others: impl Fn() -> Vec<&'a ServiceSpec>,
@@ -57,8 +77,7 @@ pub fn uncovered<'a>(
         let is_open = |it: &&Route| receiver(&all, &it.location).is_some_and(|it| !it.is_protected);
         let location = &dropped.iter().find(is_open)?.location;
         Some(format!(
-            "another service will serve {location} in place of {id}, without its {kind}; \
-             if that is unintended, protect that service's route too"
+            "another service will serve {location} in place of {id} without its {kind}"
         ))
     })
 }
@@ -210,8 +229,8 @@ mod tests {
             (None, vec![open("a.test/shop"), open("b.test")], false),
             (None, vec![open("a.test"), closed("a.test/admin")], false),
         ] {
-            let warning = uncovered(&id, (&old, new.as_ref()), || others.iter().collect());
-            let start = warning.as_ref().and_then(|it| it.split(',').next());
+            let warning = uncovered_by(&id, (&old, new.as_ref()), || others.iter().collect());
+            let start = warning.as_ref().and_then(|it| it.split(" without").next());
             let expected = "another service will serve a.test/admin/ in place of /web";
             assert_eq!(start, warns.then_some(expected), "{others:?}");
         }

@@ -5,10 +5,11 @@ use shoal_api::service::Deployed;
 use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::extension::protection;
-use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange};
+use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
 use shoal_http::reply::Reply;
 use shoal_marathon::{Problem, keep_equivalent};
 use shoal_master::{Answer, Request, View, listeners};
+use shoal_serve_core::protected_routes::uncovered;
 use shoal_serve_core::{audit, authorization, changes, publishing};
 use shoal_spec::model::Service;
 
@@ -184,7 +185,22 @@ impl Call<'_> {
             return Err(refused(&Problem::Text(why)));
         }
         let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
-        checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))
+        checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))?;
+        self.check_uncovered(view, change)
+    }
+
+    /// Refuses to leave a protected path to another service. Marathon's responses have no place for a warning.
+    fn check_uncovered(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
+        let foreign = change.services.iter().filter(|_| !self.is_native);
+        let changes = foreign.filter_map(|one| match &one.wanted {
+            Wanted::Nothing => Some((&one.service, None)),
+            wanted => Some((&one.service, Some(wanted.spec()?))),
+        });
+        let found = uncovered(&view.state.services, &changes.collect()).pop();
+        found.map_or(Ok(()), |it| {
+            let why = format!("after this change, {it}; use `shoal apply` or `shoal stop`");
+            Err(refused(&Problem::Text(why)))
+        })
     }
 }
 

@@ -13,17 +13,17 @@ use shoal_secrets::references::password_files;
 use shoal_serve_core::protected_routes::{opened, rerouted};
 use shoal_workload::Decoded;
 
-/// The warnings about new definitions. `staged` holds the services after the change.
+/// The warnings about new definitions. `staged` returns the services after the change.
 pub(super) fn warnings<'a>(
     state: &State,
-    staged: &LazyCell<Option<Services>, impl FnOnce() -> Option<Services>>,
+    staged: impl FnOnce() -> Option<Services>,
     key: Option<&ClusterKey>,
     services: impl Iterator<Item = (&'a ServiceId, &'a ServiceSpec)>,
 ) -> Vec<String> {
     // An inventory decrypts every key, which most requests do not need.
     let inventory = LazyCell::new(|| {
         let mut after = state.clone();
-        after.services = Option::clone(staged)?;
+        after.services = staged()?;
         Inventory::of(&after, key, now())
     });
     let mut all = Vec::new();

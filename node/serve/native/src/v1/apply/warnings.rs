@@ -1,6 +1,5 @@
 //! Collects the warnings of `apply` and `plan`.
 
-use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use shoal_api::job::{JobSpec, Switch};
@@ -24,7 +23,7 @@ pub(super) fn all(
     removed: &[ServiceId],
     staged: impl FnOnce() -> Option<Services>,
 ) -> Vec<String> {
-    let (mut all, staged) = (Vec::new(), LazyCell::new(staged));
+    let mut all = Vec::new();
     for (id, new) in services {
         all.extend(data::warnings(state, id, new));
         all.extend(data::not_backed_up(state, id, new));
@@ -37,22 +36,11 @@ pub(super) fn all(
         }
     }
     let written = services.iter().map(|(id, new)| (*id, Some(*new)));
-    for (id, new) in written.chain(removed.iter().map(|id| (id, None))) {
-        let others = || {
-            let after = staged.iter().flat_map(Services::services);
-            let others = after.filter(|(other, _)| *other != id && !removed.contains(other));
-            others.map(|(_, row)| &*row.spec).collect()
-        };
-        let old = state.services.service(id);
-        all.extend(old.and_then(|old| uncovered(id, (&old.spec, new), others)));
-    }
+    let changes = removed.iter().map(|id| (id, None)).chain(written);
+    let opened = uncovered(&state.services, &changes.collect()).into_iter();
+    all.extend(opened.map(|it| it + "; if that is unintended, protect that service's route too"));
     let services = services.iter().copied();
-    all.extend(routes::warnings(
-        state,
-        &staged,
-        api.secrets_key(),
-        services,
-    ));
+    all.extend(routes::warnings(state, staged, api.secrets_key(), services));
     all
 }
 
