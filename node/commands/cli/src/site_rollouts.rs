@@ -344,6 +344,12 @@ pub(crate) fn remove(
     wanted: &MultiSite,
     wait: Wait,
 ) -> Result<(), Failure> {
+    if wanted.kind == Kind::Service
+        && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
+    {
+        let members = before.sites.into_iter().filter_map(|it| it.member);
+        crate::services::removal::warn(client, members.collect());
+    }
     let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
     let mut line = format!("{name}: removal from its sites started\n");
     if let Some(timeout) = wait {

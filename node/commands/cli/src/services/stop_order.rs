@@ -58,6 +58,10 @@ pub(super) fn stop_dependents(
                 .map(|()| stopped.rollouts.push(rollout.wanted.name.clone()))
         } else {
             open.retain(|it| it.summary.service != id);
+            // Without rollouts, the project has warned for all its services.
+            if !group.rollouts.is_empty() {
+                super::removal::warn(client, vec![id.clone()]);
+            }
             let made = actions::remove(client, &id, flags.force)?;
             let made = stopped.services.entry(id.clone()).or_insert(made);
             await_deployment(

@@ -1,6 +1,7 @@
 //! Checks a new version of a definition against the cluster, and works out what it changes.
 
 use http::StatusCode;
+use shoal_api::ServiceId;
 use shoal_builtin::services::{ServiceChange, Wanted};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::rollouts::{Member, Object, change_to, object, select};
@@ -9,7 +10,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
 use shoal_serve_native::v1::apply::{check_anonymous, site_warnings};
-use shoal_spec::read::MultiSite;
+use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
 use shoal_workload::Workload;
 
@@ -180,7 +181,6 @@ fn compare(
     }
     let checked = publishing::check(permit.api, permit.caller, state, &changes);
     checked.map_err(|it| conflict(it.error, it.hint))?;
-    applied.warnings = site_warnings(permit.api, view, &wanted.name, &changes);
     let owned = rollout
         .sites
         .iter()
@@ -189,6 +189,15 @@ fn compare(
         .map(|(name, _)| name)
         .filter(|name| !selected.contains_key(*name));
     applied.remove = dropped.cloned().collect();
+    // The other removals of a dry run have their warnings in its plan.
+    changes.retain(|it| it.wanted.spec().is_some());
+    let services = applied
+        .remove
+        .iter()
+        .filter(|_| wanted.kind == Kind::Service);
+    let ids = services.filter_map(|site| ServiceId::new(&wanted.member(site)).ok());
+    changes.extend(ids.map(removal));
+    applied.warnings = site_warnings(permit.api, view, &wanted.name, &changes);
     Ok(applied)
 }
 
@@ -201,12 +210,17 @@ fn removals(view: &View, request: &ApplySites) -> Vec<ServiceChange> {
             && (removed(id.as_str())
                 || id.as_str().rsplit_once('/').is_some_and(|it| removed(it.0)))
     })
-    .map(|id| ServiceChange {
-        service: id.clone(),
+    .cloned()
+    .map(removal)
+    .collect()
+}
+
+fn removal(service: ServiceId) -> ServiceChange {
+    ServiceChange {
+        service,
         known: None,
         wanted: Wanted::Nothing,
-    })
-    .collect()
+    }
 }
 
 pub(super) fn conflict(error: String, hint: &str) -> Box<Reply> {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use shoal_api::job::{JobSpec, Switch};
 use shoal_api::{ServiceId, ServiceSpec};
-use shoal_builtin::services::{Moment, Others, ServiceChange};
+use shoal_builtin::services::{Moment, Others, ServiceChange, Wanted};
 use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::batch::Step;
 use shoal_master::{State, View};
@@ -63,7 +63,9 @@ pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> V
         Some(view.state.stage(vec![step], now).ok()?.services)
     };
     let specs = written().filter_map(|it| Some((&it.service, it.wanted.spec()?)));
-    all(api, &view.state, &Vec::from_iter(specs), &[], staged)
+    let removals = changes.iter().filter(|it| it.wanted == Wanted::Nothing);
+    let removed = Vec::from_iter(removals.map(|it| it.service.clone()));
+    all(api, &view.state, &Vec::from_iter(specs), &removed, staged)
 }
 
 /// Keeps the first of the warnings that differ only in the site's service.
