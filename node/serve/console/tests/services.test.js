@@ -61,6 +61,17 @@ browserTest("a service is deployed from the editor, and its failed update is rol
   await cluster.until("services?q=edited", ({ total }) => total === 0);
 });
 
+browserTest("stopping a service warns of its protected route", async ({ page, cluster, open, checkViews }) => {
+  const routed = (port) => ({ command: WORKING, instances: 0, ports: { http: port } });
+  const admin = routed({ hostnames: ["routed.test/admin"], http: { allow: ["10.0.0.0/8"] } });
+  await cluster.post("apply", { service: { "routed/web": routed({ hostnames: ["routed.test"] }), "routed/admin": admin } });
+  await open("#/services/routed%2Fadmin");
+  await page.getByRole("button", { name: "Stop", exact: true }).click();
+  await page.getByRole("dialog").getByText("in place of /routed/admin").waitFor();
+  await checkViews();
+  await cluster.post("groups/routed/stop", { force: true });
+});
+
 browserTest("the editor plans a Compose file and shows its warnings", async ({ page, open, checkViews }) => {
   await open("#/deploy");
   const editor = page.getByRole("textbox", { name: "Definition in TOML" });

@@ -1,5 +1,5 @@
 // The actions on a service, and their dialogs.
-import { path, post } from "../../lib/api.js";
+import { ApiError, path, post } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
@@ -7,6 +7,7 @@ import { href, navigate } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Action, report } from "../../ui/actions.js";
 import { Loaded, Message, Notice } from "../../ui/layout.js";
+import { useEffect, useState } from "../../vendor/preact.js";
 import { VersionDiff } from "./diff.js";
 
 /** @type {Record<Api<"VolumeFate">, string>} */
@@ -58,10 +59,24 @@ export function ServiceActions({ service, scaling }) {
     <${Action} label="Stop" kind="danger" needs="POST services/{service}/stop" confirm="Stop and remove ${id}?" run=${stop} done="Removal of ${id} started">
       <p>This stops all instances, and deletes the definition and its versions. To stop it temporarily, scale it to 0 instead.</p>
       <${Volumes} id=${id} />
+      <${RemovalWarnings} id=${id} />
       <${Force} service=${service} />
     <//>
     ${can("POST plan-toml") && html`<a class="button primary" href=${href("deploy", { name: id.slice(1), kind: "service" })}>Edit</a>`}
   `;
+}
+
+/** @param {{id: string}} props The warnings of the removal's dry run. */
+function RemovalWarnings({ id }) {
+  const [warnings, setWarnings] = useState(/** @type {string[]} */ ([]));
+  useEffect(() => {
+    if (!can("POST plan")) return;
+    post("plan", { removed: [id], apply: { force: true } }).then(
+      (/** @type {Api<"Plan">} */ plan) => setWarnings(plan.warnings ?? []),
+      (error) => setWarnings([`Cannot check what the removal does to routes: ${ApiError.of(error).message}`]),
+    );
+  }, [id]);
+  return warnings.map((warning) => html`<${Notice} tone="warning"><${Message} text=${warning} /><//>`);
 }
 
 /** @param {{id: string}} props What a removal does to the persistent volumes. */
