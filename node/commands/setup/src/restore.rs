@@ -9,7 +9,7 @@ use serde::Serialize;
 use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
 use shoal_cli::offline::{ago, contents, failed, finalize_note};
-use shoal_cli::output::{OutputForm, calendar, printable};
+use shoal_cli::output::{OutputForm, calendar, printable, say};
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
@@ -89,7 +89,24 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
         restored.trusted_nodes.clear();
     }
     restored.print(form, &state)?;
+    let mut nodes = state.records.list::<NodeRecord>();
+    if !flags.all_machines_lost && nodes.any(|(_, it)| it.site.is_some() && it.evicted.is_none()) {
+        let former = Vec::from_iter(state.charter.masters().map(|it| it.peer.to_string()));
+        let own = plan.node.peer.advertise.to_string();
+        sites_warning(&former, &own).into_iter().for_each(say);
+    }
     launch.exec(&plan)
+}
+
+/// Remote sites do not gossip with masters, so they cannot discover a new peer address.
+fn sites_warning(former: &[String], own: &str) -> Option<String> {
+    former.iter().all(|it| it != own).then(|| {
+        format!(
+            "warning: remote sites dial the former masters ({}), and stay dark until one of these leads to this \
+             machine; otherwise set `masters = [\"{own}\"]` on each of their agents, and restart it",
+            former.join(", ")
+        )
+    })
 }
 
 /// Copies the ledger of an off-site target to a file in memory. `None` if the backup is a file.
@@ -343,5 +360,18 @@ impl Restored {
         );
         let document = serde_json::to_value(self).expect("the paths are UTF-8");
         confirm(form, &document, &text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_peer_address_has_a_warning_about_sites() {
+        let former = ["m1:7947", "m2:7947"].map(str::to_owned);
+        assert_eq!(sites_warning(&former, "m2:7947"), None);
+        let warning = sites_warning(&former, "m4:7947").unwrap();
+        assert!(warning.contains("(m1:7947, m2:7947)") && warning.contains(r#"["m4:7947"]"#));
     }
 }
