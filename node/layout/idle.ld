@@ -8,23 +8,22 @@ SECTIONS {
     .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreINtNtB?_7counter*
     .text._RINvMNtCs*_10prometheus3vecINtB?_13MetricVecCoreNtNtB?_9histogram*
     .text._RINvMNtCs*_10prometheus7metrics*
-    .text._RINvMNtCs*_11shoal_chaos5halts*
+    .text._RINvMNtCs*_11shoal_chaos*
     .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6decodeNtNtNtNtB?_5proto2v19scheduler4CallEB?_*
     .text._RINvMNtCs*_11shoal_mesos5codecNtB?_5Codec6encodeNtNtNtNtB?_5proto2v19scheduler*
     .text._RINvMNtCs*_12nu_ansi_term*
     .text._RINvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator7refreshNtNtB?_5state6OffersECs*_12shoal_master*
-    .text._RINvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator7settledINtNtNtNtCs*_4core4iter8adapters7inspect7InspectINtNtB??_3map3MapINtNtNtB??_5slice*
-    .text._RINvMNtCs*_15shoal_dataplane10supervisor*
-    .text._RINvMNtCs*_16shoal_membership4send*
-    .text._RINvMNtCs*_16shoal_membership6replay*
-    .text._RINvMNtCs*_4core3stre12trim_matchesAcj2_ECs*_10shoal_host*
-    .text._RINvMNtCs*_4core3stre12trim_matchesAcj2_ECs*_10shoal_http*
+    .text._RINvMNtCs*_16shoal_membership7runtimeNtB?_7Runtime11send_packed*
+    .text._RINvMNtCs*_16shoal_membership7runtimeNtB?_7Runtime12send_messageNtNtB?_7streams*
+    .text._RINvMNtCs*_16shoal_membership7runtimeNtB?_7Runtime12send_messageNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtNtB?_4wire5proto*
+    .text._RINvMNtCs*_4core3stre12trim_matchesAcj*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_auth*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_host*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_10shoal_http*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_11shoal_mesos*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_client*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_12shoal_config*
+    .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_13shoal_network*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_16shoal_serve_core*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_17shoal_agent_shell*
     .text._RINvMNtCs*_4core3stre12trim_matchesNvMNtNtB?_4char7methodsc13is_whitespaceECs*_18shoal_gossip_shell*
@@ -39,16 +38,11 @@ SECTIONS {
     .text._RINvMNtCs*_4core6optionINtB?_6OptionRNtNtCs*_12shoal_quorum*
     .text._RINvMNtCs*_4core6optionINtB?_6Optiont*
     .text._RINvMNtCs*_4core6resultINtB?_6ResultNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvMNtCs*_5hyper5protoINtB?_11MessageHeadNtNtCs*_4http6status10StatusCodeE13into_responseNtNtNtB?_4body8incoming8IncomingECs*_7reqwest*
-    .text._RINvMNtCs*_7reqwest5errorNtB?_5Error9if_no_url*
-    .text._RINvMNtCs*_9shoal_api4dice*
-    .text._RINvMNtCs*_9shoal_api4ringNtB?_4Ring3newINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvMNtCs*_5hyper5protoINtB?_11MessageHeadNtNtCs*_4http6status10StatusCodeE13into_responseNtNtNtB?_4body*
+    .text._RINvMNtNtCs*_10shoal_peer*
+    .text._RINvMNtNtCs*_11shoal_agent*
     .text._RINvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdINtNtCs*_5alloc*
     .text._RINvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdNtNtNtNtB?_6parser7matches11matched_arg10MatchedArgE12remove_entryeECs*_10shoal_node*
-    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtCs*_3std4path7PathBufECs*_10shoal_node*
-    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoNtNtNtCs*_4core*
-    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intob*
-    .text._RINvMNtNtCs*_12clap_builder4util9any_valueNtB?_8AnyValue13downcast_intoh*
     .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionINtNtNtB?_7matches*
     .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_12shoal_config*
     .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtCs*_3std*
@@ -58,27 +52,29 @@ SECTIONS {
     .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6OptionNtNtNtB??_3net*
     .text._RINvMNtNtCs*_12clap_builder6parser5errorNtB?_12MatchesError6unwrapINtNtCs*_4core6option6Optionb*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command20try_get_matches_fromINtNtNtNtCs*_4core*
-    .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3argNtNtB?_3arg3ArgECs*_10shoal_node*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3argNtNtB?_3arg3ArgECs*_12shoal_config*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command3new*
     .text._RINvMNtNtCs*_12clap_builder7builder7commandNtB?_7Command4args*
+    .text._RINvMNtNtCs*_12clap_builder7builder9arg_groupNtB?_8ArgGroup4argsNtNtNtB?_4util2id2IdAB??_j2_ECs*_10shoal_node*
     .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers5value*
     .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers5valueb*
-    .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers6gatherNCNvNtNtCs*_10shoal_node*
-    .text._RINvMNtNtCs*_12shoal_offers9allocator*
-    .text._RINvMNtNtCs*_18shoal_serve_native2v16pagingNtB?_6Paging4pageTNtNtCs*_9shoal_api*
+    .text._RINvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers6gatherNCNvNtNtCs*_10shoal_node8commands*
+    .text._RINvMNtNtCs*_12shoal_keeper5stdio*
+    .text._RINvMNtNtCs*_12shoal_master6leader10schedulingNtB?_9Scheduler14place_built_in*
+    .text._RINvMNtNtCs*_12shoal_offers5state*
+    .text._RINvMNtNtCs*_16shoal_membership*
+    .text._RINvMNtNtCs*_18shoal_serve_native2v16pagingNtB?_6Paging4pageTNtNtNtCs*_9shoal_api*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtB?_14reentrant_lock*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtCs*_4core*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtCs*_5alloc*
-    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockINtNtNtNtCs*_5alloc*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtB?_4path*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10prometheus*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10shoal_auth*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_10shoal_host*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_12shoal_config*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_5alloc*
-    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_9shoal_api*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtCs*_9shoal_pki*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_10shoal_auth*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_13shoal_network*
@@ -87,111 +83,158 @@ SECTIONS {
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_4core*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_5tokio*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_6rustix*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtCs*_9shoal_api*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtNtCs*_10shoal_host*
+    .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockNtNtNtNtCs*_17shoal_agent_shell*
     .text._RINvMNtNtCs*_3std4sync9once_lockINtB?_8OnceLockb*
-    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_unchecked*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCNvMNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtCs*_3std6thread7builderNtB?_7Builder15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
+    .text._RINvMNtNtCs*_4core4cell4onceINtB?_8OnceCellINtNtNtNtCs*_5alloc*
     .text._RINvMNtNtCs*_4core5slice5asciiSh27eq_ignore_ascii_case_chunksKj10_ECs*_11shoal_mesos*
     .text._RINvMNtNtCs*_4http3uri*
     .text._RINvMNtNtCs*_4raft*
     .text._RINvMNtNtCs*_5tokio6signal*
     .text._RINvMNtNtCs*_5tokio7runtime7builder*
-    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvMs_NtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtCs*_10shoal_node*
-    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtNtCs*_10shoal_node*
+    .text._RINvMNtNtCs*_5tokio7runtime7runtimeNtB?_7Runtime8block_onNCNvNtNtCs*_10shoal_node8commands*
     .text._RINvMNtNtCs*_7reqwest7connect7verboseNtB?_7Wrapper4wrapINtNtCs*_12hyper_rustls*
     .text._RINvMNtNtCs*_8poly*
+    .text._RINvMNtNtCs*_9shoal_api4base3rng*
+    .text._RINvMNtNtCs*_9shoal_api4base4ring*
+    .text._RINvMNtNtNtCs*_12shoal_offers9allocator11eligibility*
+    .text._RINvMNtNtNtCs*_3std4sync4mpmc*
     .text._RINvMNtNtNtCs*_4ring*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedINtNtB?_4sync3ArceEB??_NtB??_14Leaf*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringB??_NtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtB?_3vec9into_iter8IntoIterTB??_B??_EEENtNtB?_5alloc6GlobalECs*_18shoal_serve_native*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_keeper*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtB?_6string6Stringy*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_master*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api2id6RaftIdNtNtB??_5agent*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api9framework*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtB??_4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_16shoal_membership*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedReNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_16shoal_serve_core*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_12shoal_master*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalE9bulk_pushINtNtB?_17dedup_sorted_iter15DedupSortedIterB??_B??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6NodeIdRNtNtNtB??_7cluster*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtB??_7cluster*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6appendINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api7cluster9framework*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_10shoal_feed*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtB??_10frameworks*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtB??_8sessions*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtCs*_9shoal_api*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io4port*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io5timer*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr6IpAddr*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_3map*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_14LeafOrInternalENtB??_2KVE18remove_kv_trackingNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id9Request*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_5tokio*
-    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_16shoal_membership7members*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_5Epoch*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time*
+    .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtNtCs*_12shoal_master11replication*
     .text._RINvMNtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
-    .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
     .text._RINvMNtNtNtCs*_5hyper5proto2h16decodeNtB?_7Decoder6decodeINtNtB?_2io8BufferedNtNtNtCs*_7reqwest*
     .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder14encode_and_endNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
-    .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder6encode*
+    .text._RINvMNtNtNtCs*_5hyper5proto2h16encodeNtB?_7Encoder6encodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCINvMNtCs*_15shoal_dataplane*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCINvNtCs*_10shoal_http*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCINvNtCs*_10shoal_http*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCINvNtCs*_12shoal_client*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCINvNtCs*_10shoal_http6server*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvCs*_13shoal_network*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_10shoal_node*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtCs*_18shoal_master_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtNtCs*_11shoal_proxy*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvMs_NtNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node11controllers*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node4node*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node7publish*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_node7systemd*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_10shoal_peer*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_11shoal_proxy*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_13shoal_upgrade*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_16shoal_serve_core*
+    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_16shoal_serve_edge*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_master_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtCs*_18shoal_serve_native*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_13shoal_network*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_16shoal_serve_edge*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4bindNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtCs*_5tokio7runtime7context6scopedINtB?_6ScopedNtNtB?_9scheduler7ContextE3setNCINvMs7_NtB??_14current_threadNtB??_9CoreGuard5enterNCINvB??_8block_onINtNtCs*_4core*
     .text._RINvMNtNtNtCs*_5tokio7runtime7context6scopedINtB?_6ScopedNtNtB?_9scheduler7ContextE4with*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskINtNtCs*_4core*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvNtCs*_10shoal_http*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCINvNtCs*_12shoal_client*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNCINvNtCs*_10shoal_http*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvCs*_13shoal_network*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMCs*_14shoal_floating*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_10shoal_node*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_11shoal_chaos*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_15shoal_dataplane*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_12shoal_routes*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtCs*_17shoal_agent_shell*
-    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node11controllers*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node4node*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node7publish*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_node7systemd*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_10shoal_peer*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_11shoal_proxy*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_13shoal_upgrade*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_14shoal_security*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_16shoal_serve_core*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_16shoal_serve_edge*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_17shoal_serve_chaos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_certificates*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_gossip_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtCs*_18shoal_serve_native*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_13shoal_network*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_16shoal_edge_shell*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread6handleNtB?_6Handle13bind_new_taskNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvMs0_NtCs*_10shoal_disk9directoryNtB?_13DataDirectory11renew_voter*
     .text._RINvMs0_NtCs*_10shoal_disk9directoryNtB?_13DataDirectory4openNCNvMs_B?_NtB?_6Minted12from_entropy0ECs*_10shoal_node*
     .text._RINvMs0_NtCs*_10shoal_host*
     .text._RINvMs0_NtCs*_12shoal_images6layersNtB?_6Layers6remove*
     .text._RINvMs0_NtNtCs*_12clap_builder7builder7commandNtB?_7Command5about*
+    .text._RINvMs0_NtNtCs*_12shoal_master8sessions*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2NtNtB?_4name10HeaderNameECs*_7reqwest*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap10try_entry2RNtNtB?_4name*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap11try_append2NtNtB?_4name10HeaderNameECs*_12shoal_client*
@@ -209,286 +252,313 @@ SECTIONS {
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_10shoal_node*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_16shoal_serve_core*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap3getNtNtB?_4name10HeaderNameECs*_7reqwest*
-    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6insertNtNtB?_4name10HeaderNameECs*_10shoal_node*
+    .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6insertNtNtB?_4name*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap6removeNtNtB?_4name10HeaderNameECs*_5hyper*
     .text._RINvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap7get_allNtNtB?_4name*
     .text._RINvMs0_NtNtNtCs*_10hyper_util*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches11try_get_one*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches12try_get_many*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_12shoal_config*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_3std4path7PathBufECs*_10shoal_node*
-    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_9shoal_api8resource*
+    .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtCs*_9shoal_api*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_oneNtNtNtCs*_4core*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onebECs*_10shoal_node*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches14try_remove_onehECs*_10shoal_node*
     .text._RINvMs0_NtNtNtCs*_12clap_builder6parser7matches11arg_matchesNtB?_10ArgMatches15try_remove_manyNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvMs0_NtNtNtCs*_5alloc11collections5btree10merge_iterINtB?_14MergeIterInnerINtNtB?_3set*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io12registration*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtCs*_3mio*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamEB?_*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_18shoal_gossip_shell*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
     .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamECs*_7reqwest*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp8listener*
-    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3tcp8listener11TcpListenerEB?_*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3net3uds6stream10UnixStreamECs*_17shoal_agent_shell*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe6SenderEB?_*
+    .text._RINvMs0_NtNtNtCs*_5tokio7runtime2io6driverNtB?_6Handle17deregister_sourceNtNtNtNtCs*_3mio3sys4unix4pipe8ReceiverEB?_*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellINtNtB??_6option*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_18metrics_prometheus*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_18shoal_serve_native*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_5tokio*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell4CellTyyEEzE16get_or_init_slowNvNvNvMNtNtB?_4hash6randomNtB??_11RandomState3new4KEYS27___rust_std_internal_init_fnECs*_7reqwest*
-    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc4sync3ArceEEuE16get_or_init_slowNvNvNtCs*_9shoal_api4text7COMMAND27___rust_std_internal_init_fnECs*_12shoal_offers*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc4sync3ArceEEuE16get_or_init_slowNvNvNtCs*_9shoal_api4text7COMMAND27___rust_std_internal_init_fnECs*_18shoal_master_shell*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc4sync3ArceEEuE16get_or_init_slowNvNvNtCs*_9shoal_api4text8RESOURCE27___rust_std_internal_init_fnECs*_12shoal_offers*
+    .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc4sync3ArceEEuE16get_or_init_slowNvNvNtCs*_9shoal_api4text8RESOURCE27___rust_std_internal_init_fnECs*_18shoal_master_shell*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_4core4cell7RefCellNtNtNtCs*_5hyper*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageINtNtCs*_5alloc2rc*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageNtNtNtCs*_5tokio*
     .text._RINvMs0_NtNtNtNtCs*_3std3sys12thread_local6native4lazyINtB?_7StorageNtNtNtCs*_8arc_swap*
     .text._RINvMs0_NtNtNtNtCs*_5tokio*
-    .text._RINvMs1_NtCs*_16shoal_membership*
+    .text._RINvMs16_NtCs*_3std4pathNtB?_4Path4join*
     .text._RINvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapINtNtCs*_5alloc*
+    .text._RINvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9from_listINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice*
     .text._RINvMs1_NtNtCs*_12clap_builder*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_14shoal_security13plain_secrets*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_17shoal_serve_mesos*
-    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMNtCs*_10shoal_node*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_10shoal_node*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_11shoal_proxy*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtCs*_17shoal_serve_chaos*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_13shoal_network*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtCs*_17shoal_serve_mesos*
+    .text._RINvMs1_NtNtCs*_5tokio7runtime9schedulerNtB?_6Handle5spawnNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvMs1_NtNtCs*_8arc_swap*
+    .text._RINvMs1_NtNtNtCs*_5hyper6server4conn5http1NtB?_7Builder16serve_connectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEEINtNtNtB?_7service4util9ServiceFnNCNCINvB??_8converseB??_NCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
     .text._RINvMs2_NtCs*_12metrics_util*
-    .text._RINvMs2_NtCs*_12tracing_core*
-    .text._RINvMs2_NtCs*_16shoal_membership*
-    .text._RINvMs2_NtCs*_3std2fsNtB?_4File4open*
+    .text._RINvMs2_NtCs*_3std2fsNtB?_4File4openNtNtB?_4path7PathBufECs*_10shoal_auth*
     .text._RINvMs2_NtCs*_9once_cell*
+    .text._RINvMs2_NtNtCs*_16shoal_membership*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell4Cell*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyINtNtCs*_4core4cell7RefCellNtNtCs*_5alloc*
+    .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCINvNtB?_7runtime13enter_runtimeNCINvMNtNtB?_9scheduler*
     .text._RINvMs2_NtNtCs*_3std6thread5localINtB?_8LocalKeyNtNtNtCs*_5tokio7runtime7context7ContextE4withNCNvB?_12thread_rng_n0mEB??_*
-    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6Resultu*
-    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
+    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RINvMs2_NtNtCs*_5tokio7runtime4parkNtB?_16CachedParkThread8block_onQINtNtNtB?_4sync*
     .text._RINvMs2_NtNtCs*_7reqwest*
-    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvMs2_NtNtNtCs*_5tokio7runtime9scheduler14current_threadNtB?_6Handle5spawnNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvMs3_NtCs*_16shoal_membership7keyringNtB?_7Keyring2ofINtNtCs*_5alloc*
     .text._RINvMs3_NtCs*_5alloc3stre7replacecECs*_12shoal_config*
-    .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
-    .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
-    .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
-    .text._RINvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTyINtNtB?_3vec*
+    .text._RINvMs3_NtNtCs*_16shoal_membership4wire7keyring*
+    .text._RINvMs3_NtNtCs*_16shoal_membership4wire8envelopeNtB?_6Writer7messageNtNtB?_9broadcast11Event*
+    .text._RINvMs3_NtNtCs*_5alloc*
+    .text._RINvMs3_NtNtCs*_5tokio4util*
     .text._RINvMs4_NtNtCs*_7reqwest*
-    .text._RINvMs4_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id*
-    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api7service10Instance*
-    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_10shoal_node*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_12shoal_master*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_17shoal_controllers*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_17shoal_serve_chaos*
     .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_18shoal_serve_native*
+    .text._RINvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE5rangeINtNtNtCs*_4core3ops5range5RangeB?_EECs*_9shoal_sso*
     .text._RINvMs5_NtNtCs*_12clap_builder7builder7commandNtB?_7Command19unroll_arg_requiresNCNvMNtNtB?_6parser*
     .text._RINvMs5_NtNtCs*_3std2io5errorNtB?_5Error3newReEB?_*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionINtNtCs*_5alloc*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_11shoal_proxy*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_13shoal_ingress*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtNtCs*_13shoal_network*
+    .text._RINvMs5_NtNtCs*_3std2io5errorNtB?_5Error5otherNtNtCs*_10shoal_peer*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core*
     .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc3vec3VecNtNtCs*_10shoal_site*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc3vec3VecNtNtCs*_11shoal_proxy*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtNtNtCs*_5alloc*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_10shoal_site*
-    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol6Routes*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtB??_6string6StringNtNtCs*_5bytes5bytes5BytesEE11send_modify*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol8GreetingE16send_if_modifiedNCINvMNtB?_6followNtB??_4Feed6reportNCNCNvMNtNtB?_8networks*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol8GreetingE16send_if_modifiedNCINvMNtB?_6followNtB??_4Feed6reportNCNCNvNtB?_5agent*
+    .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol8GreetingE16send_if_modifiedNCINvMNtB?_6followNtB??_4Feed6reportNCNvNtB?_5agent*
     .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy8protocol8Networks*
     .text._RINvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_17shoal_agent_shell*
     .text._RINvMs5_NtNtNtCs*_5hyper5proto2h14connNtB?_5State14try_keep_aliveNtNtB?_4role6ClientECs*_7reqwest*
     .text._RINvMs5_NtNtNtCs*_5hyper5proto2h14connNtB?_5State14try_keep_aliveNtNtB?_4role6Server*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTINtNtCs*_5alloc3vec*
-    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_4core*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_3vec*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtCs*_18metrics_prometheus*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6Stringy*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_7metrics*
-    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_9shoal_api*
+    .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtNtCs*_9shoal_api*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTReB?_EE14reserve_rehash*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTjINtNtNtCs*_3std*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyINtNtCs*_10prometheus*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyINtNtCs*_5alloc5boxed*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyNtNtCs*_10prometheus*
     .text._RINvMs6_NtCs*_9hashbrown3rawINtB?_8RawTableTyu*
-    .text._RINvMs7_Cs*_8hashring*
+    .text._RINvMs7_Cs*_8hashringINtB?_8HashRingNtNtNtCs*_9shoal_api4base4ring5PointE3getNtNtB?_2id*
     .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedNtNtCs*_12shoal_master*
-    .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api*
-    .text._RINvMs8_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker5OwnedTNtNtCs*_9shoal_api*
     .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB??_ECs*_10shoal_node*
     .text._RINvMs8_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE6bufferB?_ECs*_10shoal_node*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_gossip_shell*
+    .text._RINvMs9_NtNtCs*_5alloc*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutINtNtB?_4sync3ArceEB??_NtB??_4Leaf*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10prometheus*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10prometheus*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_client*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_serve_native*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum5input*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdINtNtB?_3vec*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_16shoal_membership*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdReNtB??_4Leaf*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdNtNtB??_4time7InstantNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_quorum*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdTINtNtB?_3vec*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6RaftIdTNtB??_5Index*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtB?_6string6StringNtNtCs*_5bytes5bytes5BytesNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_10shoal_node*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_10shoal_feed6client*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio4sync7oneshot6SenderNtB??_6Answer*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtNtCs*_9shoal_api8protocol7session*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtCs*_9shoal_api*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io4port12Connection*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io5timer*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrINtNtB?_3vec*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutRNtNtCs*_9shoal_api2id4Name*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReINtNtB?_3vec3VecNtNtB?_6string*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReNtNtNtCs*_12shoal_config*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr6IpAddrINtNtB?_3map*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_3set*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_3map*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_3vec*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_16shoal_membership*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_18shoal_master_shell*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership7members*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership9admission*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdReNtB??_4Leaf*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdINtNtB?_3vec*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdINtNtNtNtCs*_5tokio*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtB??_4time7InstantNtB??_4LeafENtB??_4EdgeE16insert_recursingNtNtB?_5alloc6GlobalNCNvMs6_NtNtB?_3map5entryINtB??_11VacantEntryB??_B??_E12insert_entry0ECs*_12shoal_quorum*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtCs*_10shoal_peer*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtB??_7cluster*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6RaftIdTINtNtB?_3vec*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutReNtNtCs*_10prometheus*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core3cmp*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7Instanty*
-    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_16shoal_membership7members*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_5tokio4time7instant7Instanty*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time7InstantNtNtNtCs*_11shoal_agent*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time7Instanty*
+    .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtNtCs*_12shoal_master11replication*
     .text._RINvMsN_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTNtNtNtCs*_4core3ops5range9RangeFullE4nextNCNvXsj_NtB?_3setINtB??_9ExtractIfB??_B??_NCINvMsc_B??_INtB??_8BTreeSetB??_E6retainNCNvNtNtCs*_11shoal_agent*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_11shoal_chaos*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api2id*
-    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtCs*_9shoal_api3job*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE10apply_many*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE11handle_data*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12apply_update*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12handle_timer*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE12send_message*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE13leave_cluster*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE15choose_and_sendQQINtNtB?_7runtime*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE18handle_self_update*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE20handle_apply_summary*
-    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtCs*_16shoal_membership8identity8IdentityNtNtB?_5codec9SwimCodecNtNtB?_4swim6ChanceNtB?_17NoCustomBroadcastE23adjust_connection_state*
+    .text._RINvMsV_NtNtNtCs*_5alloc11collections5btree3mapINtB?_14ExtractIfInnerNtNtNtCs*_9shoal_api*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE10apply_many*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE12apply_update*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE12handle_timer*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE12send_message*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE15choose_and_sendQQINtNtB?_7runtime*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE20handle_apply_summary*
+    .text._RINvMs_Cs*_4focaINtB?_4FocaNtNtNtCs*_16shoal_membership4wire8identity8IdentityNtNtB?_5codec9SwimCodecNtNtNtB?_8detector4swim9SeededRngNtB?_17NoCustomBroadcastE23adjust_connection_state*
     .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E3newNtNtB?_7metrics4OptsReECs*_10shoal_host*
     .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E3newNtNtB?_7metrics4OptsReECs*_18metrics_prometheus*
     .text._RINvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E3new*
-    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtCs*_12shoal_master8networks4PoolECs*_18shoal_serve_native*
-    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtCs*_12shoal_master9transfers*
-    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtNtCs*_17shoal_controllers*
-    .text._RINvMs_NtCs*_12shoal_master8networksNtNtB?_5state*
-    .text._RINvMs_NtCs*_4foca*
+    .text._RINvMs_NtCs*_10shoal_feed*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtCs*_17shoal_controllers7offsite*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtNtCs*_17shoal_controllers8upgrades6record7UpgradeEB??_*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records3getNtNtNtNtCs*_12shoal_master6ledger7volumes*
+    .text._RINvMs_NtCs*_12shoal_ledger7recordsNtB?_7Records7version*
+    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtNtCs*_16shoal_membership4wire8identity8IdentityE21choose_active_members*
+    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtNtCs*_16shoal_membership4wire8identity8IdentityE4next*
+    .text._RINvMs_NtCs*_4foca6memberINtB?_7MembersNtNtNtCs*_16shoal_membership4wire8identity8IdentityE5apply*
+    .text._RINvMs_NtCs*_4foca9broadcast*
     .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6insertNtNtCs*_10tower_http*
     .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6insertNtNtNtNtNtCs*_10hyper_util*
     .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper3ext13informational15OnInformationalECs*_10shoal_node*
     .text._RINvMs_NtCs*_4http10extensionsNtB?_10Extensions6removeNtNtNtCs*_5hyper3ext13informational15OnInformationalECs*_7reqwest*
     .text._RINvMs_NtCs*_4raft*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_4foca*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy5table*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_site*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_routes*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12tracing_core*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_18shoal_certificates*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7Task*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_keeper*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7Task*
     .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_13shoal_network*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11Framework*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Task*
-    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api4time*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11Framework*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RINvMs_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base4time*
     .text._RINvMs_NtCs*_7reqwest7connect*
     .text._RINvMs_NtNtCs*_12clap_builder7builder3argNtB?_3Arg12value_parserINtNtB?_12value_parser20RangedI64ValueParserh*
+    .text._RINvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks6notifyNCNvMNtNtB?_5apply*
+    .text._RINvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks6notifyNCNvMNtNtNtB?_5apply10frameworks*
     .text._RINvMs_NtNtCs*_12tracing_core*
     .text._RINvMs_NtNtCs*_18metrics_prometheus7storage7mutableNtB?_7Storage17register_external*
     .text._RINvMs_NtNtCs*_4raft*
-    .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder16header_sensitive*
+    .text._RINvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE5spawnNCNvMs_NtNtCs*_10shoal_peer*
+    .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder16header_sensitiveReB??_ECs*_12shoal_client*
+    .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder16header_sensitiveRej*
     .text._RINvMs_NtNtCs*_7reqwest10async_impl7requestNtB?_14RequestBuilder4bodyNtNtCs*_5bytes*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent4port12Connection*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_10shoal_feed*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio4sync7oneshot6SenderNtB??_6Answer*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtB??_8sessions*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtCs*_9shoal_api*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum5input*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership2io*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_12shoal_master*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_16shoal_membership*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master5input*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id8Stream*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id9Request*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_12shoal_offers*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtB??_10frameworks*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtB??_8sessions*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master5input4ConnNtNtNtCs*_9shoal_api*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_quorum*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_16shoal_membership*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io4port12Connection*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent2io5timer*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr6IpAddrINtNtB?_3map*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_16shoal_membership*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7InstantNtNtNtCs*_12shoal_offers*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time7Instanty*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_3set8BTreeSetNtB??_4RoleENtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_12shoal_master*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_3map*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTNtB??_4LeafENtB??_2KVE14remove_leaf_kvNCNvMs7_NtNtB?_3map5entryINtB??_13OccupiedEntryB??_B??_E9remove_kv0NtNtB?_5alloc6GlobalECs*_16shoal_membership*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutNtNtNtNtCs*_12shoal_offers*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTINtNtCs*_4core3cmp*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_16shoal_membership7members*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_5tokio4time7instant7Instanty*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_5Epoch*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time7InstantNtNtNtCs*_11shoal_agent*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time7InstantNtNtNtNtCs*_12shoal_offers*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api4base4time7Instanty*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutjNtNtNtNtNtNtCs*_3std*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutmINtNtB?_3vec*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyINtNtB?_4sync*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtCs*_12shoal_master9proposals*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyNtNtNtCs*_12shoal_master11replication*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6removeINtNtB?_4node6HandleINtB?_7NodeRefNtNtB?_6marker3MutyTNtNtNtCs*_4core*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_11shoal_agent5timer*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_11shoal_agent*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrINtNtB?_3vec*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_4core3net7ip_addr*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api4time*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutINtNtB?_4sync*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutRNtNtNtCs*_9shoal_api*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker3MutTNtNtNtCs*_9shoal_api*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
     .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
-    .text._RINvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMs_NtNtNtCs*_5alloc11collections5btree6searchINtNtB?_4node7NodeRefNtNtB?_6marker5ImmutTNtNtNtCs*_9shoal_api*
     .text._RINvMsa_NtCs*_10prometheus*
     .text._RINvMsa_NtCs*_9hashbrown*
     .text._RINvMsa_NtNtNtCs*_10hyper_util*
     .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string*
-    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtB?_3set*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_E27bulk_build_from_sorted_iterINtNtB?_3vec3VecTB??_B??_EEECs*_18shoal_serve_native*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
+    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_11shoal_chaos*
+    .text._RINvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RINvMse_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtNtB??_10frameworks*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtNtB??_8sessions*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_quorum*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array4iter8IntoIterB??_Kj1_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_11shoal_mesos*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE3get*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4Rolej*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE3get*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE6remove*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTE6remove*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core3cmp*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_11shoal_agent2io5timer*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB??_4time*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array4iter8IntoIterB??_Kj1_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_11shoal_mesos*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE3get*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE3get*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE6remove*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdTmNtNtB??_4time*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api7cluster*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtNtCs*_12shoal_offers*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTE27bulk_build_from_sorted_iterINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EECs*_16shoal_serve_core*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTE6removee*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_16shoal_membership*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base4time*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmINtNtB?_3vec*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmj*
-    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_12shoal_offers*
+    .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_12shoal_master*
     .text._RINvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
     .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
-    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_offers*
     .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
-    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_master*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_13shoal_ingress*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v16status*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers5model*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers9allocator*
+    .text._RINvMsj_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_16shoal_membership*
     .text._RINvMsl_NtCs*_3std*
-    .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_16shoal_membership*
-    .text._RINvMsm_NtCs*_4core5arrayANtNtCs*_9shoal_api*
+    .text._RINvMsm_NtCs*_4core5arrayANtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvMsm_NtCs*_4core5arrayANtNtNtCs*_9shoal_api*
     .text._RINvMsm_NtCs*_4core5arrayARej2_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_7metrics*
     .text._RINvMsm_NtCs*_4core5arrayARej3_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_7metrics*
     .text._RINvMsm_NtCs*_4core5arrayARej4_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitNtNtCs*_5alloc*
@@ -497,98 +567,108 @@ SECTIONS {
     .text._RINvMsm_NtCs*_4core5arrayARej5_7try_mapINtNtNtB?_3ops9try_trait17NeverShortCircuitINtNtCs*_5alloc*
     .text._RINvMsm_NtCs*_4core5arrayARej6_7try_map*
     .text._RINvMsm_NtCs*_4core5arrayATNtNtCs*_16shoal_serve_core*
-    .text._RINvMsm_NtCs*_4core5arrayATReINtNtB?_6option*
     .text._RINvMsq_NtCs*_5alloc*
     .text._RINvMsq_NtNtCs*_4http6header4nameNtB?_7HdrName11from_staticNCINvXs2_NtNtB?_3map16into_header_nameReNtB??_6Sealed10try_insertNtNtB?_5value11HeaderValueE0INtNtCs*_4core6result6ResultINtNtB??_6option6OptionB??_ENtB??_14MaxSizeReachedEECs*_18shoal_serve_native*
     .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtB?_6string6StringNtNtCs*_5bytes*
-    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_9shoal_api2id7Offer*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtCs*_10shoal_feed*
     .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtNtCs*_4core*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutNtNtNtCs*_9shoal_api4base*
+    .text._RINvMsq_NtNtNtCs*_5alloc11collections5btree8navigateINtNtB?_4node7NodeRefNtNtB??_6marker3MutTNtNtNtCs*_9shoal_api4base*
     .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_10shoal_auth*
     .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_10shoal_host*
     .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher4nextNtB?_9MatchOnlyECs*_12shoal_client*
-    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher9next_back*
+    .text._RINvMsx_NtNtCs*_4core3str7patternNtB?_14TwoWaySearcher9next_backNtB?_9MatchOnlyECs*_10shoal_disk*
     .text._RINvMsx_NtNtCs*_4http*
     .text._RINvNtCs*_10prometheus5value*
-    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtB?_5value*
+    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read7StrReadNtNtB?_5value5ValueECs*_13shoal_network*
+    .text._RINvNtCs*_10serde_json2de10from_traitNtNtB?_4read9SliceReadNtNtB?_5value5ValueECs*_12shoal_client*
     .text._RINvNtCs*_10serde_json3ser18format_escaped_strQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_10shoal_auth*
     .text._RINvNtCs*_10serde_json3ser27format_escaped_str_contentsQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_10shoal_node*
     .text._RINvNtCs*_10serde_json3ser27format_escaped_str_contentsQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterECs*_18shoal_serve_native*
     .text._RINvNtCs*_10serde_json3ser6to_vec*
+    .text._RINvNtCs*_10serde_json5value8to_valueRRNtNtCs*_8shoal_v17upgrade*
     .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_10serde_json5value5ValueECs*_10shoal_node*
     .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_10serde_json5value5ValueECs*_18shoal_serve_native*
     .text._RINvNtCs*_10shoal_http5reply4jsonNtNtCs*_8shoal_v16quorum*
     .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringECs*_10shoal_node*
     .text._RINvNtCs*_10shoal_http5reply5wholeNtNtCs*_5alloc6string6StringECs*_18shoal_serve_native*
     .text._RINvNtCs*_10shoal_http5reply9unchangedReB?_ECs*_10shoal_node*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_10shoal_node*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_18shoal_master_shell*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5FrameECs*_18shoal_serve_native*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame5Frame*
     .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame6Answer*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeEB?_*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_10shoal_node*
-    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9HandshakeECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_13shoal_volumes4tree10if_present*
+    .text._RINvNtCs*_10shoal_peer10connection3putNtNtB?_5frame9Handshake*
     .text._RINvNtCs*_12shoal_images8resolved12downloads_of*
-    .text._RINvNtCs*_12shoal_keeper8protocol5frameNtB?_7RequestECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_12shoal_ledger5table8hash_rowTNtNtCs*_9shoal_api2id6Node*
+    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvNtCs*_12shoal_ledger5table8hash_rowNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RINvNtCs*_12shoal_ledger5table8hash_rowTNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RINvNtCs*_12tracing_core10dispatcher11get_defaultb*
     .text._RINvNtCs*_12tracing_core10dispatcher11get_defaultu*
-    .text._RINvNtCs*_15shoal_dataplane10supervisor6decode*
-    .text._RINvNtCs*_16shoal_serve_core5audit5begin*
+    .text._RINvNtCs*_16shoal_serve_core4root*
     .text._RINvNtCs*_16shoal_serve_core5route4find*
+    .text._RINvNtCs*_16shoal_serve_core6access*
     .text._RINvNtCs*_16shoal_serve_core6origin*
-    .text._RINvNtCs*_16shoal_serve_core8identity*
-    .text._RINvNtCs*_3std2fs11remove_fileNtNtB?_4path7PathBufECs*_13shoal_network*
-    .text._RINvNtCs*_3std2fs5write*
+    .text._RINvNtCs*_17shoal_controllers8networks*
+    .text._RINvNtCs*_3std2fs12canonicalize*
     .text._RINvNtCs*_3std2fs6rename*
     .text._RINvNtCs*_3std2io19default_read_to_endINtB?_4TakeNtNtB?_2fs4FileEECs*_10shoal_host*
     .text._RINvNtCs*_3std2io19default_read_to_endNtNtB?_2fs*
     .text._RINvNtCs*_3std2io19default_read_to_endRNtNtB?_2fs*
+    .text._RINvNtCs*_4core10intrinsics*
+    .text._RINvNtCs*_4core3mem*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej3_ECs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej4_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej5_ECs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles5Gaugej6_ECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_7metrics7handles7Counterj*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeANtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtCs*_4slog*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtB?_6option6OptionNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvNtNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtB?_4cell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest10async_impl4body4BodyEEECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v16agents*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtCs*_5alloc5boxed3BoxNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapIB??_INtNtB??_10take_while*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapINtNtB??_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapINtNtB??_6filter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtB?_4iter8adapters3map3MapINtNtB??_7flatten*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionINtNtNtNtCs*_5tokio4sync4mpsc5block4ReadNtNtCs*_10shoal_feed*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtCs*_10shoal_http6server8converseINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connection*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNCNvNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_auth11rate_limits*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer3tls*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer6uplink6UplinkEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer8identity8IdentityEECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_peer8identity8IdentityEECs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7machine*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7network5TableEECs*_11shoal_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_11shoal_agent7session*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7network*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_10shoal_site7volumes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_11shoal_proxy9listeners*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_config3key*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_images7sources*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_offers9allocator*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum5entry*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_12shoal_quorum7message*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_13shoal_ingress6config6Status*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_15shoal_telemetry8settings9Syslog*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_15shoal_wireguard6config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_12shoal_client*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_13shoal_upgrade*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_14shoal_security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_gossip_shell*
@@ -596,206 +676,240 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_5tokio7runtime5TimerEECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_8shoal_v115upgrade_rollout*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api5terms4DiskEEB??_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api6member*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api8resource*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtCs*_9shoal_pki11certificate*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_11shoal_mesos5proto2v13Url*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_17shoal_agent_shell7runtime*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_master6leader*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_master8sessions*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_12shoal_offers9allocator*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_17shoal_controllers8upgrades*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_5tokio7runtime6driver6DriverEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtCs*_9shoal_api8resource5terms4DiskEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_11shoal_mesos5proto2v15value*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtCs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call11Acknowledge*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call15UpdateFrameworkEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call15Update*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call19Accept*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call26Acknowledge*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call4Kill*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call6AcceptEEB??_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7RequestEEB??_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call7Request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call8Shutdown*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call9ReconcileEEB??_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTINtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_10shoal_host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler4call9Reconcile*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTINtNtCs*_5alloc4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option6OptionTNtNtNtCs*_13shoal_network*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option8IntoIterNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultIB?_NtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6option8IntoIterNtNtNtCs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultINtNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultuNtNtCs*_4foca*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12futures_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultINtNtNtCs*_5tokio4sync9broadcast9RecvGuardNtNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultNtNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtB?_6result6ResultNtNtNtNtCs*_3std2os*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12hyper_rustls6stream*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12hyper_rustls9connector*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4jobs7Counter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4runs7Counter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin8services7Counter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api11maintenance*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12FrameworkRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row12FrameworkRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14ConstraintsRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row14ConstraintsRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18CompletedFrameworkEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id11FrameworkIdNtNtCs*_12shoal_offers3row18CompletedFrameworkEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9WeightRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row9WeightRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6NodeIdNtNtB?_8outcomes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row7Lent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Down*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Gone*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row9Orders*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Offer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api2id7Task*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job7Job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row6Run*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row8Ended*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs4Mark*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs7Slot*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10Demands*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10Secrets*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs4Mark*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs6Run*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index11Identity*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index12Home*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5trash*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row11Instance*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row4Mark*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row9Health*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service10InstanceIdNtNtNtCs*_13shoal_builtin8services5homes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEENtNtCs*_12shoal_offers3row12Operation*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEENtNtCs*_12shoal_offers3row9Change*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtB??_11FrameworkIdENtNtCs*_12shoal_offers3row10InverseRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtB??_11FrameworkIdENtNtCs*_12shoal_offers3row10InverseRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB??_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB??_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7InstantNtNtB??_3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time7InstantNtNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9TimestampNtNtB??_3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api4time9Timestampy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7history13VersionRecordEEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7history13VersionRecordEEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtCs*_9shoal_api7service9ServiceIdNtNtB??_4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4jobs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_13shoal_builtin4runs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services7volumes9transfers3row10VolumeCopyEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services7volumes9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row12Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row14ConstraintsRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row14ConstraintsRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row18CompletedFrameworkEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row18CompletedFrameworkEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtCs*_12shoal_offers5model3row9WeightRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtCs*_12shoal_offers5model3row9WeightRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_8outcomes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5proto*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row7Lent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row8Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Down*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Gone*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Orders*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3job7Job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row6Run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row8Ended*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run4SlotNtNtCs*_13shoal_builtin4runs4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run4SlotNtNtCs*_13shoal_builtin4runs7Slot*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run5RunIdNtNtCs*_13shoal_builtin4runs10Demands*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run5RunIdNtNtCs*_13shoal_builtin4runs10Secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run5RunIdNtNtCs*_13shoal_builtin4runs4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3run5RunIdNtNtCs*_13shoal_builtin4runs6Run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services7volumes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9instances*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row11Instance*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row4Mark*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtCs*_13shoal_builtin8services3row9Health*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row8GroupRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services7volumes9transfers3row10VolumeCopyEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services7volumes9transfers3row10VolumeCopyEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtB??_8workload6volume5trash9VolumeKeyENtNtNtNtCs*_13shoal_builtin8services7volumes5trash12TrashMoveRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtB??_8workload6volume5trash9VolumeKeyENtNtNtNtCs*_13shoal_builtin8services7volumes5trash12TrashMoveRowEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base4time7Instant*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base4time9Timestamp*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base4time9Timestampy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services11definitions7history13VersionRecordEEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services11definitions7history13VersionRecordEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampENtNtNtCs*_13shoal_builtin8services3row10VersionRowEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTmINtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api2id*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtCs*_9shoal_api3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTym*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtNtCs*_9shoal_api4base*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtNtCs*_9shoal_api8workload3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyNtNtNtCs*_9shoal_api8workload3job7JobNameENtNtNtCs*_13shoal_builtin8services3row5CountEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTymEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTymEINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row4Mark*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row5Waves*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableTyyENtNtNtCs*_13shoal_builtin4jobs3row9Output*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEEECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin4jobs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5avoid*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5gates*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7partial*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7unknown*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services9overrides*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin4jobs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services10deployment*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services5sites*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services7volumes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services8recovery*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services7volumes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtNtCs*_13shoal_builtin8services9instances*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs13notifications*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row4Mark*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row5Named*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row7Demands*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs3row7Took*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin4jobs7letters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row13Deployment*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row4Mark*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services3row5Named*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtCs*_13shoal_builtin8services5scale*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger5table5TableyNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB??_4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api7cluster*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers12certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers6images6Images*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5Phase*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7Machine*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5RoundINtNtB?_6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5RoundINtNtNtB?_8networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5RoundNtNtB?_10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5RoundNtNtB?_13notifications*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine5RoundNtNtB?_9snapshots*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineINtNtB?_12certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineINtNtB?_6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineINtNtB?_6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineINtNtNtB?_8networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineINtNtNtB?_8rollouts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_10prefetches*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_13notifications*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_7outputs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_7updates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_8restarts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_8upgrades*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_9snapshots*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_17shoal_controllers7machine7MachineNtNtB?_9transfers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4foca*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4http8response8ResponseINtNtNtCs*_14http_body_util*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft4raft8RaftCoreNtNtCs*_12shoal_quorum4tail4TailEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft8raft_log*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_4raft4raft8Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArcNtNtNtCs*_12shoal_master6ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_12shoal_config*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_4sync3ArceEEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_5boxed3BoxNtNtNtNtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtB?_6borrow*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecINtNtNtCs*_4http6header3map10ExtraValueNtNtB??_5value11HeaderValueEEECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_10serde_json5value5ValueEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_10shoal_feed6client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_images7sources5PlaceEECs*_12shoal_config*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum5entry8LogEntryEECs*_10shoal_disk*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_quorum7message10EntryFrameEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes5bytes5BytesEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_kv6access5Scope*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id10Executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id11FrameworkIdEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id4RoleEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api5agent8HostPortEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEEB??_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_12clap_builder7builder3str*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings4gpus*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings9isolation13Sysctl*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_17shoal_agent_shell8settings9isolation8Host*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base2id10Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base2id11FrameworkIdEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base2id11FrameworkIdEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base2id4RoleEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api7cluster5agent8HostPortEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api8workload3job7JobNameEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecNtNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtCs*_20signal_hook_registry*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtB?_6string6StringTNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_11FrameworkIdEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtB??_8workload6volume5trash9VolumeKeyEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_6string*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTmINtNtB?_4sync3ArceEEEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc3vec3VecTyNtNtNtCs*_9shoal_api8workload3job7JobNameEEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers13notifications*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers9snapshots*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB??_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMCs*_14shoal_floating*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_10shoal_node6reload*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_10shoal_node6uplink*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node11controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7publish*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_13shoal_upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_14shoal_security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_16shoal_serve_edge*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_16shoal_serve_edge*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_gossip_shell7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive8founding*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v16images*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v16status*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v17offsite*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtNtCs*_18shoal_serve_native2v18security*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_9shoal_api8protocol7session*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5alloc5boxed3BoxNtNtNtNtCs*_5tokio7runtime9scheduler14current_thread4CoreEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_5tower5retry5RetryNtNtCs*_7reqwest5retry6PolicyNtNtNtB??_10async_impl6client12HyperServiceEECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtCs*_8protobuf8singular16SingularPtrFieldNtNtNtCs*_10raft_proto6protos7eraftpb8Snapshot*
@@ -808,53 +922,63 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_12futures_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_14http_body_util11combinators7map_err*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox7Inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api6notice6NoticeEEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtCs*_9shoal_api7session*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtNtCs*_9shoal_api8protocol6notice6NoticeEEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_18shoal_master_shell5drive7mailbox8OutboundNtNtNtCs*_9shoal_api8protocol7session*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync4mpsc6Sender*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync4mpsc8Receiver*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_10shoal_auth*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std4sync9once_lock8OnceLockNtNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread9lifecycle6Packetu*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_3std6thread11join_handle10JoinHandleu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeINtNtB?_6option*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc11collections9vec_deque8VecDequeTNtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtCs*_5bytes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainNtNtNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec5drain5DrainTNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_13shoal_builtin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_10raft_proto*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api3job*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_16shoal_membership*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtNtCs*_16shoal_serve_core*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5alloc3vec9into_iter8IntoIterTTNtNtNtCs*_9shoal_api4base2id7Agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8CallbackINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5hyper6client8dispatch8ReceiverINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync5mutex*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverINtNtB?_6result6ResultINtNtCs*_4http8response8ResponseNtNtNtCs*_5hyper4body8incoming8IncomingEINtNtNtB??_6client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_12shoal_master5input6AnswerEECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync7oneshot8ReceiverNtNtCs*_5hyper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListINtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListNtNtNtB?_3net*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast11WaitersListTNtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtB?_3net*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_5bytes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtCs*_5bytes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast6SenderTyINtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast8ReceiverINtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4sync9broadcast9RecvGuardNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task10task_local*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetINtNtB?_6result6Resultu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task10task_local15TaskLocalFutureINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetINtNtB?_6result6ResultuNtNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetINtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtB?_7convert*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTTNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetu*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTTyy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTjINtNtB?_6result*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetTyINtNtB?_6option*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetuEECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4task8join_set7JoinSetuEECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutINtNtB?_3pin*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutINtNtNtNtB?_7runtime*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCINvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMNtNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB??_7Mailbox3ask00EECs*_10shoal_node*
@@ -863,8 +987,8 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_10shoal_peer9handshakeNtB??_8Acceptor6accept0EECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtNtB?_3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs0_NtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs1_NtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvMs3_NtCs*_10shoal_peer*
@@ -873,187 +997,188 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4time7timeout7TimeoutNCNvNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEEECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtB?_7convert*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTTNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTTyy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio4util17idle_notified_set15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTyINtNtB?_6option*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNCNvMNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNvMNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtCs*_5tokio6future10maybe_done9MaybeDoneNCNvNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters10filter_map9FilterMapINtNtB?_6filter*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters10filter_map9FilterMapINtNtB?_7flatten7FlatMap*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_10take_while*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_6filter6FilterINtNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlatMapINtNtB?_10filter_map*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenINtNtNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtB?_7flatten7FlattenNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_11shoal_agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters3map3MapINtNtNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters4take*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters6filter6FilterINtNtB?_3map*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMapINtB?_7Flatten*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters6filter6FilterINtNtB?_7flatten*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlatMapINtNtB?_10filter_map*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6option*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenIB?_INtNtB?_6result*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtB?_6option8IntoIterNtNtCs*_3std*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtB?_6result*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtNtCs*_5alloc3vec9into_iter8IntoIterINtB??_3Vec*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters7flatten7FlattenINtNtNtCs*_5alloc3vec9into_iter8IntoIterINtB??_3VecNtNtNtCs*_12clap_builder*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters8peekable*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtB?_4iter8adapters9enumerate*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_10hyper_util6client6legacy4pool*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_10hyper_util6client6legacy6client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_12futures_util*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std11collections4hash3map7HashMapTNtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_13shoal_secrets*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_13shoal_network*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterINtNtB?_4sync*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceEB??_EECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_11shoal_chaos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree17dedup_sorted_iter15DedupSortedIterNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapINtNtB?_4sync3ArceENtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_master5input*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id4Role*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtB??_4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id7AgentIdmEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api2id9Request*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_12shoal_offers9allocator7filters3KeyNtNtCs*_9shoal_api4time7InstantEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtCs*_9shoal_api2id*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator5share7ScalarsEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator5share7ScalarsEECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtCs*_10shoal_feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB??_4time*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtCs*_9shoal_api7cluster*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapNtNtNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapTNtNtNtCs*_9shoal_api4base2id7Agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset6BitsetEECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtCs*_12shoal_offers9allocator6bitset6BitsetEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmjEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapyNtNtNtCs*_13shoal_builtin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8BTreeMapmNtNtNtNtCs*_12shoal_offers9allocator3drf5share7ScalarsEECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterINtNtB?_4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueEECs*_9shoal_cli*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtB?_6string6StringNtNtCs*_5bytes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterTNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtCs*_11shoal_lanes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtB?_6string6StringEECs*_10prometheus*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_9shoal_api3job*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtNtB?_3net*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5alloc11collections5btree3set8BTreeSetNtNtNtCs*_9shoal_api8workload*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h14conn4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper5proto2h14conn4ConnNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6client4conn5http110ConnectionNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6client4conn5http111SendRequestNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5hyper6server4conn5http121UpgradeableConnectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4loom3std11unsafe_cell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4loom3std6rwlock*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4loom3std11unsafe_cell10UnsafeCellINtNtB?_6option6OptionINtNtB?_6result6ResultINtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc4chan*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEEECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_10shoal_peer10connection*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_11shoal_agent4port5InputEECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtNtCs*_17shoal_agent_shell7runtime5lanes5EventEECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtNtCs*_17shoal_agent_shell7runtime7callers5VisitEECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded6SenderNtNtCs*_5bytes5bytes5BytesEECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc7bounded8ReceiverNtNtCs*_10shoal_peer10connection*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio4sync4mpsc9unbounded17UnboundedReceiverINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtB?_3pin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components8networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_10shoal_http6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCINvNtCs*_12shoal_client9transport4waitINtNtB?_6result*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_11shoal_chaos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_12shoal_routes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtCs*_15shoal_dataplane*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_11shoal_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs0_NtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node11controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_node7publish10report_nfs*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_10shoal_peer8listener5serve*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_11shoal_proxy8floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_certificates*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_gossip_shell11master_tags*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtCs*_18shoal_serve_native6routes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_17shoal_agent_shell7runtime*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive4feed*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core4CellNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers13notifications*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers9snapshots*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCINvNtCs*_10shoal_http6server9serve_all*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMCs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node6reload*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_10shoal_node6uplinkNtB??_7Masters12follow_plans*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node11controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node7publish*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_13shoal_upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_14shoal_security13plain_secrets*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_16shoal_serve_edge*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_16shoal_serve_edge8rollouts*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_gossip_shell7keyring*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtCs*_18shoal_master_shell5drive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v16images*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v17offsite*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core5StageNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime4task4core9CoreStageNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeINtNtNtNtCs*_5tokio7runtime8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeINtNvXs2_NtNtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_10shoal_peer10connectionNtB?_10Connection4sendINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_10shoal_peer10connectionNtB?_10Connection4sendNtNtCs*_10shoal_feed*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtCs*_18shoal_serve_native2v1NtB?_4Call7writtenNtNtCs*_8shoal_v16agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_5tokio7runtime7builder*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtCs*_5tokio7runtime*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMNtNtNtCs*_5tokio3net4unix*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver3run*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers12certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver8run_withINtNtCs*_17shoal_controllers12certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver8run_withINtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver8run_withINtNtCs*_17shoal_controllers6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver8run_withINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver8run_withNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvMs_NtCs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server10connection*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB?_10connection*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node4node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_10shoal_node8shutdown*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_12shoal_client9transport*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core6basics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_16shoal_serve_core7listing5asideNCNCINvB?_7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_18shoal_master_shell11controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtCs*_7reqwest7connect*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtCs*_10shoal_http6server4pace4withNCINvNtB?_7offload5scopeINtNtB?_3pin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCINvNtNtCs*_10shoal_http6server4pace4withNCINvNtB?_7offload5scopeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvMs_NtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvNtCs*_10shoal_http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCINvNtCs*_10shoal_node8shutdown*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtCs*_10shoal_node4node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMNtNtCs*_18shoal_serve_native2v110agent_list*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask00ECs*_10shoal_node*
@@ -1063,7 +1188,7 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_10shoal_node8commands*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMCs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_node4node*
@@ -1078,11 +1203,12 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0ECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0ECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial9introduce*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer9handshakeNtB?_8Acceptor6accept*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_10shoal_peer9handshakeNtB?_8Acceptor7welcome*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_chaos5halts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5sweep*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_proxy3hub*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_proxy7ingress*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_12shoal_routes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip4over*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
@@ -1090,51 +1216,58 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call4view*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call5serve*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtCs*_9shoal_sso8provider*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_11shoal_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window4look0ECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_18shoal_serve_native2v110agent_listNtB?_4Call6agents*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtCs*_5tokio4sync*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_17shoal_agent_shell7runtime3api6handleNtB?_11AgentHandle8snapshot*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0ECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers12certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0EB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0ECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0ECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtCs*_7reqwest7connectNtB?_16ConnectorService24connect_with_maybe_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE13reserve_inner*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE4send*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent4port5InputE13reserve_inner*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle13AgentSnapshotEE13reserve_inner*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderINtNtB?_7oneshot6SenderNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle13AgentSnapshotEE4send*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_lanes*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE13reserve_inner*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell7runtime5store*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE13reserve_inner*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_10shoal_http6clientNtB?_6Client4send*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_15shoal_dataplane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_10shoal_peer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMs_NtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMsf_NtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvMsg_NtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_http4body*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node11controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev15announce_usable*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev3runs*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node3dev8run_here*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node4node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7address*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7publish*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node7upgrade*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_node8dispatch6answer*
@@ -1145,46 +1278,56 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer8listener5admit0ECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_10shoal_peer8listener5serve0ECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy6follow6follow*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy6follow6report*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_11shoal_proxy8floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_13shoal_upgrade7service*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_14shoal_security6leader7restart*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_16shoal_serve_core5lanes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_16shoal_serve_edge9inventory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_chaos7janitor*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos8adoption*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_17shoal_serve_mesos9scheduler*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_certificates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_certificates6issuer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_certificates8delivery*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_master_shell7outputs*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native10autoscaler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native2v16answer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native3dns*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native7ingress*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native7members6answer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_18shoal_serve_native8networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_10shoal_node8commands*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_edge_shell4lane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge5sites5tasks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_16shoal_serve_edge8rollouts8prefetch*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7metrics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime5scope*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring4back*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_gossip_shell7keyring7cluster5serve*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive4disk*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive4feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell5drive8founding*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data8schedule*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtCs*_18shoal_serve_native2v17updates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader13run_transfers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data9snapshots3run*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v16images*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v17offsite*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v18projects*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvNtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvXs2_NtNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNCNvXs_NtCs*_12hyper_rustls*
@@ -1194,9 +1337,10 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10prometheus7metrics*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_12shoal_client*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10serde_json5value5ValueECs*_9shoal_cli*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_auth3tls5TrustECs*_10shoal_http*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_auth3tls*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_auth9authorize5SightECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6record*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_disk6writer*
@@ -1217,46 +1361,43 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection11FrameWriterECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer10connection9Read*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer4link*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5frame9HandshakeECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer5slots4SlotECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer6dialer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer7masters7Masters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer8identity8IdentityECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_peer9transport*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_site4plan4PlanECs*_11shoal_agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_site7machine4Site*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10shoal_site7machine6Outbox*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_10tower_http*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4book4BookECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port11Keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4port5InputECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4site*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent4view9Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5lanes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5local*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5timer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent6record6RecordECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7machine*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent2io*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5store*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent5tasks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent7session*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent9exclusive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_agent9executors*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_mesos7refusal*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy5agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy6follow*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy7ingress*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol6Routes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8GreetingEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8GreetingECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy8protocol8Networks*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_11shoal_proxy9listeners6Config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_volumes5store*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12clap_builder7mkeymap*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6access*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client6client6ClientECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client9transport*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_client9transport7Request*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config10http_hosts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config4node10NodeConfigECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_config8settings8SettingsEB?_*
@@ -1264,89 +1405,68 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images6layers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images7sources*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_images9downloads*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper5relay*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6groups*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper6server*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper7cgroups*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol4Body*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol5Group*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol6Answer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper8protocol9SeclusionEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_keeper9leftovers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_ledger7records7Records*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_ledger8outcomes*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master2kv*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4edge*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4lead*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer11Peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master4peer13Ledger*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5event5Event*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4ViewECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input4ViewECs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6AnswerECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input6AnswerECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input7RequestECs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5input7RequestECs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5reads*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state13LedgerCommandEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state5StateECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master5state7Outcome*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config10Master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6config6Config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6drains*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6leases*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7charter*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7members*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7narrate*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7placing*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7streams*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master7upgrade*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master6leader*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master8sessions*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_master9proposals*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers5state6OffersECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers5state6OffersECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers6effect6EffectECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7command13OffersCommandEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7command13OffersCommandECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived5Usage*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7derived7DerivedECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Outcome*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers7outcome7Refusal*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_offers9allocator9AllocatorECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum10membership10MembershipEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum11persistence*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum5reads*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum6quorum6QuorumECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum7message*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum7sending*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_quorum9receiving*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_routes8floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_12shoal_routes8networks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs11JobsCommandECs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4jobs4JobsECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs4Runs*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services15ServicesCommandECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs4RunsECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin4runs4RunsECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_builtin8services8ServicesECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6Config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress5table*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6ConfigECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6ConfigECs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress6config6Status*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress7forward*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_ingress7ingress*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_network8firewall*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_network8settings7Folders*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_network8settings*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_secrets5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_upgrade8protocol6DialerECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_13shoal_volumes5trash5Trash*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_14shoal_serve_kv9zookeeper*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_15shoal_dataplane10supervisor*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_15shoal_telemetry8settings8Settings*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4swim*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership4talk*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership6config6Config*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership7machine10MembershipECs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership8entering*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership8envelope*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership6config*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership7machine*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership7runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_membership9broadcast*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core13authenticator*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5facts*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core5lines*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_core9followers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime13Executor*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime8Executor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_16shoal_serve_edge9inventory*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime12Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_agent_shell7runtime12Runtime*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_controllers6images*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_controllers9snapshots9Snapshots*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_17shoal_serve_mesos10libprocess*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_certificates6master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell4tags*
@@ -1354,8 +1474,9 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip6GossipECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_gossip_shell6gossip7Picture*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_master_shell7metrics*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_18shoal_serve_native10autoscaler*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_3std7process7CommandECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4http3uri3UriECs*_12shoal_client*
@@ -1368,8 +1489,6 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft8raw_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_4raft9read_only*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio7process5ChildECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_5tokio7process7CommandECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5error5ErrorECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5proxy7Matcher*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest5retry*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_7reqwest7connect*
@@ -1378,32 +1497,19 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store7IndexesECs*_12shoal_master*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv5store7IndexesECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_kv6expiry*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents12Agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents9Agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents12AgentSummaryECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16agents9AgentListECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16quorum12Quorum*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v16quorum6Quorum*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v17members10Member*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v17offsite13Offsite*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_8shoal_v17upgrade*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_14shoal_floating*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5agent9AgentInfoECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5offer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api5terms5TermsEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6member11Member*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api6notice6NoticeECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12AgentMessageECs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session12AgentMessageECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13MasterMessageECs*_11shoal_agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api7session13MasterMessageECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource5ValueECs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api8resource8ResourceECs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_api9framework*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtCs*_9shoal_pki5error8PkiErrorEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10hyper_util*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10raft_proto6protos7eraftpb5Entry*
@@ -1413,8 +1519,18 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_auth3tls*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_http6server*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_node3dev*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_peer4feed*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_10shoal_site7volumes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent10checkpoint6record6RecordECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent2io4port11Keeper*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent2io4port5InputECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent2io5timer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent5agent4view*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent7offline5lanes*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent7offline6leases*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_agent7offline7interim*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v110Master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v113Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v113FrameworkInfoEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v15OfferEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_mesos5proto2v18ResourceEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_11shoal_proxy8networks*
@@ -1423,63 +1539,79 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder3ext10ExtensionsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12clap_builder7builder7command7CommandECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_config8settings*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master4edge*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6drains*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator11constraints*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_keeper5stdio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_keeper5tasks10supervisor*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_keeper5tasks9leftovers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_keeper7cgroups*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_keeper7runtime8launcher*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6leader*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger5state13LedgerCommandEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger5state5StateEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger5state5StateECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger5state7Outcome*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger6drains*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger6events5Event*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger7refusal7RefusedEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_master6ledger8metadata*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5model6effect6EffectECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5model7command13OffersCommandECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5model7outcome7Outcome*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5model7outcome7Refusal*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state10frameworks10FrameworksECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state10frameworks10FrameworksECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state10operations*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state14inverse_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state5tasks5Index*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state5tasks5Tasks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state6agents5Index*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state6agents6Agents*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state6offers17Outstanding*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state6quotas*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers5state8schedule*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4plan8New*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator4view*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator5share*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6agents*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator6quotas*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7filters*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator7ranking*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8hoarding*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator8minimums*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_12shoal_offers9allocator9abilities*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5index11IndexTablesECs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5index11IndexTablesECs*_18shoal_master_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5named12Named*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services5trash10Trash*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services8recovery*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services9transfers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services11definitions*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services6timers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services7command15ServicesCommandECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services7volumes7VolumesECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services7volumes7VolumesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services8counters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_builtin8services8recovery8RecoveryECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_network7private6router6Router*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_network7private8protocol*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_13shoal_network7private8protocol6Config*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_15shoal_dataplane10components*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4talk5query6FilterECs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_serve_core5route8endpoint*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime3log*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4logs*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4wire5query6FilterECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership4wire8envelope*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership8detector*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership9admission9join_gate*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_membership9broadcast*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_serve_core5route8endpoint4Ours*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_16shoal_serve_core5route8endpoint8EndpointECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime12housekeeping*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site12Site*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4site5NotesECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes11Lane*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_16shoal_serve_core*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5lanes5LanesECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashECs*_14shoal_floating*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashECs*_16shoal_serve_core*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6checks*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime5trash11VolumeTrashECs*_17shoal_serve_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_14shoal_floating*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_16shoal_serve_core*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime6window6WindowECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_14shoal_floating*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_16shoal_serve_core*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare12SurroundingsECs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7prepare8Workshop*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7storage*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation10Host*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation7HoldingECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_agent_shell8settings9isolation17IsolationSettingsECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_controllers8upgrades5local*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_controllers8upgrades6record6Report*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_serve_mesos10libprocess8executor*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_17shoal_serve_mesos10libprocess9scheduler*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip11user_events*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_gossip_shell6gossip3net*
@@ -1497,24 +1629,17 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive6export*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7machine*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_13shoal_upgrade*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_14shoal_security*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7MailboxECs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Mailbox*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive7mailbox7Waiting*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive8founding*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell5drive9addresses*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6events*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_master_shell6notify10dispatcher*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_serve_native2v14copy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorEB?_*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_17shoal_agent_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_18shoal_gossip_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_3std2io5error5ErrorECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_4http6header3map9HeaderMapECs*_7reqwest*
@@ -1537,11 +1662,64 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client7PendingECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest10async_impl6client9Client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_7reqwest3dns*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster5agent9AgentInfoECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster5agent9AgentInfoECs*_12shoal_offers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster5agent9AgentInfoECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster5agent9AgentInfoECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster5agent9AgentInfoECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster6member11Member*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api7cluster9framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol5offer5Offer*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol5offer7Offered*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol6notice6NoticeECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol6notice6NoticeECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol7session12AgentMessageECs*_17shoal_agent_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol7session12AgentMessageECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol7session13MasterMessageECs*_11shoal_agent*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8protocol7session13MasterMessageECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtCs*_9shoal_api8resource5terms5TermsEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_10hyper_util6client6legacy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_11shoal_agent5agent*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler5EventEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11arg_matches10ArgMatchesECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_master6ledger6drains*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator11eligibility11constraints11Constraints*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator11eligibility12capabilities*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator11eligibility6quotas*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator11eligibility7filters*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator11eligibility8minimums*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator3drf5share*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_12shoal_offers9allocator3drf6sorter*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin4jobs11definitions5graph*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin4jobs4runs6active10ActiveRunsECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin4jobs4runs6active10ActiveRunsECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin4jobs7history*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services10deployment5gates*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services10deployment5table*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services7volumes5named*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services7volumes5trash10Trash*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services7volumes9transfers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services9instances5table9InstancesECs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services9instances5table9InstancesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services9instances7indexes7IndexesECs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_13shoal_builtin8services9instances8failures*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer5queue*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7context12AgentContextEB?_*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7context12AgentContextECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7context12AgentContextECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7context12AgentContextECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7context12AgentContextECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer8launcher*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle11AgentHandleECs*_10shoal_node*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle11AgentHandleECs*_14shoal_floating*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle11AgentHandleECs*_16shoal_serve_core*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle11AgentHandleECs*_17shoal_serve_mesos*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime6health*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_17shoal_agent_shell7runtime6output*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_10shoal_disk*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_12shoal_client*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_3std4sync4mpmc5waker5WakerECs*_17shoal_agent_shell*
@@ -1551,6 +1729,7 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h14conn7WritingECs*_7reqwest*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch15SenderDropGuardECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5hyper5proto2h18dispatch15SenderDropGuardECs*_7reqwest*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamECs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationEB?_*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime2io12registration12RegistrationECs*_10shoal_peer*
@@ -1566,70 +1745,62 @@ SECTIONS {
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime8blocking8shutdown8ReceiverECs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_5tokio7runtime9scheduler14current_thread*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtCs*_6rustls6client5handy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_10hyper_util*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNtNtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeNtNvXsf_NtNtCs*_5alloc*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtB?_6option*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSINtNtNtCs*_4http*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_10prometheus*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_12shoal_quorum*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_13shoal_builtin*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_16shoal_membership*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_17shoal_controllers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_3std*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_12shoal_offers*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_12shoal_master*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_16shoal_membership*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSNtNtNtNtCs*_12shoal_offers*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTINtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_11shoal_mesos*
     .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_12shoal_master*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api2id*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_9shoal_api4time*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeSTTNtNtCs*_9shoal_api*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4sync5watch*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtCs*_3std*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtNtCs*_17shoal_controllers*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtNtCs*_9shoal_api4base*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTNtNtNtCs*_9shoal_api8protocol*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeSTTNtNtNtCs*_9shoal_api*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtB?_3pin*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTINtNtNtCs*_5tokio4time*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvMs2_NtNtCs*_5tokio*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvNtCs*_11shoal_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCINvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCINvMs_NtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCINvNtCs*_10shoal_node*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_10shoal_peer*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_14shoal_security*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtCs*_17shoal_serve_mesos*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_10shoal_node*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_10shoal_peer*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMNtNtNtCs*_5tokio*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs0_NtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs1_NtNtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtB?_6option*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc4sync*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtNtNtCs*_5alloc*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_10shoal_site*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_11shoal_proxy*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8Receiverb*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMs_NtCs*_10shoal_host*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvMsb_NtNtCs*_5tokio*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node8standing*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_10shoal_node9duplicate*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_11shoal_proxy5agent*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_18shoal_master_shell*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_11shoal_proxy*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_13shoal_network*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtNtCs*_5tokio4time5sleep*
-    .text._RINvNtCs*_4core3ptr13drop_in_placeTTNtNtCs*_9shoal_api2id11Framework*
+    .text._RINvNtCs*_4core3ptr13drop_in_placeTNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtCs*_12shoal_ledger*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_10shoal_auth*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_10shoal_node*
-    .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_12shoal_client*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehNtNtB?_6string6StringECs*_12shoal_config*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_10shoal_node*
     .text._RINvNtCs*_5alloc3str17join_generic_copyehReECs*_12shoal_offers*
@@ -1638,24 +1809,24 @@ SECTIONS {
     .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_10shoal_peer5frame9HandshakeNCINvNtB?_7message5mergeB?_QRShE0B??_ECs*_17shoal_agent_shell*
     .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_12shoal_quorum7message10Entry*
     .text._RINvNtCs*_5prost8encoding10merge_loopNtNtCs*_12shoal_quorum7message9Raft*
-    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtNtCs*_16shoal_membership7message*
-    .text._RINvNtCs*_7reqwest5error7request*
+    .text._RINvNtCs*_5prost8encoding10merge_loopNtNtNtCs*_16shoal_membership4wire5proto*
     .text._RINvNtCs*_8postcard2de10from_bytesNtNtCs*_10shoal_disk*
     .text._RINvNtCs*_8postcard2de15take_from_bytesINtNtCs*_12shoal_ledger*
-    .text._RINvNtCs*_8postcard2de15take_from_bytesNtNtCs*_12shoal_master7charter*
-    .text._RINvNtCs*_8postcard3ser21serialize_with_flavorNtNtCs*_12shoal_master*
     .text._RINvNtCs*_9shoal_api4text9resourcesQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB?_7flavors5SliceEECs*_12shoal_offers*
-    .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v16quorum*
+    .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v16agents9Agent*
+    .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v16quorum6Quorum*
     .text._RINvNtCs*_9shoal_cli8response4readNtNtCs*_8shoal_v17upgrade*
+    .text._RINvNtNtCs*_10serde_json5value2de15visit_array_refINtNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB??_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16agents*
+    .text._RINvNtNtCs*_10serde_json5value2de15visit_array_refINtNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB??_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16quorum*
     .text._RINvNtNtCs*_10serde_json7lexical5parse19parse_concise_floatdECs*_12shoal_client*
     .text._RINvNtNtCs*_10shoal_node8commands6direct*
     .text._RINvNtNtCs*_11shoal_mesos4json4read4listINtNtB?_7element6ObjectNtNtNtB?_5proto2v17Offer*
     .text._RINvNtNtCs*_11shoal_mesos4json4read4listINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info*
     .text._RINvNtNtCs*_11shoal_mesos4json4read4listNtNtB?_7element*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v111FrameworkIdINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v111Framework*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v113FrameworkInfoINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Filters*
-    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17OfferIdINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
+    .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtB?_5proto2v17Offer*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtB?_5proto2v114framework_info*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call15UpdateFrameworkINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvNtNtCs*_11shoal_mesos4json4read6fieldsNtNtNtNtNtB?_5proto2v19scheduler4call7DeclineINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
@@ -1663,31 +1834,48 @@ SECTIONS {
     .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtB?_5proto2v15Offer*
     .text._RINvNtNtCs*_11shoal_mesos4json5write4listNtNtNtNtB?_5proto2v15value*
     .text._RINvNtNtCs*_12shoal_config8settings*
-    .text._RINvNtNtCs*_13shoal_builtin8services10preemption*
-    .text._RINvNtNtCs*_17shoal_agent_shell7runtime6access*
+    .text._RINvNtNtCs*_12shoal_keeper8protocol7framing*
+    .text._RINvNtNtCs*_12shoal_offers*
+    .text._RINvNtNtCs*_17shoal_agent_shell7runtime4site*
     .text._RINvNtNtCs*_18shoal_master_shell5drive7mailbox10connection*
     .text._RINvNtNtCs*_18shoal_serve_native2v110agent_list*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceFENtNtB?_7process*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCINvMs0_NtCs*_10shoal_disk*
-    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCINvMNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtCs*_10shoal_auth*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNCNvNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvMNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNCINvNtNtB?_6thread9lifecycle15spawn_uncheckedNCNvNtNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNCNvMNtNtCs*_10shoal_auth*
-    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvMs5_NtNtNtCs*_5tokio*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_3std3sys9backtrace28___rust_begin_short_backtraceNCNvNtNtNtCs*_10shoal_host*
-    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelINtNtCs*_4core*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelINtNtCs*_5alloc*
     .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelNtNtCs*_10shoal_disk*
+    .text._RINvNtNtCs*_3std4sync4mpmc12sync_channelNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
     .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtCs*_10shoal_auth*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
     .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
-    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
+    .text._RINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_4core3fmt5float29float_to_decimal_common_exactd*
     .text._RINvNtNtCs*_4core3fmt5float32float_to_decimal_common_shortestd*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtB?_3zip*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXNtCs*_12shoal_config*
-    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterTINtNtCs*_5alloc*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtB?_5slice4iter6Chunks*
     .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_3map3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtCs*_4core4iter8adapters11try_processINtNtB?_7flatten*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_http*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_10shoal_node*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_12shoal_client*
@@ -1696,22 +1884,22 @@ SECTIONS {
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_18shoal_serve_native*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_5hyper*
     .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name10HeaderNameECs*_7reqwest*
-    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name7Hdr*
+    .text._RINvNtNtCs*_4http6header3map15hash_elem_usingNtNtB?_4name7HdrNameECs*_12shoal_client*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB?_9into_iter8IntoIterNtNtCs*_9shoal_sso*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB?_9into_iter8IntoIterTNtNtCs*_3std*
-    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtCs*_11shoal_agent*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_10raft_proto*
-    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_18shoal_master_shell*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterNtNtNtCs*_11shoal_agent*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTNtNtCs*_12shoal_client*
-    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTRNtNtCs*_9shoal_api*
+    .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB?_9into_iter8IntoIterTRNtNtNtCs*_9shoal_api*
     .text._RINvNtNtCs*_5alloc3vec16in_place_collect18from_iter_in_placeINtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map3MapINtNtB?_9into_iter8IntoIterTNtNtB?_6string*
-    .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding5bytes14merge_one_copyINtNtCs*_5alloc3vec3VechEQNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding5bytes14merge_one_copyINtNtCs*_5alloc3vec3VechEQRShECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQB?_ECs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_10shoal_peer*
     .text._RINvNtNtCs*_5prost8encoding5bytes5mergeNtNtCs*_5bytes5bytes5BytesQRShECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding5bytes6encode*
-    .text._RINvNtNtCs*_5prost8encoding5int325mergeQRShECs*_12shoal_master*
     .text._RINvNtNtCs*_5prost8encoding6string5mergeQNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding6string5mergeQNtNtCs*_5bytes5bytes5BytesECs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding6string5mergeQRShECs*_10shoal_node*
@@ -1719,6 +1907,7 @@ SECTIONS {
     .text._RINvNtNtCs*_5prost8encoding6string5mergeQRShECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_10shoal_peer*
+    .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_12shoal_master*
     .text._RINvNtNtCs*_5prost8encoding6uint325mergeQRShECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding6uint645mergeQRShECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding6uint645mergeQRShECs*_10shoal_peer*
@@ -1729,188 +1918,210 @@ SECTIONS {
     .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_18shoal_master_shell*
     .text._RINvNtNtCs*_5prost8encoding6varint13decode_varintQNtNtCs*_5bytes5bytes5BytesECs*_18shoal_serve_native*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_11shoal_mesos*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_12shoal_master*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintINtNtCs*_5alloc3vec3VechEECs*_18shoal_serve_native*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_10shoal_node*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_10shoal_peer*
     .text._RINvNtNtCs*_5prost8encoding6varint13encode_varintNtNtCs*_5bytes9bytes_mut8BytesMutECs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5prost8encoding7fixed3214merge_repeated*
+    .text._RINvNtNtCs*_5prost8encoding7fixed325mergeQNtNtCs*_5bytes*
+    .text._RINvNtNtCs*_5prost8encoding7fixed325mergeQRShECs*_10shoal_node*
+    .text._RINvNtNtCs*_5prost8encoding7fixed645mergeQNtNtCs*_5bytes5bytes5BytesECs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message14merge_repeatedNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_feed*
     .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer5frame9HandshakeQRShEB?_*
     .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtCs*_10shoal_peer5frame9HandshakeQRShECs*_10shoal_node*
-    .text._RINvNtNtCs*_5prost8encoding7message5mergeNtNtNtCs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtCs*_12shoal_quorum*
     .text._RINvNtNtCs*_5prost8encoding7message6encodeNtNtNtCs*_16shoal_membership*
     .text._RINvNtNtCs*_5prost8encoding9btree_map11encoded_lenNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
-    .text._RINvNtNtCs*_5prost8encoding9btree_map6encodeNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersINtNtB?_3vec3VechEINvNtB?_6string6encodeB??_ENvB??_11encoded_lenINvNtB?_7message6encodeB??_B??_EINvB??_11encoded_lenB??_EEB??_*
+    .text._RINvNtNtCs*_5prost8encoding9btree_map6encodeNtNtCs*_5alloc6string6StringNtNtNtCs*_11shoal_mesos5proto2v112Offer*
     .text._RINvNtNtCs*_5tokio4sync5watch*
     .text._RINvNtNtCs*_5tokio4sync9broadcast*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnINtNtCs*_4core*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvCs*_13shoal_network*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtCs*_10shoal_node*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtCs*_11shoal_chaos*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs0_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs_NtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node4node*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_node7systemd*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_10shoal_peer*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_11shoal_proxy5agent*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_13shoal_upgrade*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_14shoal_security*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtCs*_18shoal_serve_native*
-    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_13shoal_network*
+    .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtCs*_5tokio4task5spawn5spawnNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutINtNtCs*_4core*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutINtNtNtNtB?_7runtime*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCINvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMNtNtCs*_10shoal_node*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtCs*_10shoal_peer*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtB?_4sync*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtNtB?_3net*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs0_NtNtCs*_18shoal_master_shell*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs3_NtCs*_10shoal_peer*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs_NtCs*_10shoal_host*
-    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMsb_NtNtB?_4sync*
+    .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvMs5_NtNtB?_4sync*
     .text._RINvNtNtCs*_5tokio4time7timeout7timeoutNCNvNtCs*_10shoal_http*
-    .text._RINvNtNtCs*_5tokio4util4wake12drop_arc_raw*
+    .text._RINvNtNtCs*_5tokio4util4wake12drop_arc_rawINtNtB?_17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleu*
+    .text._RINvNtNtCs*_5tokio4util4wake12drop_arc_rawNtNtNtNtB?_7runtime*
     .text._RINvNtNtCs*_5tokio4util4wake12wake_arc_rawNtNtNtNtB?_7runtime*
     .text._RINvNtNtCs*_5tokio4util4wake13clone_arc_raw*
     .text._RINvNtNtCs*_5tokio4util4wake19wake_by_ref_arc_raw*
-    .text._RINvNtNtCs*_5tokio7runtime*
+    .text._RINvNtNtCs*_5tokio6future8block_on8block_onNCNvMs1_NtNtNtB?_4sync4mpsc7boundedINtB?_6SenderNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtCs*_5tokio7runtime7context*
     .text._RINvNtNtCs*_8chacha208backends4avx25innerNtB?_3R20INtNtNtCs*_6cipher6stream8core_api13Write*
     .text._RINvNtNtCs*_8chacha208backends4avx25innerNtB?_3R20INtNtNtCs*_6cipher6stream8core_api14ApplyBlocksCtxINtNtCs*_7typenum4uint4UIntIB??_IB??_IB??_IB??_IB??_IB??_NtB??_5UTermNtNtB??_3bit2B1ENtB??_2B0EB??_EB??_EB??_EB??_EB??_EENtNtB?_8variants4IetfECs*_16shoal_membership*
     .text._RINvNtNtCs*_9rapidhash*
+    .text._RINvNtNtNtCs*_13shoal_builtin8services10scheduling10preemption*
+    .text._RINvNtNtNtCs*_17shoal_agent_shell7runtime7sandbox10durability*
+    .text._RINvNtNtNtCs*_17shoal_agent_shell7runtime7sandbox6access*
     .text._RINvNtNtNtCs*_18shoal_serve_native2v16status7metrics*
+    .text._RINvNtNtNtCs*_18shoal_serve_native2v16status9deadlines*
+    .text._RINvNtNtNtCs*_3std3sys3net*
+    .text._RINvNtNtNtCs*_4core4iter8adapters7flatten17and_then_or_clearINtNtB?_3map3MapINtB?_7Flat*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainINtCs*_8hashring*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_10prometheus*
-    .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_5alloc6string*
+    .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainNtNtCs*_5alloc6string6StringNvYB?_NtNtB?_3cmp10PartialOrd2ltINtNtB??_3vec3VecB?_EECs*_12shoal_keeper*
     .text._RINvNtNtNtCs*_4core5slice4sort6stable14driftsort_mainReNvYB?_NtNtB?_3cmp*
     .text._RINvNtNtNtCs*_4core9core_arch*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelINtNtB?_7oneshot*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_10shoal_feed*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_9shoal_api*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreECs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreECs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreECs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_11shoal_agent*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelINtNtB?_7oneshot*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtCs*_9shoal_api*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio4sync4mpsc4chan7channelTNtNtNtCs*_9shoal_api*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtCs*_5bytes*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_16shoal_membership*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelNtNtNtCs*_18shoal_gossip_shell*
-    .text._RINvNtNtNtCs*_5tokio4sync4mpsc7bounded7channelTNtNtCs*_9shoal_api*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw15try_read_outputNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw17drop_abort_handleNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw17drop_abort_handleNCNvMs_NtNtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_10shoal_http6server*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvCs*_13shoal_network*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtCs*_11shoal_chaos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvMs_NtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_10shoal_node*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_17shoal_serve_mesos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_gossip_shell6gossip*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_gossip_shell7keyring*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw21drop_join_handle_slowNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxDNtNtNtB?_6future6future6Futurep6OutputuNtNtB?_6marker4SendEL_EEINtNtB??_4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB??_9Caretaker5sweep*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvMNtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_10shoal_http6server*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCINvNtCs*_10shoal_http*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCINvNtCs*_10shoal_http6server*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMCs*_14shoal_floating*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_10shoal_node*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_11shoal_chaos*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_11shoal_proxy3hub*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_12shoal_routes*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_15shoal_dataplane10supervisor*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtCs*_18shoal_master_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_11shoal_proxy*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4opens_0INtNtCs*_5alloc*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs0_NtNtCs*_18shoal_gossip_shell6gossip7streamsNtB?_7Streams4take*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtCs*_17shoal_agent_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_node*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_11shoal_proxy5agent*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_11shoal_proxy*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_13shoal_upgrade*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_14shoal_security*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_16shoal_serve_core5lanes*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_16shoal_serve_edge*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_17shoal_serve_chaos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_17shoal_serve_mesos*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_certificates6issuer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_certificates8delivery3run*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell11master_tags*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell7masters*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_gossip_shell8handlers*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native10autoscaler*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native3dns*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtCs*_18shoal_serve_native6routes*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_16shoal_serve_edge*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell7metrics*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_18shoal_serve_native2v17offsite6leader*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw4pollNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtCs*_4core*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtNtB?_9scheduler*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCINvMNtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCINvNtCs*_10shoal_http*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCINvNtCs*_10shoal_http*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMNtNtCs*_11shoal_proxy*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMNtCs*_15shoal_dataplane*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs0_NtCs*_10shoal_peer*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_10shoal_node11controllers*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_10shoal_node7publish*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_10shoal_peer*
-    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_17shoal_serve_mesos*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_11shoal_proxy*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw7deallocNCNvNtNtCs*_18shoal_master_shell5drive*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8scheduleINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
@@ -1922,23 +2133,31 @@ SECTIONS {
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMNtCs*_11shoal_chaos*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs0_NtCs*_10shoal_peer*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_10shoal_node*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_11shoal_proxy*
+    .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_16shoal_serve_edge*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_18shoal_gossip_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtCs*_18shoal_serve_native3dns*
     .text._RINvNtNtNtCs*_5tokio7runtime4task3raw8shutdownNCNvNtNtCs*_18shoal_master_shell*
-    .text._RINvNtNtNtCs*_5tokio7runtime7context7runtime13enter_runtimeNCINvMNtNtB?_9scheduler12multi_threadNtB??_11MultiThread8block_onINtNtCs*_4core*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCINvMs0_NtCs*_13shoal_secrets*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core6basics*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers13notifications*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers9snapshots*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_10shoal_node3dev*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtCs*_18shoal_serve_native*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_13shoal_network*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMNtNtNtB?_9scheduler*
-    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNCNvMs0_NtNtCs*_17shoal_agent_shell*
     .text._RINvNtNtNtCs*_5tokio7runtime8blocking4pool14spawn_blockingNvNtNtCs*_10shoal_auth*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell4Cell*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell7RefCellANtNtCs*_9shoal_api*
+    .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell7RefCellINtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_4core4cell7RefCellNtNtNtCs*_5hyper*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyINtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_3std3sys12thread_local6native4lazy7destroyNtNtNtCs*_5tokio*
@@ -1949,45 +2168,43 @@ SECTIONS {
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared5pivot11median3_recReNvYB??_NtNtB?_3cmp*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailNtNtCs*_10prometheus*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailRNtNtCs*_16shoal_membership*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort11insert_tailRNtNtNtCs*_9shoal_api*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableNtNtCs*_10prometheus*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableReNvYB??_NtNtB?_3cmp*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort19bidirectional_mergeReNvYB??_NtNtB?_3cmp*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort12sort4_stableReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_13shoal_builtin*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort19bidirectional_mergeReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_13shoal_builtin*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_10prometheus*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_12shoal_quorum*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_9shoal_api2id6Node*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftRNtNtCs*_9shoal_api6member*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtCs*_9shoal_api8resource*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftRNtNtNtCs*_16shoal_membership*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftRNtNtNtCs*_9shoal_api7cluster*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTINtNtCs*_5alloc4sync3ArceEB??_ENCINvMNtB??_5slice*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB??_4Iter*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_10filter_map*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCINvXs1o_NtNtNtB??_11collections5btree3mapINtB??_8BTreeMapB??_B??_EINtNtNtNtB?_4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters5chain*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6StringB??_ENCINvMNtB??_5sliceSB??_7sort_byNCNvXs1z_NtNtNtB??_11collections*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_5alloc6string6Stringy*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtCs*_9shoal_api2id6Raft*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTNtNtNtCs*_9shoal_api4base2id6Raft*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftTReNtNtCs*_5alloc*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort25insertion_sort_shift_leftd*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchINtCs*_8hashring4NodeNtNtNtCs*_9shoal_api4base4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_lanes*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchNtNtCs*_10prometheus5proto6Metric*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6shared9smallsort31small_sort_general_with_scratchReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_13shoal_builtin*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtNtCs*_9shoal_api4base4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_lanes*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortINtCs*_8hashring4NodeNtNtNtCs*_9shoal_api4base4ring5PointENvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortNtNtCs*_10prometheus5proto6Metric*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortNtNtCs*_5alloc6string6StringNvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortReNvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5merge5mergeNtNtCs*_10prometheus*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_10shoal_site*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtCs*_9shoal_api4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable5drift4sortReNvYB?_NtNtB?_3cmp10PartialOrd2ltECs*_13shoal_builtin*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtNtCs*_9shoal_api4base4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_lanes*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortINtCs*_8hashring4NodeNtNtNtCs*_9shoal_api4base4ring5PointENvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_18shoal_gossip_shell*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortNtNtCs*_10prometheus5proto6Metric*
     .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortNtNtCs*_5alloc6string6StringNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_12shoal_keeper*
-    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_11shoal_mesos*
-    .text._RINvNtNtNtNtCs*_5tokio7runtime9scheduler*
+    .text._RINvNtNtNtNtCs*_4core5slice4sort6stable9quicksort9quicksortReNvYB??_NtNtB?_3cmp10PartialOrd2ltECs*_13shoal_builtin*
+    .text._RINvNtNtNtNtCs*_5tokio7runtime9scheduler12multi_thread5queue*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalEB?_*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10prometheus*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_auth*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_disk*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_host*
-    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_http*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_node*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_10shoal_peer*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_11shoal_agent*
@@ -2000,6 +2217,7 @@ SECTIONS {
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_master*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_offers*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_12shoal_quorum*
+    .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_13shoal_network*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_membership*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_16shoal_serve_core*
     .text._RINvNvMs2_NtCs*_5alloc7raw_vecINtB?_11RawVecInnerpE7reserve21do_reserve_and_handleNtNtB?_5alloc6GlobalECs*_17shoal_agent_shell*
@@ -2024,122 +2242,133 @@ SECTIONS {
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_gossip_shell*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeINtNtB?_4sync3ArceEB??_NtNtB?_5alloc6GlobalECs*_18shoal_master_shell*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtB?_6string6StringNtNtCs*_5bytes5bytes5BytesNtNtB?_5alloc6GlobalECs*_15shoal_dataplane*
-    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
+    .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeReINtNtB?_3vec*
     .text._RINvNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMappppENtNtCs*_4core5clone5Clone5clone13clone_subtreeReNtNtNtCs*_12shoal_config*
     .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_11shoal_mesos*
     .text._RINvNvXs7_NtCs*_10serde_json2deINtB?_9SeqAccesspENtNtCs*_10serde_core2de9SeqAccess17next_element_seed16has_next_elementNtNtB?_4read9SliceReadECs*_12shoal_client*
     .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_11shoal_mesos*
     .text._RINvNvXs9_NtCs*_10serde_json2deINtB?_9MapAccesspENtNtCs*_10serde_core2de9MapAccess13next_key_seed12has_next_keyNtNtB?_4read9SliceReadECs*_12shoal_client*
-    .text._RINvXNtCs*_16shoal_membership*
-    .text._RINvXNtCs*_5bytes5serde*
-    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core3ser9Serialize9serializeQNtNtCs*_12shoal_ledger*
     .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_10shoal_node*
     .text._RINvXNtNtCs*_10serde_json5value3serNtB?_5ValueNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_18shoal_serve_native*
     .text._RINvXNtNtCs*_11shoal_mesos4json9generated*
-    .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inNtNtCs*_9shoal_api5agent*
+    .text._RINvXNtNtCs*_16shoal_membership*
+    .text._RINvXNtNtCs*_5alloc3vec14spec_from_elemINtNtCs*_4core*
+    .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inNtNtNtCs*_9shoal_api7cluster*
+    .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inNtNtNtNtCs*_9shoal_api*
     .text._RINvXNvMNtCs*_5alloc5sliceSp9to_vec_inTNtNtB?_6string*
     .text._RINvXNvNtCs*_10shoal_disk6record*
     .text._RINvXNvNtCs*_10shoal_disk6records*
+    .text._RINvXNvNtCs*_10shoal_disk6records_1__NtB?_4Meta*
     .text._RINvXNvNtCs*_10shoal_disk8snapshot*
-    .text._RINvXNvNtCs*_11shoal_agent6records0_1__NtB?_6Record*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7Request*
-    .text._RINvXNvNtCs*_12shoal_keeper8protocolsJ_1__NtB?_6AnswerNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocol1__NtB?_7RequestNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerINtNtB??_7flavors12ExtendFlavorINtNtCs*_5alloc3vec3VechEEEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocolsK_1__NtB?_6Answer*
+    .text._RINvXNvNtCs*_12shoal_keeper8protocolsL_1__NtB?_6AnswerNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_12shoal_keeper8protocols_1__NtB?_7Request*
-    .text._RINvXNvNtCs*_12shoal_ledger4hash1__NtB?_9State*
-    .text._RINvXNvNtCs*_12shoal_ledger4hashs_1__NtB?_9State*
-    .text._RINvXNvNtCs*_12shoal_master4peer1__NtB?_13LedgerMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_18shoal_master_shell*
+    .text._RINvXNvNtCs*_12shoal_ledger5entrys_1__NtB?_12Module*
+    .text._RINvXNvNtCs*_12shoal_master4peer1__NtB?_13Ledger*
     .text._RINvXNvNtCs*_12shoal_master4peers0_1__NtB?_9Forwarded*
-    .text._RINvXNvNtCs*_12shoal_master4peers1_1__NtB?_9Forwarded*
-    .text._RINvXNvNtCs*_12shoal_master4peers_1__NtB?_13LedgerMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXNvNtCs*_12shoal_master5state1__NtB?_7Outcome*
-    .text._RINvXNvNtCs*_12shoal_master5states_1__NtB?_7OutcomeNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEB?_*
     .text._RINvXNvNtCs*_12shoal_master6config*
     .text._RINvXNvNtCs*_12shoal_master6configs_1__NtB?_10Master*
-    .text._RINvXNvNtCs*_12shoal_offers7command*
-    .text._RINvXNvNtCs*_12shoal_offers7commands*
-    .text._RINvXNvNtCs*_12shoal_offers7outcome1__NtB?_7Outcome*
     .text._RINvXNvNtCs*_12shoal_quorum*
+    .text._RINvXNvNtCs*_8shoal_v16agents1__NtB?_9Agent*
     .text._RINvXNvNtCs*_8shoal_v16agentss1_1__NtB?_12Agent*
-    .text._RINvXNvNtCs*_8shoal_v16agentss_1__NtB?_9Agent*
     .text._RINvXNvNtCs*_8shoal_v16quorum*
+    .text._RINvXNvNtCs*_8shoal_v16quorums*
     .text._RINvXNvNtCs*_8shoal_v17members1__NtB?_10Member*
     .text._RINvXNvNtCs*_8shoal_v17memberss1_1__NtB?_12Listed*
     .text._RINvXNvNtCs*_8shoal_v17memberss4_1__NtB?_10MemberInfoNtNtCs*_10serde_core3ser9Serialize9serializeINtNtNtCs*_5serde*
     .text._RINvXNvNtCs*_8shoal_v18overviews*
-    .text._RINvXNvNtCs*_9shoal_api14resource_bytess_1__NtB?_7DecodedNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXNvNtCs*_9shoal_api2id1__NtB?_10Generation*
-    .text._RINvXNvNtCs*_9shoal_api2ids0_1__NtB?_11Incarnation*
-    .text._RINvXNvNtCs*_9shoal_api2ids2_1__NtB?_5Epoch*
-    .text._RINvXNvNtCs*_9shoal_api2ids4_1__NtB?_5Index*
-    .text._RINvXNvNtCs*_9shoal_api2ids8_1__NtB?_6Raft*
-    .text._RINvXNvNtCs*_9shoal_api2idsE_1__NtB?_9Request*
-    .text._RINvXNvNtCs*_9shoal_api2idsI_1__NtB?_5Fence*
-    .text._RINvXNvNtCs*_9shoal_api2idsa_1__NtB?_11LaunchIndexNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api2idsc_1__NtB?_6Node*
-    .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
-    .text._RINvXNvNtCs*_9shoal_api2idsj_1__NtB?_7Agent*
-    .text._RINvXNvNtCs*_9shoal_api2idsk_1__NtB?_7Offer*
-    .text._RINvXNvNtCs*_9shoal_api2idsl_1__NtB?_7Offer*
-    .text._RINvXNvNtCs*_9shoal_api2idsm_1__NtB?_11Framework*
-    .text._RINvXNvNtCs*_9shoal_api2idsn_1__NtB?_11Framework*
-    .text._RINvXNvNtCs*_9shoal_api2idss_1__NtB?_4Role*
-    .text._RINvXNvNtCs*_9shoal_api2idsu_1__NtB?_9Principal*
-    .text._RINvXNvNtCs*_9shoal_api2idsw_1__NtB?_4Name*
-    .text._RINvXNvNtCs*_9shoal_api3run1__NtB?_5Run*
-    .text._RINvXNvNtCs*_9shoal_api4callse_1__NtB?_9Subscribe*
-    .text._RINvXNvNtCs*_9shoal_api4time1__NtB?_7Instant*
-    .text._RINvXNvNtCs*_9shoal_api4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api5agents*
-    .text._RINvXNvNtCs*_9shoal_api7servicesE_1__NtB?_12Deployment*
-    .text._RINvXNvNtCs*_9shoal_api7session1__NtB?_5Hello*
-    .text._RINvXNvNtCs*_9shoal_api7sessions2_1__NtB?_12AgentMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors9alloc_vec8AllocVecEECs*_17shoal_agent_shell*
-    .text._RINvXNvNtCs*_9shoal_api7sessions3_1__NtB?_12AgentMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXNvNtCs*_9shoal_api7sessionsa_1__NtB?_13MasterMessageNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
-    .text._RINvXNvNtCs*_9shoal_api7sessionsb_1__NtB?_13MasterMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXNvNtCs*_9shoal_api8resource1__NtB?_6AmountNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvNtCs*_9shoal_api8resources0_1__NtB?_5RangeNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
-    .text._RINvXNvNtCs*_9shoal_api8resources4_1__NtB?_9ResourcesNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB??_7flavors*
-    .text._RINvXNvNtCs*_9shoal_api9framework*
-    .text._RINvXNvNtCs*_9shoal_api9frameworks*
-    .text._RINvXNvNtNtCs*_10shoal_auth*
+    .text._RINvXNvNtCs*_9shoal_api8resources4_1__NtB?_9Resources*
+    .text._RINvXNvNtCs*_9shoal_api8resources5_1__NtB?_9Resources*
+    .text._RINvXNvNtNtCs*_11shoal_agent10checkpoint*
+    .text._RINvXNvNtNtCs*_12shoal_master6ledger5state1__NtB?_7Outcome*
+    .text._RINvXNvNtNtCs*_12shoal_master6ledger5states_1__NtB?_7OutcomeNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEEB?_*
+    .text._RINvXNvNtNtCs*_12shoal_master6ledger8metadata*
+    .text._RINvXNvNtNtCs*_12shoal_master6ledger8metadatas_1__NtB?_14Charter*
+    .text._RINvXNvNtNtCs*_12shoal_offers5model7commands*
+    .text._RINvXNvNtNtCs*_12shoal_offers9allocator4plan*
+    .text._RINvXNvNtNtCs*_12shoal_offers9allocator4plans_1__NtB?_8New*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2id1__NtB?_10Generation*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2ids0_1__NtB?_11Incarnation*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2ids2_1__NtB?_5Epoch*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2ids4_1__NtB?_5Index*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2ids8_1__NtB?_6Raft*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsa_1__NtB?_11Launch*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsc_1__NtB?_6Node*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsi_1__NtB?_7AgentIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsj_1__NtB?_7Agent*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsk_1__NtB?_7Offer*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsl_1__NtB?_7Offer*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsm_1__NtB?_11Framework*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsn_1__NtB?_11Framework*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idso_1__NtB?_6Task*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsq_1__NtB?_10Executor*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idss_1__NtB?_4Role*
+    .text._RINvXNvNtNtCs*_9shoal_api4base2idsw_1__NtB?_4Name*
+    .text._RINvXNvNtNtCs*_9shoal_api4base4time1__NtB?_7Instant*
+    .text._RINvXNvNtNtCs*_9shoal_api4base4times0_1__NtB?_9TimestampNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtNtCs*_9shoal_api4base5levels_1__NtB?_11Format*
+    .text._RINvXNvNtNtCs*_9shoal_api7cluster5agentsa_1__NtB?_9Agent*
+    .text._RINvXNvNtNtCs*_9shoal_api7cluster5agentsb_1__NtB?_9Agent*
+    .text._RINvXNvNtNtCs*_9shoal_api7cluster9framework*
+    .text._RINvXNvNtNtCs*_9shoal_api7cluster9frameworks*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7session1__NtB?_5Hello*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7sessions2_1__NtB?_12Agent*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7sessions3_1__NtB?_12AgentMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7sessions_1__NtB?_5Hello*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7sessionsa_1__NtB?_13Master*
+    .text._RINvXNvNtNtCs*_9shoal_api8protocol7sessionsb_1__NtB?_13MasterMessageNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
+    .text._RINvXNvNtNtCs*_9shoal_api8resource8encodings0_1__NtB?_15EncodedResourceNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
+    .text._RINvXNvNtNtCs*_9shoal_api8resource8encodings0_1__NtB?_15EncodedResourceNtNtCs*_10serde_core3ser9Serialize9serializeQNtNtCs*_12shoal_ledger*
+    .text._RINvXNvNtNtCs*_9shoal_api8resource8encodings_1__NtB?_7DecodedNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXNvNtNtCs*_9shoal_api8workload3jobs0_1__NtB?_8JobRunIdNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
+    .text._RINvXNvNtNtNtCs*_9shoal_api8workload9container9isolations4_1__NtB?_13CapabilitySetNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger*
     .text._RINvXNvXNtNtCs*_10serde_json5value2deNtB?_5ValueNtNtCs*_10serde_core2de11Deserialize11deserializeNtB?_12ValueVisitorNtB?_7Visitor9visit_mapINtNtB?_2de9MapAccessNtNtB?_4read9SliceReadEECs*_12shoal_client*
-    .text._RINvXNvXNvNtCs*_8shoal_v16agentss2_1__NtB?_12Agent*
+    .text._RINvXNvXNvNtCs*_8shoal_v16agentss2_1__NtB?_12AgentSummaryNtNtCs*_10serde_core2de11Deserialize11deserializeNtB?_14___FieldVisitorNtB??_7Visitor9visit_strNtNtCs*_10serde_json5error5ErrorECs*_10shoal_node*
     .text._RINvXNvXNvNtCs*_8shoal_v16quorums*
     .text._RINvXNvXNvNtCs*_8shoal_v17upgrades*
     .text._RINvXNvXNvNtCs*_8shoal_v17upgrades_1__NtB?_13Upgrade*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtB?_6string6StringENtB?_7Visitor9visit_seqQNtNtNtCs*_10serde_json5value2de18SeqRefDeserializerECs*_9shoal_cli*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16agents12Agent*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16agents14Agent*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v16quorum*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_8shoal_v17upgrade*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id6Node*
-    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api2id6Raft*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_12shoal_offers*
     .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtCs*_9shoal_api8resource8ResourceENtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXNvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserializeINtB?_10VecVisitorNtNtNtCs*_9shoal_api4base2id6Raft*
     .text._RINvXs0_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser10Serializer24serialize_newtype_struct*
+    .text._RINvXs0_NtCs*_9shoal_api4text*
     .text._RINvXs0_NtNtCs*_11shoal_mesos*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters10take_while*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api8protocol*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10take_while9TakeWhileINtNtCs*_12shoal_ledger6sorted*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_3zip3ZipINtNtNtB?_3ops*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_3zip3ZipINtNtNtCs*_5alloc*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6copied6CopiedINtNtB?_7flatten*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtB?_7flatten*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6option8Into*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option4Iter*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtCs*_12shoal_offers7derived8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_NtB??_5queryNtNtB??_5state6Offers7held_on0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNtB?_6filter15filter_try_foldNtB??_7TaskRefuINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_9shoal_api*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtCs*_12shoal_offers7derived8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_NtB??_5queryNtNtB??_5state6Offers7held_on0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_8find_map*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenIB?_INtNtB?_6option*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenIB?_INtNtB?_6result8IntoIterNtNtCs*_3std*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table10TableRangeTNtNtCs*_9shoal_api*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdINtNtB??_5proto*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8AgentRowENCNvMs_NtB??_5queryNtNtB??_5state6Offers6agents0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_4find*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB??_5proto*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_INtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Orders*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtB?_10filter_map9FilterMapIB?_INtNtNtB?_7sources*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6option4IterINtNtCs*_5alloc*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6option8IntoIterReENCNvNtCs*_10shoal_http*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_5chain*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option4IterINtNtCs*_5alloc*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtNtCs*_12shoal_offers5state5tasks8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_B??_NtB??_5Tasks8on_agent0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator4foldj*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtNtCs*_12shoal_offers5state5tasks8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_B??_NtB??_5Tasks8on_agent0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNtB?_6filter15filter_try_foldNtB??_7TaskRefuINtNtNtB?_3ops12control_flow11ControlFlowNtNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterRINtNtCs*_5alloc4sync3ArcINtNtNtB??_11collections9vec_deque8VecDequeNtNtNtCs*_12shoal_offers5state5tasks8LaunchedEEEINtNtB??_4iter4IterB??_ENCNvMs_B??_NtB??_5Tasks8on_agent0ENCB??_s_0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_8find_map*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenIB?_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtCs*_11shoal_chaos*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenINtNtB?_6option*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_9enumerate9EnumerateINtNtNtB?_5slice*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB??_5proto*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row8AgentRowENCNvMNtNtB??_5state5queryNtB??_6Offers6agents0ENtNtNtB?_6traits8iterator8Iterator8try_folduNCINvNvB??_8find_map*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtCs*_12shoal_ledger6sorted*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5array*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtCs*_15shoal_catalogue*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy8protocol*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_config3key*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_13shoal_ingress6config*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCINvMNtNtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvMs3_NtCs*_15shoal_telemetry*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvNtNtCs*_11shoal_mesos*
@@ -2147,55 +2376,72 @@ SECTIONS {
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXs0_NtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXse_NtCs*_12shoal_config*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringENCNvXsm_NtCs*_12shoal_config*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api2id10Executor*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENCNvNtCs*_10shoal_node*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENCNvNtNtCs*_10shoal_node*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent8HostPortENvYB??_NtNtCs*_5alloc*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCNvNtCs*_11shoal_mesos*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtB?_3net*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_11shoal_agent*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_18shoal_master_shell*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_5tokio*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api4base2id10Executor*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api7cluster5agent8HostPortENCNvNtCs*_10shoal_node*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api7cluster5agent8HostPortENCNvNtNtCs*_10shoal_node*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api7cluster5agent8HostPortENvYB??_NtNtCs*_5alloc*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter4IterTNtNtCs*_5alloc6string6StringNtNtNtCs*_17shoal_controllers*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtB?_5slice4iter6Chunks*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec5drain5DrainNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_master*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_17shoal_controllers*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_10raft_proto*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_17shoal_controllers*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map10Into*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterINtNtB??_4sync*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtCs*_9shoal_api2id*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4Itery*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4KeysTNtNtCs*_9shoal_api*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4IterNtNtNtCs*_9shoal_api4base*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map4KeysTNtNtNtCs*_9shoal_api*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtNtCs*_9shoal_api*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoIteryj*
-    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoKeys*
     .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3map8IntoKeysy*
-    .text._RINvXs0_NvXNvNtCs*_12shoal_offers*
+    .text._RINvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RINvXs0_NvXNvNtCs*_12shoal_master*
+    .text._RINvXs0_NvXNvNtCs*_8shoal_v16agentss*
+    .text._RINvXs0_NvXNvNtNtCs*_12shoal_offers5model*
     .text._RINvXs1B_NtNtCs*_11shoal_mesos*
-    .text._RINvXs1I_NtNtCs*_16shoal_membership*
+    .text._RINvXs1J_NtNtCs*_16shoal_membership*
+    .text._RINvXs1_NtCs*_5prost8encodingNtNtCs*_5bytes5bytes5BytesNtNtB?_6sealed12BytesAdapter9append_toINtNtCs*_5alloc3vec3VechEECs*_16shoal_membership*
     .text._RINvXs1_NtCs*_5prost8encodingNtNtCs*_5bytes5bytes5BytesNtNtB?_6sealed12BytesAdapter9append_toNtNtB?_9bytes_mut*
     .text._RINvXs1_NtNtCs*_11shoal_mesos*
     .text._RINvXs1e_NtNtNtCs*_3std*
-    .text._RINvXs1i_NtCs*_9hashbrown*
+    .text._RINvXs1i_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtNtCs*_9shoal_api*
     .text._RINvXs1o_NtNtCs*_10serde_core*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB?_3vec*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters5chain*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtB??_8adapters*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_EINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters5chain5ChainINtNtB??_3map3MapINtNtB??_6filter*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_client5lanes*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtNtCs*_9shoal_api*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6Stringy*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Launch*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota6Weight*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota7AmountsB??_EEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters10filter_map*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member6MemberEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvNtNtCs*_18shoal_serve_native*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdReEINtNtNtNtCs*_4core*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api7service10Instance*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtB??_8resource5quota6Weight*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleTNtNtNtB??_8resource*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcINtNtB?_3vec3VecNtNtB?_6string6StringEEEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters10filter_map9FilterMapIB??_INtB?_4KeysB??_IB?_NtNtCs*_10shoal_feed5inbox5StampINtNtB??_6option6OptionB??_EEENCNvMs_B??_INtB??_5InboxB??_E4iter0ENCNvMs_NtCs*_12shoal_routes7reportsINtB??_7ReportsB??_E7by_node0EECs*_18shoal_serve_native*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcINtNtB?_3vec3VecNtNtCs*_11shoal_proxy*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcNtNtB?_6string*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcNtNtCs*_11shoal_proxy*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdRNtNtNtB??_7cluster6member6MemberEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorTB??_B??_EE9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvNtNtCs*_18shoal_serve_native*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB??_4time*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_4core*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtB??_4base*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRINtNtB?_4sync*
-    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7TaskKeyRNtNtB??_7session*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtNtCs*_9shoal_api4base2id7TaskKeyRNtNtNtB??_8protocol*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtNtCs*_12shoal_master*
+    .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api*
     .text._RINvXs1o_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyj*
-    .text._RINvXs2J_NtNtCs*_4core5slice4iterINtB?_4IterNtNtCs*_11shoal_agent*
     .text._RINvXs2_NtCs*_10shoal_peer*
     .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v114framework_info10capability4TypeEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs2_NtNtCs*_11shoal_mesos4json4readINtB?_3OneINtNtB?_7element5NamedNtNtNtNtNtB?_5proto2v19scheduler4call4TypeEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
@@ -2210,25 +2456,26 @@ SECTIONS {
     .text._RINvXs2_NtNtCs*_11shoal_mesos4json9generated*
     .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4foldjNCINvNtNtB??_8adapters3map8map_foldRB??_jjNCNvXs_NtNtB??_6common3bufINtB??_7BufListB??_ENtNtNtB??_3buf8buf_impl3Buf9remaining0NCINvXsK_NtB??_5accumjNtB??_3Sum3sumINtB??_3MapB?_B??_EE0E0ECs*_10shoal_node*
     .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4foldjNCINvNtNtB??_8adapters3map8map_foldRB??_jjNCNvXs_NtNtB??_6common3bufINtB??_7BufListB??_ENtNtNtB??_3buf8buf_impl3Buf9remaining0NCINvXsK_NtB??_5accumjNtB??_3Sum3sumINtB??_3MapB?_B??_EE0E0ECs*_7reqwest*
-    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterTNtNtCs*_16shoal_membership*
-    .text._RINvXs2h_NtNtCs*_11shoal_mesos5proto2v1NtB?_13FrameworkInfoNtNtCs*_5prost7message7Message10encode_rawINtNtCs*_5alloc3vec3VechEEB?_*
+    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterNtNtNtCs*_11shoal_agent*
+    .text._RINvXs2_NtNtNtCs*_5alloc11collections9vec_deque4iterINtB?_4IterTNtNtNtCs*_16shoal_membership*
+    .text._RINvXs2h_NtNtCs*_11shoal_mesos5proto2v1NtB?_13FrameworkInfoNtNtCs*_5prost7message7Message10encode_raw*
     .text._RINvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message4readINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs3_NtCs*_13shoal_ingress*
     .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQNtNtB??_5bytes5BytesEECs*_10shoal_node*
+    .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQNtNtB??_5bytes5BytesEECs*_16shoal_membership*
     .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQRShEECs*_10shoal_node*
     .text._RINvXs3_NtCs*_5prost8encodingINtNtCs*_5alloc3vec3VechENtNtB?_6sealed12BytesAdapter12replace_withINtNtNtCs*_5bytes3buf4take4TakeQQRShEECs*_17shoal_agent_shell*
-    .text._RINvXs3_NtNtCs*_10serde_core3ser5implsINtNtCs*_4core6option6OptionNtNtCs*_5alloc*
     .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v114framework_info*
     .text._RINvXs3_NtNtCs*_11shoal_mesos4json7elementINtB?_5NamedNtNtNtNtNtB?_5proto2v19scheduler*
+    .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer15deserialize_u64NtNvXs19_NtB??_5implsy*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_master*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_12shoal_offers*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_17shoal_agent_shell*
     .text._RINvXs3_NtNtCs*_8postcard2de12deserializerQINtB?_12DeserializerNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de12Deserializer16deserialize_u128NtNvXs1k_NtB??_5implsoNtB??_11Deserialize11deserialize16PrimitiveVisitorECs*_18shoal_master_shell*
-    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api4call*
-    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtCs*_9shoal_api7session*
+    .text._RINvXs3n_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc5boxed3BoxNtNtNtCs*_9shoal_api8protocol*
     .text._RINvXs3p_NtNtCs*_10serde_core*
     .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_master*
     .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_17shoal_agent_shell*
     .text._RINvXs3s_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc4sync3ArceENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXs4_Cs*_8chacha*
     .text._RINvXs4_NtCs*_10serde_json6numberNtB?_6NumberNtNtCs*_10serde_core3ser9Serialize9serializeQINtNtB?_3ser10SerializerQINtNtCs*_5alloc3vec3VechEEECs*_18shoal_serve_native*
@@ -2236,75 +2483,78 @@ SECTIONS {
     .text._RINvXs4_NtNtCs*_11shoal_mesos4json4readINtB?_4ListINtNtB?_7element6ObjectNtNtNtNtB?_5proto2v114framework_info10CapabilityEENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs4_NtNtCs*_11shoal_mesos4json4readINtB?_4ListNtNtB?_7element4TextENtNtCs*_10serde_core2de15DeserializeSeed11deserializeQINtNtCs*_10serde_json2de12DeserializerNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXs4_NtNtCs*_11shoal_mesos4json9generated*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtB?_6string6StringENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4folduNCINvNtNtB??_8adapters6filter*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_8shoal_v16agents*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6Raft*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterRNtNtNtCs*_11shoal_agent*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
-    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id*
     .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTReNtNtB?_6string*
+    .text._RINvXs4_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoItery*
     .text._RINvXs4_NtNtNtCs*_4http6header3map14as_header_nameReNtB?_6Sealed4findNtNtB?_5value11HeaderValueECs*_12shoal_client*
+    .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read7StrReadENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNtNtB?_5value2deNtB??_5ValueNtB??_11Deserialize11deserialize12ValueVisitorECs*_13shoal_network*
     .text._RINvXs5_NtCs*_10serde_json2deQINtB?_12DeserializerNtNtB?_4read9SliceReadENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNtNtB?_5value2deNtB??_5ValueNtB??_11Deserialize11deserialize12ValueVisitorECs*_12shoal_client*
+    .text._RINvXs5_NtCs*_10shoal_site4planNtB?_4PlanNtNtCs*_5prost7message7Message10encode_raw*
     .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters4take4TakeNtNtNtB?_3str4iter5CharsEECs*_11shoal_mesos*
     .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters4take4TakeNtNtNtB?_3str4iter5CharsEECs*_9shoal_api*
     .text._RINvXs5_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorcE9from_iterINtNtNtB?_8adapters5chain*
     .text._RINvXs5_NtNtCs*_11shoal_mesos*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
-    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api2id*
-    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
+    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtNtCs*_9shoal_api4base*
+    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtNtCs*_9shoal_api7cluster*
     .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldm*
-    .text._RINvXs6_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap13serialize_key*
-    .text._RINvXs6_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap13serialize_keye*
+    .text._RINvXs5_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
+    .text._RINvXs6_NtCs*_13shoal_ingress6configNtB?_6ConfigNtNtCs*_5prost7message7Message10encode_rawINtNtCs*_5alloc3vec3VechEECs*_10shoal_node*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_5alloc6string6StringEECs*_18shoal_serve_native*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v115upgrade_rollout*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptiontEECs*_18shoal_serve_native*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtB??_6string6StringEECs*_18shoal_serve_native*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v17upgrade*
     .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5alloc6string6StringECs*_18shoal_serve_native*
-    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api*
-    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_4core6option*
-    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtNtCs*_12shoal_offers*
-    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldNtNtCs*_9shoal_api*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtNtCs*_9shoal_api*
+    .text._RINvXs6_NtNtCs*_10serde_json5value3serNtB?_12SerializeMapNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldt*
+    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api*
+    .text._RINvXs6_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser22SerializeStructVariant15serialize_fieldNtNtNtCs*_9shoal_api*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_15PrettyFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldy*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldIB?_NtNtCs*_8shoal_v16agents*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v16agents*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6OptionNtNtNtB??_3net*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldINtNtCs*_4core6option6Optiont*
     .text._RINvXs7_NtCs*_10serde_json3serINtB?_8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtNtCs*_10shoal_auth*
-    .text._RINvXs8_NtCs*_5alloc6stringNtB?_6StringINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB?_E9from_iterINtNtNtB?_8adapters3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_16shoal_membership*
     .text._RINvXs8_NtNtCs*_11shoal_mesos4json4readINtB?_5WholeNtNtNtNtB?_5proto2v19scheduler4CallENtNtCs*_10serde_core2de7Visitor9visit_mapINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
-    .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_9shoal_api5agent*
-    .text._RINvXsE_NtCs*_4core*
-    .text._RINvXsI_NtNtCs*_16shoal_membership*
+    .text._RINvXs8_NtNtCs*_9shoal_api*
+    .text._RINvXs9_NtCs*_12shoal_ledger4formQNtB?_4FormNtNtCs*_10serde_core3ser15SerializeStruct15serialize_fieldNtNtCs*_5bytes*
+    .text._RINvXsJ_NtNtCs*_16shoal_membership*
     .text._RINvXsL_NtNtCs*_10serde_core*
     .text._RINvXsM_NtNtCs*_10serde_core*
-    .text._RINvXsO_NtNtCs*_16shoal_membership*
-    .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
-    .text._RINvXs_NtCs*_9shoal_api14resource_bytesNtNtB?_8resource8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
-    .text._RINvXs_NtCs*_9shoal_api4textINtB?_4TextNCINvB?_8resourceQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEE0ENtNtCs*_10serde_core2de7Visitor9visit_strNtNtB??_5error5ErrorECs*_18shoal_master_shell*
+    .text._RINvXsP_NtNtCs*_16shoal_membership*
+    .text._RINvXs_NtCs*_9shoal_api*
     .text._RINvXs_NtNtCs*_11shoal_mesos4json9generated*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
-    .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structo*
     .text._RINvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer24serialize_newtype_structx*
+    .text._RINvXs_NtNtCs*_9shoal_api8resource8encodingNtB?_8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXs_NtNtCs*_9shoal_api8resource8encodingNtB?_8ResourceNtNtCs*_10serde_core2de11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_IB?_INtNtNtB?_5slice*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainIB?_INtNtB?_3map3MapINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtB??_6string*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapIB??_INtNtNtNtCs*_5alloc*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc11collections5btree3map6Values*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc11collections5btree3map8Into*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option8IntoIterNtNtCs*_3std*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option8IntoIterNtNtCs*_8shoal_v16status*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterc*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtB?_5array4iter8IntoIterNtNtCs*_5alloc*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtCs*_5alloc*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtNtCs*_3std*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtNtNtCs*_5alloc11collections5btree3map8Into*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainNtNtNtB?_3str*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtB?_5slice4iter4IterNtNtNtCs*_10raft_proto*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map4Keys*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map6Values*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtCs*_9shoal_api*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3set4Iter*
     .text._RINvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3set8Into*
-    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api*
+    .text._RINvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtNtNtCs*_5alloc11collections5btree3map4Keysy*
     .text._RINvXs_NtNtNtCs*_4rand*
-    .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_12shoal_offers*
-    .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXs_NvXsy_NtNtCs*_10serde_core2de5implsNtNtCs*_4core4time8DurationNtB?_11Deserialize11deserializeNtB?_15DurationVisitorNtB?_7Visitor9visit_seqINtNtNtCs*_8postcard*
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v110Executor*
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v111Framework*
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtB?_5proto2v111Operation*
@@ -2322,6 +2572,7 @@ SECTIONS {
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtB?_5proto2v19scheduler4call9Subscribe*
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtNtB?_5proto2v19scheduler20attribute_constraint9predicate10Text*
     .text._RINvXsa_NtNtCs*_11shoal_mesos4json4readINtB?_3KeyNtNtNtNtNtNtB?_5proto2v19scheduler20attribute_constraint9predicate13Text*
+    .text._RINvXsa_NtNtCs*_9shoal_api8workload4siteNtB?_4NodeNtNtCs*_5prost7message7Message10encode_raw*
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16agentss2_1__NtB??_12AgentSummaryNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16agentss_1__NtB??_9AgentListNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v16quorums2_1__NtB??_6QuorumNtB??_11Deserialize11deserialize9___VisitorECs*_10shoal_node*
@@ -2329,106 +2580,97 @@ SECTIONS {
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v17upgrades*
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v17upgrades_1__NtB??_13Upgrade*
     .text._RINvXsb_NtNtCs*_10serde_json5value2deRINtNtB?_3map3MapNtNtCs*_5alloc6string6StringNtB?_5ValueENtNtCs*_10serde_core2de12Deserializer15deserialize_anyNtNvXNvNtCs*_8shoal_v18overviews*
-    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_3std*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_3std4sync4mpmc5array4SlotINtNtB?_3vec*
+    .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_3std4sync4mpmc5array4SlotINtNtCs*_4core*
     .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSINtNtNtNtCs*_5tokio*
     .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSNtNtNtCs*_5tokio*
     .text._RINvXsb_NtNtCs*_5alloc5boxed4iterINtB?_3BoxSNtNtNtNtNtCs*_5tokio*
-    .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_seqINtNvXsh_NtB?_5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16agents*
-    .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_seqINtNvXsh_NtB?_5implsINtNtCs*_5alloc3vec3VecpENtB?_11Deserialize11deserialize10VecVisitorNtNtCs*_8shoal_v16quorum*
+    .text._RINvXsc_NtCs*_10shoal_feed5tableNtB?_7VersionNtNtCs*_5prost7message7Message10encode_raw*
     .text._RINvXsc_NtNtCs*_10serde_json5value2deRNtB?_5ValueNtNtCs*_10serde_core2de12Deserializer15deserialize_u16NtNvXs13_NtB?_5implst*
-    .text._RINvXsd_NtNtCs*_11shoal_mesos*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetINtNtB?_4sync3ArceEEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtB?_3map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map9FilterMapINtNtB??_6filter*
+    .text._RINvXsd_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v113FrameworkInfoNtB?_7Message4readINtNtCs*_10serde_json2de9MapAccessNtNtB??_4read9SliceReadEEB?_*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters10filter_map9FilterMapINtNtB??_7flatten*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtB?_4Iter*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_10filter_map9FilterMapINtNtB??_5chain*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_10filter_map9FilterMapINtNtB??_5chain5ChainIB??_INtNtB??_7flatten7FlatMapINtNtB??_6option8IntoIterRNtNtCs*_10shoal_site4view4ViewERINtNtB?_3vec3VecB??_ENCINvNtNtCs*_17shoal_agent_shell7runtime4site11kept_imagesINtNtB??_6filter*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB?_3vec*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6cloned*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters7flatten*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_11shoal_chaos*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_3std4path7PathBufEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11ContainerIdEINtNtNtNtCs*_4core*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id11Framework*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtB??_8adapters*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB?_3map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters4take*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_7flatten*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtCs*_12shoal_ledger*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_6filter6FilterINtNtB??_7flatten*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB?_3vec*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id7TaskKeyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_6filter6FilterINtNtB?_3map*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api9framework*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_17shoal_agent_shell*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_4core*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtB?_6string*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_13shoal_builtin*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api11maintenance*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id11FrameworkIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_5slice*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id11FrameworkIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters5chain5ChainINtNtB??_3map3MapINtNtCs*_12shoal_ledger*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id4Role*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id6Node*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id6Raft*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id7Offer*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api2id7Task*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api3job*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api3run*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api4time*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtCs*_9shoal_api7service*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTNtNtCs*_9shoal_api*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id6NodeIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_6filter6FilterINtNtB?_3map*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters3map3MapINtNtNtB??_5slice4iter4IterTNtNtNtB??_8workload*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id7AgentIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB?_3vec*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api7cluster9framework*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_5slice*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtB?_6string6StringEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters7flatten*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api4base*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api7cluster*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api8workload3job*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api8workload3run*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api8workload7service10Instance*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRNtNtNtCs*_9shoal_api8workload7service9ServiceIdEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_5slice*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTNtNtNtCs*_9shoal_api*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTmINtNtB?_4sync*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTmNtNtB?_6string*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyNtNtCs*_9shoal_api*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTym*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRTyy*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetReEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters5chain*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetReEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratorB??_E9from_iterINtNtNtB??_8adapters6filter*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRhEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRuEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRxEINtNtNtNtCs*_4core*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetRyEINtNtNtNtCs*_4core*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetTNtNtCs*_4core4time*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetTNtNtCs*_4core*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetTNtNtNtCs*_9shoal_api4base2id11Launch*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetmEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratormE9from_iterINtNtNtB??_8adapters6copied*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters3map3MapINtNtB??_4take*
     .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters3map3MapINtNtCs*_12shoal_ledger*
-    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters5chain*
+    .text._RINvXsd_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetyEINtNtNtNtCs*_4core4iter6traits7collect12FromIteratoryE9from_iterINtNtNtB??_8adapters6copied*
     .text._RINvXse_NtCs*_10prometheus*
     .text._RINvXse_NtCs*_10serde_json3serNtB?_15PrettyFormatterNtB?_9Formatter10end_object*
-    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtB?_4time*
     .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_12shoal_quorum*
-    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id7Agent*
-    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id9Cluster*
-    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api2id9PrincipalENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base2id9Cluster*
+    .text._RINvXse_NtNtCs*_10serde_core2de5implsINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base2id9PrincipalENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard*
     .text._RINvXsg_NtCs*_12shoal_quorum*
     .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtB?_6string6StringENtB?_11Deserialize11deserializeRNtNtCs*_10serde_json*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master*
     .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v17upgrade*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api8resource*
-    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecTNtNtCs*_9shoal_api2id*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api8resource5RangeENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_12shoal_offers*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api8resource5RangeENtB?_11Deserialize11deserializeQINtNtNtCs*_8postcard2de12deserializer12DeserializerNtNtB??_7flavors5SliceEECs*_18shoal_master_shell*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base*
+    .text._RINvXsh_NtNtCs*_10serde_core2de5implsINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api8protocol7session*
+    .text._RINvXsj_NtCs*_10shoal_feed*
+    .text._RINvXsk_NtNtCs*_10serde_core3ser5implsINtNtCs*_4core6result6ResultNtNtNtCs*_12shoal_offers*
     .text._RINvXsk_NtNtCs*_10serde_json5value2deNtB?_13KeyClassifierNtNtCs*_10serde_core2de15DeserializeSeed11deserializeINtNtB?_2de6MapKeyNtNtB?_4read9SliceReadEECs*_12shoal_client*
-    .text._RINvXsk_NtNtCs*_16shoal_membership*
     .text._RINvXsl_NtNtCs*_10serde_core3ser5implsNtNtCs*_4core4time8DurationNtB?_9Serialize9serializeQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendEECs*_12shoal_offers*
+    .text._RINvXsl_NtNtCs*_16shoal_membership*
     .text._RINvXss_NtCs*_9hashbrown*
     .text._RINvXsz_NtCs*_12shoal_quorum*
-    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v16agents*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v16agents12Agent*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v16agents14Agent*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v16quorum*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeIB?_NtNtCs*_8shoal_v17members*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_10shoal_auth*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_10shoal_node*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtB?_6string6StringEECs*_18shoal_serve_native*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtCs*_8shoal_v16agents*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtNtB??_3net*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionNtNtNtCs*_14shoal_workload5model9container*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optionb*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optionj*
-    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optiont*
-    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6Optiony*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptiontEECs*_10shoal_auth*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtCs*_4core6option6OptionyEECs*_10shoal_node*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeINtNtNtNtB?_11collections5btree3map8BTreeMapNtNtB?_6string6StringB??_EECs*_18shoal_serve_native*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_10shoal_auth*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_10shoal_node*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtB?_6string6StringECs*_18shoal_serve_native*
+    .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtCs*_12shoal_client7secrets*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtCs*_8shoal_v18overview*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeNtNtNtCs*_10shoal_auth*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryebECs*_10shoal_node*
@@ -2439,75 +2681,72 @@ SECTIONS {
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeyECs*_10shoal_node*
     .text._RINvYINtNtCs*_10serde_json3ser8CompoundQINtNtCs*_5alloc3vec3VechENtB?_16CompactFormatterENtNtCs*_10serde_core3ser12SerializeMap15serialize_entryeyECs*_18shoal_serve_native*
     .text._RINvYINtNtNtCs*_5alloc3vec10extract_if*
-    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtCs*_12shoal_master*
-    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTNtNtCs*_9shoal_api*
-    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtCs*_9shoal_api*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
+    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterNtNtNtCs*_12shoal_master*
+    .text._RINvYINtNtNtCs*_5alloc3vec9into_iter8IntoIterTRNtNtNtCs*_9shoal_api*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api8protocol*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtCs*_5alloc4sync3Arce*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementINtNtNtNtCs*_5alloc*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_12shoal_offers7command*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_4core*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_5bytes5bytes5BytesECs*_12shoal_offers*
-    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtCs*_9shoal_api2id*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtNtCs*_12shoal_offers5model*
+    .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementNtNtNtCs*_9shoal_api4base*
     .text._RINvYINtNtNtCs*_8postcard2de12deserializer9SeqAccessNtNtB?_7flavors5SliceENtNtCs*_10serde_core2de9SeqAccess12next_elementm*
-    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapIB?_INtNtCs*_12shoal_ledger*
-    .text._RINvYINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
     .text._RINvYINtNtNtNtCs*_4core4iter8adapters3rev3RevNtNtCs*_3std4path10ComponentsENtNtNtB?_6traits8iterator8Iterator5eq_byB?_NCINvYB?_B??_2eqB?_E0ECs*_10shoal_node*
     .text._RINvYINtNtNtNtCs*_4core4iter8adapters3rev3RevNtNtCs*_3std4path10ComponentsENtNtNtB?_6traits8iterator8Iterator5eq_byB?_NCINvYB?_B??_2eqB?_E0ECs*_17shoal_agent_shell*
     .text._RINvYINtNtNtNtCs*_5alloc11collections5btree3map4Keys*
-    .text._RINvYINtNtNtNtCs*_5alloc11collections9vec_deque*
+    .text._RINvYINtNtNtNtCs*_5alloc11collections5btree3set4IterNtNtNtCs*_9shoal_api*
+    .text._RINvYNtNtCs*_10shoal_feed4wire11Feed*
     .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
+    .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_17shoal_agent_shell*
     .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_master_shell*
     .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_serve_native*
+    .text._RINvYNtNtCs*_10shoal_peer5frame5FrameNtNtCs*_5prost7message7Message6encode*
     .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShEB?_*
-    .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShECs*_10shoal_node*
     .text._RINvYNtNtCs*_10shoal_peer5frame6AnswerNtNtCs*_5prost7message7Message6decodeRShECs*_17shoal_agent_shell*
     .text._RINvYNtNtCs*_10shoal_peer5frame9HandshakeNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_10shoal_node*
     .text._RINvYNtNtCs*_11rand_chacha*
-    .text._RINvYNtNtCs*_11shoal_proxy8protocol6RoutesNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes*
-    .text._RINvYNtNtCs*_11shoal_proxy8protocol8Greeting*
+    .text._RINvYNtNtCs*_11shoal_proxy8protocol8GreetingNtNtCs*_5prost7message7Message6decodeNtNtCs*_5bytes5bytes5BytesECs*_18shoal_serve_native*
     .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtB??_6string6StringEECs*_18shoal_serve_native*
-    .text._RINvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
-    .text._RINvYNtNtNtCs*_16shoal_membership7message*
+    .text._RINvYNtNtNtCs*_10serde_json5value3ser10SerializerNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_8shoal_v17upgrade*
+    .text._RINvYNtNtNtCs*_16shoal_membership4wire5proto*
+    .text._RINvYNtNtNtCs*_16shoal_membership4wire9broadcast11Event*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_10prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_10shoal_host*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_18metrics_prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_5alloc6string6StringECs*_7reqwest*
-    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtCs*_9shoal_api*
+    .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRNtNtNtCs*_9shoal_api*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRReECs*_18metrics_prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneReECs*_18metrics_prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRjECs*_5tokio*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_oneRyECs*_10prometheus*
     .text._RINvYNtNtNtCs*_3std4hash6random11RandomStateNtNtCs*_4core4hash11BuildHasher8hash_onem*
-    .text._RINvYNtNtNtCs*_4core3str*
+    .text._RINvYNtNtNtCs*_4core3str4iter20Split*
     .text._RINvYNtNtNtCs*_6base*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api7session*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api8protocol*
     .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api*
-    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_9shoal_api2id*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtCs*_12shoal_master*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecNtNtNtCs*_9shoal_api4base*
+    .text._RINvYQINtNtNtCs*_8postcard3ser10serializer10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api*
     .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRINtNtNtNtCs*_5alloc*
-    .text._RINvYQNtNtCs*_12shoal_ledger4form4FormNtNtCs*_10serde_core3ser10Serializer11collect_seqRSNtNtCs*_9shoal_api*
-    .text._RINvYQQNtNtCs*_16shoal_membership*
+    .text._RINvYQQNtNtNtCs*_16shoal_membership*
     .text._RNCINvCs*_20signal_hook_registry*
     .text._RNCINvMNtCs*_10shoal_peer10connectionNtB?_10Connection7receive*
     .text._RNCINvMNtCs*_15shoal_dataplane*
-    .text._RNCINvMNtNtCs*_4core3net*
-    .text._RNCINvMNtNtCs*_5tokio7runtime7builder*
+    .text._RNCINvMNtNtCs*_4core3net6parser*
+    .text._RNCINvMNtNtCs*_5tokio7runtime*
     .text._RNCINvMNtNtNtCs*_5tokio3net3tcp8listener*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtB?_14reentrant_lock*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_4core*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc4sync*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtCs*_5alloc5boxed*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockINtNtNtNtCs*_5alloc*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtB?_4path*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10prometheus*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_auth*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_10shoal_host*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_12shoal_config*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_gossip_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_18shoal_master_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_5alloc*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_api*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtCs*_9shoal_pki*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_10shoal_auth*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_13shoal_network*
@@ -2516,16 +2755,31 @@ SECTIONS {
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_4core*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_5tokio*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_6rustix*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtCs*_9shoal_api*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtNtCs*_10shoal_host*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCINvMNtB?_9once_lockINtB??_8OnceLockb*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once15call_once_forceNCNvMNtB?_9lazy_lock*
-    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCINvMNtCs*_11lazy_static*
+    .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCINvMNtCs*_11lazy_static4lazyINtB??_4LazyNtNtCs*_10prometheus*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCINvMs_NtCs*_8protobuf7lazy_v2INtB??_6LazyV2NtNtNtCs*_10raft_proto*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvMNtNtCs*_10shoal_auth*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvMs0_Cs*_20signal_hook_registry*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtB?_2rt*
     .text._RNCINvMs0_NtNtCs*_3std4sync4onceNtB?_4Once9call_onceNCNvNtNtNtNtCs*_4rand*
     .text._RNCINvMs2_NtCs*_9once_cell*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers12certificates*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers6alerts*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtCs*_17shoal_controllers6images*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveINtNtNtCs*_17shoal_controllers*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers10prefetches*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers13notifications*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers7outputs*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers7updates*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers8restarts*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers8upgrades*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers9snapshots*
+    .text._RNCINvMs_NtCs*_18shoal_master_shell11controllersNtB?_6Driver5driveNtNtCs*_17shoal_controllers9transfers*
     .text._RNCINvMs_NtCs*_7reqwest*
     .text._RNCINvMs_NtNtCs*_10shoal_http*
     .text._RNCINvNtCs*_10shoal_http6server9serve_all*
@@ -2534,18 +2788,29 @@ SECTIONS {
     .text._RNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core*
     .text._RNCINvNtCs*_3std2rt*
     .text._RNCINvNtCs*_7reqwest7connect12with_timeoutNtNtB?_6sealed4ConnNCNvMs1_B?_NtB?_16ConnectorService24connect_with_maybe_proxy*
-    .text._RNCINvNtNtCs*_10shoal_http6server4pace4withNCINvNtB?_7offload5scopeINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
-    .text._RNCINvNtNtCs*_5tokio4sync*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implINtNtCs*_4core*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implINtNtCs*_5alloc*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implNtNtCs*_11shoal_chaos*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implNtNtCs*_17shoal_agent_shell*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implNtNtCs*_18shoal_gossip_shell*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implNtNtCs*_18shoal_master_shell*
+    .text._RNCINvNtNtCs*_5tokio4sync5watch12changed_implb*
+    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenINtNtB?_6filter*
+    .text._RNCINvNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatppENtNtNtB?_6traits8iterator8Iterator8try_fold7flattenNtNtCs*_3std2fs7ReadDiruINtNtNtB?_3ops12control_flow11ControlFlowNtNtCs*_5alloc*
     .text._RNCNCINvNtCs*_10shoal_http6server10connection*
     .text._RNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node*
+    .text._RNCNCINvNtCs*_16shoal_serve_core14authentication*
     .text._RNCNCNvMNtCs*_10shoal_node9listeners*
-    .text._RNCNCNvMNtNtCs*_11shoal_proxy*
     .text._RNCNCNvNtCs*_11shoal_proxy5agent*
-    .text._RNCNCNvNtCs*_18shoal_serve_native*
+    .text._RNCNCNvNtCs*_18shoal_certificates*
+    .text._RNCNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RNCNCNvNtCs*_18shoal_serve_native8networks*
+    .text._RNCNCNvNtNtCs*_10shoal_node8commands*
+    .text._RNCNCNvNtNtCs*_13shoal_network*
     .text._RNCNCNvNtNtCs*_16shoal_edge_shell*
+    .text._RNCNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
     .text._RNCNCNvNtNtCs*_17shoal_agent_shell*
-    .text._RNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RNCNCNvNtNtCs*_18shoal_master_shell5drive*
     .text._RNCNvCs*_13shoal_network*
     .text._RNCNvMCs*_14shoal_floating*
     .text._RNCNvMNtCs*_10shoal_node3dev*
@@ -2553,30 +2818,33 @@ SECTIONS {
     .text._RNCNvMNtCs*_10shoal_node6reload*
     .text._RNCNvMNtCs*_10shoal_node6uplinkNtB?_7Masters12follow_plans*
     .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0B?_*
+    .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0Cs*_10shoal_node*
     .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial4open0Cs*_17shoal_agent_shell*
     .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0B?_*
     .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0Cs*_10shoal_node*
     .text._RNCNvMNtCs*_10shoal_peer6dialerNtB?_4Dial7connect0Cs*_17shoal_agent_shell*
+    .text._RNCNvMNtCs*_10shoal_peer7masters*
     .text._RNCNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5sweep*
-    .text._RNCNvMNtCs*_11shoal_proxy3hub*
-    .text._RNCNvMNtCs*_11shoal_proxy6follow*
-    .text._RNCNvMNtCs*_12shoal_offers*
+    .text._RNCNvMNtCs*_12shoal_routes*
     .text._RNCNvMNtCs*_15shoal_dataplane*
-    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip4over*
-    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture0B?_*
+    .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7picture*
     .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request0B?_*
     .text._RNCNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip7request0Cs*_10shoal_node*
     .text._RNCNvMNtCs*_18shoal_master_shell*
     .text._RNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call12ask_for_view*
     .text._RNCNvMNtCs*_18shoal_serve_native2v1NtB?_4Call4view*
+    .text._RNCNvMNtNtCs*_10shoal_peer4feed6sender*
+    .text._RNCNvMNtNtCs*_10shoal_peer4feed8follower*
     .text._RNCNvMNtNtCs*_11shoal_proxy*
-    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB?_5Wires4dial*
+    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime6window*
+    .text._RNCNvMNtNtCs*_17shoal_agent_shell7runtime7mastersNtB?_11Connections4dial*
     .text._RNCNvMNtNtCs*_18shoal_serve_native2v110agent_listNtB?_4Call6agents*
     .text._RNCNvMNtNtCs*_18shoal_serve_native2v16quorumNtB?_4Call6quorum*
     .text._RNCNvMNtNtCs*_18shoal_serve_native2v17upgradeNtB?_4Call14upgrade_status*
-    .text._RNCNvMNtNtCs*_5tokio4sync*
+    .text._RNCNvMNtNtCs*_5tokio*
+    .text._RNCNvMNtNtNtCs*_12shoal_offers*
+    .text._RNCNvMNtNtNtCs*_17shoal_agent_shell7runtime3api6handleNtB?_11AgentHandle8snapshot0Cs*_10shoal_node*
     .text._RNCNvMNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6socket*
     .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_10shoal_node*
@@ -2584,6 +2852,7 @@ SECTIONS {
     .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_17shoal_agent_shell*
     .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream11connect_mio0Cs*_18shoal_gossip_shell*
     .text._RNCNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9TcpStream4peek*
+    .text._RNCNvMNtNtNtCs*_5tokio3net3tcp8listener*
     .text._RNCNvMNtNtNtCs*_5tokio4sync*
     .text._RNCNvMs0_NtCs*_10shoal_peer*
     .text._RNCNvMs0_NtNtCs*_18shoal_gossip_shell*
@@ -2591,17 +2860,30 @@ SECTIONS {
     .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox3ask0Cs*_18shoal_serve_native*
     .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0B?_*
     .text._RNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB?_7Mailbox4send0Cs*_10shoal_node*
-    .text._RNCNvMs0_NtNtNtCs*_5tokio*
+    .text._RNCNvMs0_NtNtNtCs*_5tokio7runtime2io12registrationNtB?_12Registration9readiness0Cs*_10shoal_node*
+    .text._RNCNvMs0_NtNtNtCs*_5tokio7runtime2io12registrationNtB?_12Registration9readiness0Cs*_18shoal_gossip_shell*
     .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_10shoal_node*
     .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_17shoal_agent_shell*
     .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_master_shell*
     .text._RNCNvMs1_NtCs*_10shoal_peer10connectionNtB?_11FrameReader4next0Cs*_18shoal_serve_native*
     .text._RNCNvMs1_NtCs*_7reqwest7connectNtB?_16ConnectorService24connect_with_maybe_proxy*
-    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Event*
-    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_11shoal_agent4port5InputE4send0Cs*_17shoal_agent_shell*
+    .text._RNCNvMs1_NtNtNtCs*_3std4sync4mpmc4listINtB?_7ChannelNtNtCs*_10shoal_disk*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_10shoal_feed*
     .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE4send0Cs*_10shoal_node*
     .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes5bytes5BytesE6closed*
-    .text._RNCNvMs2_NtNtCs*_5tokio*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_11shoal_agent2io4port5InputE4send0Cs*_17shoal_agent_shell*
+    .text._RNCNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_4core*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc3vec*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc4sync3ArcSNtNtNtCs*_9shoal_api*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtNtNtCs*_5alloc*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_10shoal_feed*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_11shoal_proxy*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_12shoal_ledger*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_master_shell*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtNtCs*_9shoal_api*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8Receiverb*
+    .text._RNCNvMs2_NtNtCs*_5tokio4sync5watchINtB?_8Receiveru*
     .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_10shoal_node*
     .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_17shoal_agent_shell*
     .text._RNCNvMs3_NtCs*_10shoal_peer10connectionNtB?_11FrameWriter5write0Cs*_18shoal_serve_native*
@@ -2609,43 +2891,47 @@ SECTIONS {
     .text._RNCNvMs_NtCs*_10shoal_host*
     .text._RNCNvMs_NtCs*_12shoal_quorum*
     .text._RNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNCNvMs_NtCs*_18shoal_master_shell*
     .text._RNCNvMs_NtNtCs*_10shoal_http6server4pace*
-    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
-    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNCNvMs_NtNtCs*_10shoal_peer*
+    .text._RNCNvMs_NtNtCs*_17shoal_agent_shell*
     .text._RNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
     .text._RNCNvMs_NtNtCs*_18shoal_master_shell*
-    .text._RNCNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
     .text._RNCNvMs_NtNtNtCs*_10hyper_util*
+    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_4core6option6OptionNtNtNtNtCs*_6rustix*
     .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
-    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_5alloc*
+    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_5alloc3vec*
     .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk6writer5Order*
-    .text._RNCNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
     .text._RNCNvMsf_NtNtNtNtCs*_10hyper_util*
     .text._RNCNvNtCs*_10shoal_disk*
-    .text._RNCNvNtCs*_10shoal_http4body*
+    .text._RNCNvNtCs*_10shoal_http4body11read_within*
+    .text._RNCNvNtCs*_10shoal_http4body9read_text*
     .text._RNCNvNtCs*_10shoal_http6client5chunk0Cs*_12shoal_client*
     .text._RNCNvNtCs*_10shoal_http6server*
+    .text._RNCNvNtCs*_10shoal_node11controllers*
     .text._RNCNvNtCs*_10shoal_node3dev3runs*
     .text._RNCNvNtCs*_10shoal_node4node*
+    .text._RNCNvNtCs*_10shoal_node7publish*
     .text._RNCNvNtCs*_10shoal_node7systemd*
     .text._RNCNvNtCs*_10shoal_node8dispatch7respond*
     .text._RNCNvNtCs*_10shoal_node8dispatch8dispatch*
     .text._RNCNvNtCs*_10shoal_node9duplicate*
-    .text._RNCNvNtCs*_10shoal_peer6dialer4dial*
+    .text._RNCNvNtCs*_10shoal_peer6dialer4dial0Cs*_10shoal_node*
+    .text._RNCNvNtCs*_10shoal_peer6dialer4dial0Cs*_17shoal_agent_shell*
     .text._RNCNvNtCs*_10shoal_peer8listener5admit0Cs*_10shoal_node*
     .text._RNCNvNtCs*_10shoal_peer8listener5serve0Cs*_10shoal_node*
     .text._RNCNvNtCs*_11shoal_proxy5agent*
-    .text._RNCNvNtCs*_11shoal_proxy6follow5greet*
-    .text._RNCNvNtCs*_12shoal_keeper*
+    .text._RNCNvNtCs*_11shoal_proxy8floating*
     .text._RNCNvNtCs*_13shoal_upgrade7service*
     .text._RNCNvNtCs*_14shoal_security13plain_secrets*
+    .text._RNCNvNtCs*_14shoal_security6leader7restart*
     .text._RNCNvNtCs*_16shoal_serve_core5lanes*
     .text._RNCNvNtCs*_16shoal_serve_core7listing4room*
+    .text._RNCNvNtCs*_16shoal_serve_edge9inventory*
     .text._RNCNvNtCs*_17shoal_serve_chaos7janitor*
     .text._RNCNvNtCs*_17shoal_serve_mesos10libprocess5starts_0B?_*
-    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler4call*
-    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler5carry*
-    .text._RNCNvNtCs*_18shoal_certificates6issuer*
+    .text._RNCNvNtCs*_17shoal_serve_mesos2v19read_call*
+    .text._RNCNvNtCs*_17shoal_serve_mesos9scheduler*
     .text._RNCNvNtCs*_18shoal_certificates8delivery3run*
     .text._RNCNvNtCs*_18shoal_gossip_shell*
     .text._RNCNvNtCs*_18shoal_master_shell7outputs*
@@ -2653,17 +2939,20 @@ SECTIONS {
     .text._RNCNvNtCs*_18shoal_serve_native2v16answer*
     .text._RNCNvNtCs*_18shoal_serve_native3dns*
     .text._RNCNvNtCs*_18shoal_serve_native6routes*
+    .text._RNCNvNtCs*_18shoal_serve_native7ingress*
+    .text._RNCNvNtCs*_18shoal_serve_native8networks*
     .text._RNCNvNtCs*_5tokio*
     .text._RNCNvNtNtCs*_10shoal_node8commands*
+    .text._RNCNvNtNtCs*_12shoal_keeper*
     .text._RNCNvNtNtCs*_13shoal_network7private6follow*
     .text._RNCNvNtNtCs*_16shoal_edge_shell4lane*
     .text._RNCNvNtNtCs*_16shoal_serve_edge5sites5tasks*
-    .text._RNCNvNtNtCs*_16shoal_serve_edge8rollouts*
+    .text._RNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
+    .text._RNCNvNtNtCs*_16shoal_serve_edge8rollouts8prefetch*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7metrics*
-    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime4wire*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime7sandbox*
+    .text._RNCNvNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed*
     .text._RNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
@@ -2673,11 +2962,16 @@ SECTIONS {
     .text._RNCNvNtNtCs*_18shoal_master_shell5drive4feed*
     .text._RNCNvNtNtCs*_18shoal_master_shell5drive7inbound*
     .text._RNCNvNtNtCs*_18shoal_master_shell5drive8founding*
-    .text._RNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
-    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run*
-    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader16state_if_leading*
+    .text._RNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher3run*
+    .text._RNCNvNtNtCs*_18shoal_serve_native2v17updates11run_updates*
+    .text._RNCNvNtNtNtCs*_17shoal_agent_shell7runtime7sandbox*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader13run_transfers*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data9snapshots3run*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader10run_images*
     .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader3run*
     .text._RNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v17offsite6leader*
+    .text._RNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RNCNvNtNtNtCs*_3std*
     .text._RNCNvNtNtNtNtCs*_3std*
     .text._RNCNvXs2_NtNtNtNtCs*_10hyper_util*
@@ -2687,13 +2981,14 @@ SECTIONS {
     .text._RNSINvNtNtNtCs*_12clap_builder6parser7matches11arg_matches19unwrap_downcast_ref*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCINvMs0_NtCs*_10shoal_disk*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNCNvMNtNtCs*_10shoal_auth*
-    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMNtNtNtCs*_17shoal_agent_shell*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvMs5_NtNtNtCs*_5tokio*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtCs*_18shoal_master_shell*
     .text._RNSNvYNCINvNtNtCs*_3std6thread9lifecycle15spawn_uncheckedNCNvNtNtNtCs*_10shoal_host*
     .text._RNvCs*_12shoal_config11provisional*
     .text._RNvCs*_12shoal_keeper*
     .text._RNvCs*_13shoal_network*
+    .text._RNvCs*_13shoal_program*
     .text._RNvCs*_16shoal_serve_serf*
     .text._RNvCs*_20signal_hook_registry*
     .text._RNvCs*_5shoal*
@@ -2717,7 +3012,8 @@ SECTIONS {
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE5drainCs*_18shoal_master_shell*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtCs*_16shoal_membership*
     .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardTNtNtCs*_9shoal_api*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMNCNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxppENtNtNtCs*_4core3ops4drop4Drop4drop0INtB?_5GuardTNtNtNtCs*_9shoal_api*
     .text._RNvMNtCs*_10prometheus*
     .text._RNvMNtCs*_10shoal_auth3tls*
     .text._RNvMNtCs*_10shoal_auth5scopeNtNtB?_9authorize6Caller7may_run*
@@ -2726,6 +3022,7 @@ SECTIONS {
     .text._RNvMNtCs*_10shoal_disk4copyNtNtB?_9directory13DataDirectory14record_address*
     .text._RNvMNtCs*_10shoal_disk6record*
     .text._RNvMNtCs*_10shoal_disk8snapshot*
+    .text._RNvMNtCs*_10shoal_feed*
     .text._RNvMNtCs*_10shoal_host4stop*
     .text._RNvMNtCs*_10shoal_host7cgroups*
     .text._RNvMNtCs*_10shoal_host7machine*
@@ -2740,14 +3037,25 @@ SECTIONS {
     .text._RNvMNtCs*_10shoal_peer6dialer*
     .text._RNvMNtCs*_10shoal_peer8identity*
     .text._RNvMNtCs*_10shoal_peer9handshake*
-    .text._RNvMNtCs*_10shoal_site5leaseNtB?_6Leases3new*
+    .text._RNvMNtCs*_10shoal_site7machineNtB?_4Site15recover_volumes*
     .text._RNvMNtCs*_10shoal_site7machineNtB?_4Site4step*
-    .text._RNvMNtCs*_11shoal_agent5local*
-    .text._RNvMNtCs*_11shoal_agent5timer*
-    .text._RNvMNtCs*_11shoal_agent6frames*
-    .text._RNvMNtCs*_11shoal_agent6shrinkNtNtB?_7machine5Agent8holdings*
-    .text._RNvMNtCs*_11shoal_agent7machine*
-    .text._RNvMNtCs*_11shoal_agent9executors*
+    .text._RNvMNtCs*_10shoal_site7volumesNtB?_7Volumes7recover*
+    .text._RNvMNtCs*_11shoal_agent2io*
+    .text._RNvMNtCs*_11shoal_agent5agentNtB?_5Agent11finish_step*
+    .text._RNvMNtCs*_11shoal_agent5agentNtB?_5Agent3new*
+    .text._RNvMNtCs*_11shoal_agent5agentNtB?_5Agent4step*
+    .text._RNvMNtCs*_11shoal_agent5agentNtB?_5Agent6handle*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session10send_hello*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session11report_room*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session11set_masters*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session14attempt_failed*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session4dial*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session5leave*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session6closed*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session6opened*
+    .text._RNvMNtCs*_11shoal_agent7sessionNtB?_7Session7dial_to*
+    .text._RNvMNtCs*_11shoal_agent9executorsNtB?_9Executors11acknowledge*
+    .text._RNvMNtCs*_11shoal_agent9executorsNtB?_9Executors9recovered*
     .text._RNvMNtCs*_11shoal_chaos6freeze*
     .text._RNvMNtCs*_11shoal_chaos8injectorNtB?_8Injector5start*
     .text._RNvMNtCs*_11shoal_lanes6workerNtB?_6Worker11offer_slots*
@@ -2755,109 +3063,46 @@ SECTIONS {
     .text._RNvMNtCs*_11shoal_lanes6workerNtB?_6Worker4wake*
     .text._RNvMNtCs*_11shoal_mesos4call*
     .text._RNvMNtCs*_11shoal_mesos6master*
-    .text._RNvMNtCs*_11shoal_proxy10forwarding*
-    .text._RNvMNtCs*_11shoal_proxy3hub*
     .text._RNvMNtCs*_11shoal_proxy4site*
     .text._RNvMNtCs*_11shoal_proxy5setup*
-    .text._RNvMNtCs*_11shoal_proxy8floating*
+    .text._RNvMNtCs*_11shoal_proxy6follow*
+    .text._RNvMNtCs*_11shoal_proxy9listeners*
+    .text._RNvMNtCs*_12shoal_client6client*
     .text._RNvMNtCs*_12shoal_client8contexts*
-    .text._RNvMNtCs*_12shoal_config4nodeNtB?_10NodeConfig15master_settings*
     .text._RNvMNtCs*_12shoal_config4site*
-    .text._RNvMNtCs*_12shoal_keeper10protection*
-    .text._RNvMNtCs*_12shoal_keeper5leaseNtB?_6Leases9remaining*
-    .text._RNvMNtCs*_12shoal_keeper5relayNtB?_6Relays7recover*
-    .text._RNvMNtCs*_12shoal_keeper6client*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups14dissolve_spare*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4make*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4next*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups4tidy*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups5leave*
-    .text._RNvMNtCs*_12shoal_keeper6groupsNtB?_6Groups9take_back*
-    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server3end*
-    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server3run*
-    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server4reap*
-    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5force*
-    .text._RNvMNtCs*_12shoal_keeper6serverNtB?_6Server5start*
-    .text._RNvMNtCs*_12shoal_keeper7journal*
-    .text._RNvMNtCs*_12shoal_keeper7process*
-    .text._RNvMNtCs*_12shoal_keeper9leftovers*
+    .text._RNvMNtCs*_12shoal_keeper6server*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups10create_one*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups13next_deadline*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups13remove_spares*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups4tick*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups6create*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups7recycle*
+    .text._RNvMNtCs*_12shoal_keeper7cgroupsNtB?_7Cgroups9shut_down*
     .text._RNvMNtCs*_12shoal_ledger4hash*
-    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api2id*
-    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api4time*
-    .text._RNvMNtCs*_12shoal_master10compaction*
-    .text._RNvMNtCs*_12shoal_master10frameworks*
-    .text._RNvMNtCs*_12shoal_master14required_level*
-    .text._RNvMNtCs*_12shoal_master4lazy*
-    .text._RNvMNtCs*_12shoal_master4lead*
-    .text._RNvMNtCs*_12shoal_master5homesNtNtB?_5state4Join12follow_homes*
-    .text._RNvMNtCs*_12shoal_master5queue*
-    .text._RNvMNtCs*_12shoal_master5reads*
-    .text._RNvMNtCs*_12shoal_master5state*
-    .text._RNvMNtCs*_12shoal_master5trashNtNtB?_6master6Master18resend_trash_moves*
-    .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master14session_closed*
-    .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master15session_changed*
-    .text._RNvMNtCs*_12shoal_master6agentsNtNtB?_6master6Master23refusal_until_finalized*
-    .text._RNvMNtCs*_12shoal_master6guests*
-    .text._RNvMNtCs*_12shoal_master6leases*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10keep_house*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master10share_book*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master11poll_output*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master13next_deadline*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master19submit_at_any_level*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master3new*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master4step*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master6submit*
-    .text._RNvMNtCs*_12shoal_master6masterNtB?_6Master7own_row*
-    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members14blocking_disks*
-    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members6status*
-    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8level_of*
-    .text._RNvMNtCs*_12shoal_master7membersNtB?_7Members8look_for*
-    .text._RNvMNtCs*_12shoal_master7narrate*
-    .text._RNvMNtCs*_12shoal_master7placing*
-    .text._RNvMNtCs*_12shoal_master7propose*
-    .text._RNvMNtCs*_12shoal_master7streams*
-    .text._RNvMNtCs*_12shoal_master7upgrade*
-    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join11follow_jobs*
-    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join15follow_services*
-    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join19answer_for_built_in*
-    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join9follow_up*
-    .text._RNvMNtCs*_12shoal_master8built_inNtNtB?_5state4Join9subscribe*
-    .text._RNvMNtCs*_12shoal_master8requestsNtNtB?_6master6Master11submit_call*
-    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals11take_unsent*
-    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals14drop_decisions*
-    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals14leader_changed*
-    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals6expire*
-    .text._RNvMNtCs*_12shoal_master9proposalsNtB?_9Proposals6submit*
-    .text._RNvMNtCs*_12shoal_master9replicate*
-    .text._RNvMNtCs*_12shoal_offers10quantities*
-    .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers10machine_of*
-    .text._RNvMNtCs*_12shoal_offers11maintenanceNtNtB?_5state6Offers9must_wait*
-    .text._RNvMNtCs*_12shoal_offers12subscription*
-    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10last_epoch*
-    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers10plan_merge*
-    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers18needs_newest_level*
-    .text._RNvMNtCs*_12shoal_offers5mergeNtNtB?_5state6Offers8plan_fit*
-    .text._RNvMNtCs*_12shoal_offers5movedNtNtB?_5state6Offers8previous*
-    .text._RNvMNtCs*_12shoal_offers6orders*
-    .text._RNvMNtCs*_12shoal_offers6update*
-    .text._RNvMNtCs*_12shoal_offers7command*
-    .text._RNvMNtCs*_12shoal_offers7inverse*
-    .text._RNvMNtCs*_12shoal_offers7lending*
-    .text._RNvMNtCs*_12shoal_offers7session*
-    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers17rescind_offers_on*
-    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers18withdraw_offers_of*
-    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers7offered*
-    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers8describe*
-    .text._RNvMNtCs*_12shoal_offers8offeringNtNtB?_5state6Offers9give_back*
-    .text._RNvMNtCs*_12shoal_offers8replacedNtNtB?_5state6Offers5twins*
-    .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator13next_deadline*
+    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMNtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtNtCs*_9shoal_api4base*
+    .text._RNvMNtCs*_12shoal_master10frameworksNtB?_10Frameworks13stream_closed*
+    .text._RNvMNtCs*_12shoal_master10frameworksNtB?_10Frameworks17subscribe_applied*
+    .text._RNvMNtCs*_12shoal_master10frameworksNtB?_10Frameworks4tick*
+    .text._RNvMNtCs*_12shoal_master10frameworksNtB?_10Frameworks6notify*
+    .text._RNvMNtCs*_12shoal_master10frameworksNtB?_10Frameworks9subscribe*
+    .text._RNvMNtCs*_12shoal_master11replication*
+    .text._RNvMNtCs*_12shoal_master6leader*
+    .text._RNvMNtCs*_12shoal_master6master*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager12ring_changed*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager13flush_updates*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager13hello_applied*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager15session_changed*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager16close_connection*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager4tick*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager8on_hello*
+    .text._RNvMNtCs*_12shoal_master8sessionsNtB?_14SessionManager8received*
+    .text._RNvMNtCs*_12shoal_offers5apply*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator5touch*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator5visit*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator6settle*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator8declined*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9in_region*
-    .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9is_wanted*
     .text._RNvMNtCs*_12shoal_offers9allocatorNtB?_9Allocator9touch_all*
     .text._RNvMNtCs*_12shoal_quorum10membership*
     .text._RNvMNtCs*_12shoal_quorum11persistence*
@@ -2866,40 +3111,28 @@ SECTIONS {
     .text._RNvMNtCs*_12shoal_quorum7sendingNtB?_7Sending6expire*
     .text._RNvMNtCs*_12shoal_quorum7sendingNtB?_7Sending6pieces*
     .text._RNvMNtCs*_12shoal_quorum9bootstrap*
+    .text._RNvMNtCs*_12shoal_routes*
     .text._RNvMNtCs*_12tracing_core*
-    .text._RNvMNtCs*_13shoal_ingress8counters*
     .text._RNvMNtCs*_13shoal_network8firewall*
     .text._RNvMNtCs*_13shoal_secrets6copiesNtB?_6Copies5prune*
+    .text._RNvMNtCs*_13shoal_upgrade5storeNtB?_5Store12successor_in*
     .text._RNvMNtCs*_13shoal_upgrade5storeNtB?_5Store4load*
-    .text._RNvMNtCs*_13shoal_upgrade5storeNtB?_5Store9successor*
+    .text._RNvMNtCs*_13shoal_upgrade7crashes*
     .text._RNvMNtCs*_15shoal_dataplane10supervisor*
     .text._RNvMNtCs*_15shoal_dataplane3log*
     .text._RNvMNtCs*_15shoal_dataplane7samples*
-    .text._RNvMNtCs*_15shoal_dataplane9directoryNtB?_9Directory3ask*
-    .text._RNvMNtCs*_15shoal_dataplane9directoryNtB?_9Directory7connect*
     .text._RNvMNtCs*_16chacha20poly13056cipherINtB?_6CipherINtNtNtCs*_6cipher*
-    .text._RNvMNtCs*_16shoal_membership4join*
-    .text._RNvMNtCs*_16shoal_membership4jury*
-    .text._RNvMNtCs*_16shoal_membership4news*
-    .text._RNvMNtCs*_16shoal_membership4pull*
-    .text._RNvMNtCs*_16shoal_membership4send*
-    .text._RNvMNtCs*_16shoal_membership4sync*
-    .text._RNvMNtCs*_16shoal_membership5table*
-    .text._RNvMNtCs*_16shoal_membership6timing*
-    .text._RNvMNtCs*_16shoal_membership7hearsay*
+    .text._RNvMNtCs*_16shoal_membership6config*
     .text._RNvMNtCs*_16shoal_membership7machine*
-    .text._RNvMNtCs*_16shoal_membership7receive*
-    .text._RNvMNtCs*_16shoal_membership8schedule*
-    .text._RNvMNtCs*_16shoal_membership9strangers*
+    .text._RNvMNtCs*_16shoal_membership7runtime*
     .text._RNvMNtCs*_16shoal_serve_core13authenticator*
+    .text._RNvMNtCs*_16shoal_serve_core4copy*
     .text._RNvMNtCs*_16shoal_serve_core5lease*
     .text._RNvMNtCs*_16shoal_serve_core5state*
     .text._RNvMNtCs*_16shoal_serve_core6origin*
-    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineINtNtNtB?_8rollouts*
-    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8restarts*
-    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8upgrades*
-    .text._RNvMNtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_9transfers*
-    .text._RNvMNtCs*_17shoal_serve_mesos*
+    .text._RNvMNtCs*_17shoal_controllers6alerts*
+    .text._RNvMNtCs*_17shoal_controllers7machine*
+    .text._RNvMNtCs*_17shoal_serve_mesos2v1NtB?_7Heading*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip10happenings*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip2me*
     .text._RNvMNtCs*_18shoal_gossip_shell6gossipNtB?_6Gossip5times*
@@ -2910,9 +3143,9 @@ SECTIONS {
     .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_members*
     .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board11set_records*
     .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board14set_leadership*
+    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board20controller_recovered*
     .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board3new*
     .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board7masters*
-    .text._RNvMNtCs*_18shoal_master_shell12status_cacheNtB?_5Board7members*
     .text._RNvMNtCs*_18shoal_master_shell7backups*
     .text._RNvMNtCs*_18shoal_serve_native8floatingNtB?_8Reported2of*
     .text._RNvMNtCs*_20signal_hook_registry*
@@ -2923,63 +3156,152 @@ SECTIONS {
     .text._RNvMNtCs*_4ring*
     .text._RNvMNtCs*_5alloc6stringNtB?_6String*
     .text._RNvMNtCs*_5bytes5bytesNtB?_5Bytes*
-    .text._RNvMNtCs*_5tokio*
+    .text._RNvMNtCs*_5tokio7process*
     .text._RNvMNtCs*_6rustix*
     .text._RNvMNtCs*_6rustls6crypto*
-    .text._RNvMNtCs*_7reqwest*
     .text._RNvMNtCs*_8shoal_kv6expiry*
     .text._RNvMNtCs*_9quinn_udp*
-    .text._RNvMNtCs*_9shoal_api11maintenance*
-    .text._RNvMNtCs*_9shoal_api13resource_text*
-    .text._RNvMNtCs*_9shoal_api5agent*
-    .text._RNvMNtCs*_9shoal_api5level*
     .text._RNvMNtNtCs*_10prometheus*
     .text._RNvMNtNtCs*_10shoal_auth5audit3log*
-    .text._RNvMNtNtCs*_10shoal_auth5audit5chain*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain4open*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain4sync*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain5state*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain6append*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain8segments*
+    .text._RNvMNtNtCs*_10shoal_auth5audit5chainNtB?_5Chain9head_path*
     .text._RNvMNtNtCs*_10shoal_auth5audit5queue*
-    .text._RNvMNtNtCs*_10shoal_http6client*
     .text._RNvMNtNtCs*_10shoal_http6server5slots*
     .text._RNvMNtNtCs*_10shoal_node3dev*
-    .text._RNvMNtNtCs*_11shoal_proxy*
+    .text._RNvMNtNtCs*_10shoal_peer*
+    .text._RNvMNtNtCs*_11shoal_agent10checkpoint6frames*
+    .text._RNvMNtNtCs*_11shoal_agent2io*
+    .text._RNvMNtNtCs*_11shoal_agent5agent4view*
+    .text._RNvMNtNtCs*_11shoal_agent5tasks6shrink*
+    .text._RNvMNtNtCs*_11shoal_agent7offline4jobsNtB?_9LocalJobs9recovered*
+    .text._RNvMNtNtCs*_11shoal_agent7offline6leasesNtB?_9Exclusive5prune*
+    .text._RNvMNtNtCs*_11shoal_agent7offline6leasesNtB?_9Exclusive9recovered*
+    .text._RNvMNtNtCs*_11shoal_agent7offline7interimNtB?_7Interim14session_closed*
+    .text._RNvMNtNtCs*_11shoal_agent7offline7interimNtB?_7Interim9recovered*
+    .text._RNvMNtNtCs*_11shoal_agent7offline9overrides*
+    .text._RNvMNtNtCs*_11shoal_proxy8networks*
     .text._RNvMNtNtCs*_12clap_builder4util8flat_mapINtB?_7FlatMapNtNtB?_2id2IdNtNtNtNtB?_6parser7matches11matched_arg10MatchedArgE6insertB?_*
     .text._RNvMNtNtCs*_12clap_builder6parser*
     .text._RNvMNtNtCs*_12clap_builder7builder3ext*
     .text._RNvMNtNtCs*_12shoal_config8settings6layersNtB?_6Layers3say*
-    .text._RNvMNtNtCs*_12shoal_master4edge5lanes*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator11constraints*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters13forget_client*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters5apply*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters6refuse*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator7filtersNtB?_7Filters8drop_one*
-    .text._RNvMNtNtCs*_12shoal_offers9allocator9abilities*
+    .text._RNvMNtNtCs*_12shoal_keeper3sys*
+    .text._RNvMNtNtCs*_12shoal_keeper5stdio5relayNtB?_6Relays7recover*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor10is_running*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor13terminate_all*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor14enforce_leases*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor20advance_terminations*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor3new*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor4reap*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor7recover*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks10supervisorNtB?_10Supervisor8kill_all*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks5leaseNtB?_6Leases9remaining*
+    .text._RNvMNtNtCs*_12shoal_keeper5tasks9leftovers*
+    .text._RNvMNtNtCs*_12shoal_keeper6server*
+    .text._RNvMNtNtCs*_12shoal_keeper7cgroups10protection*
+    .text._RNvMNtNtCs*_12shoal_keeper7cgroups7rankingNtB?_7Ranking13next_deadline*
+    .text._RNvMNtNtCs*_12shoal_keeper7cgroups7rankingNtB?_7Ranking4tick*
+    .text._RNvMNtNtCs*_12shoal_keeper7runtime7overlay*
+    .text._RNvMNtNtCs*_12shoal_master10frameworks7streams*
+    .text._RNvMNtNtCs*_12shoal_master11replication10compaction*
+    .text._RNvMNtNtCs*_12shoal_master11replication6hashes*
+    .text._RNvMNtNtCs*_12shoal_master11replication6submit*
+    .text._RNvMNtNtCs*_12shoal_master11replication7members*
+    .text._RNvMNtNtCs*_12shoal_master11replication9proposals*
+    .text._RNvMNtNtCs*_12shoal_master6leader10schedulingNtB?_9Scheduler11take_offers*
+    .text._RNvMNtNtCs*_12shoal_master6leader10schedulingNtB?_9Scheduler17continue_planning*
+    .text._RNvMNtNtCs*_12shoal_master6leader4jobs*
+    .text._RNvMNtNtCs*_12shoal_master6leader5queue*
+    .text._RNvMNtNtCs*_12shoal_master6leader6drains*
+    .text._RNvMNtNtCs*_12shoal_master6leader6leases*
+    .text._RNvMNtNtCs*_12shoal_master6leader7clients*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5applyNtB?_7Applier20apply_offers_command*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5applyNtB?_7Applier25close_previous_generation*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5applyNtB?_7Applier5apply*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5applyNtB?_7Applier6offers*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5applyNtB?_7Applier8conclude*
+    .text._RNvMNtNtCs*_12shoal_master6ledger5state*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier15sync_job_demand*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier18apply_consequences*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier19deliver_to_built_in*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier19sync_service_demand*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier8end_runs*
+    .text._RNvMNtNtCs*_12shoal_master6ledger8built_inNtNtB?_5apply7Applier9subscribe*
+    .text._RNvMNtNtCs*_12shoal_master6master10forwarding*
+    .text._RNvMNtNtCs*_12shoal_master6master2kv*
+    .text._RNvMNtNtCs*_12shoal_master6master5apply*
+    .text._RNvMNtNtCs*_12shoal_master6master5reads*
+    .text._RNvMNtNtCs*_12shoal_master6master8requestsNtB?_6Master11submit_call*
+    .text._RNvMNtNtCs*_12shoal_master6master8requestsNtB?_6Master7request*
+    .text._RNvMNtNtCs*_12shoal_master8sessions10run_starts*
+    .text._RNvMNtNtCs*_12shoal_master8sessions12dependencies*
+    .text._RNvMNtNtCs*_12shoal_master8sessions5filesNtB?_9FileReads4tick*
+    .text._RNvMNtNtCs*_12shoal_master8sessions5trashNtB?_14SessionManager18resend_trash_moves*
+    .text._RNvMNtNtCs*_12shoal_offers5apply11maintenanceNtNtB?_5state6Offers9must_wait*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers11decline_one*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers17rescind_offers_on*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers18withdraw_offers_of*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers7offered*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers7recover*
+    .text._RNvMNtNtCs*_12shoal_offers5apply6offersNtNtB?_5state6Offers8describe*
+    .text._RNvMNtNtCs*_12shoal_offers5model*
+    .text._RNvMNtNtCs*_12shoal_offers5state11allocations*
+    .text._RNvMNtNtCs*_12shoal_offers5state5queryNtB?_6Offers10machine_of*
+    .text._RNvMNtNtCs*_12shoal_offers5state5queryNtB?_6Offers11consumption*
+    .text._RNvMNtNtCs*_12shoal_offers5state5queryNtB?_6Offers11drain_state*
+    .text._RNvMNtNtCs*_12shoal_offers5state5queryNtB?_6Offers7held_by*
+    .text._RNvMNtNtCs*_12shoal_offers5state5queryNtB?_6Offers9offers_of*
+    .text._RNvMNtNtCs*_12shoal_offers5state8counters*
+    .text._RNvMNtNtCs*_12shoal_offers9allocator6bitset*
+    .text._RNvMNtNtCs*_12shoal_offers9resources10quantities*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum5drive*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum5start*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum8transfer*
     .text._RNvMNtNtCs*_12shoal_quorum6quorum6changeNtB?_6Quorum9successor*
     .text._RNvMNtNtCs*_12tracing_core*
-    .text._RNvMNtNtCs*_13shoal_builtin8services6systemNtB?_8Services24outdated_system_services*
-    .text._RNvMNtNtCs*_13shoal_network7private6router*
-    .text._RNvMNtNtCs*_16shoal_membership4talk10broadcasts*
-    .text._RNvMNtNtCs*_16shoal_membership4talk5query*
-    .text._RNvMNtNtCs*_16shoal_serve_core*
+    .text._RNvMNtNtCs*_13shoal_network7private6routerNtB?_6Router3new*
+    .text._RNvMNtNtCs*_13shoal_network7private6routerNtB?_6Router6repair*
+    .text._RNvMNtNtCs*_13shoal_network7private6routerNtB?_6Router8converge*
+    .text._RNvMNtNtCs*_13shoal_network7private6routerNtB?_6Router9reconcile*
+    .text._RNvMNtNtCs*_16shoal_membership4wire*
+    .text._RNvMNtNtCs*_16shoal_membership6config*
+    .text._RNvMNtNtCs*_16shoal_membership7machine4send*
+    .text._RNvMNtNtCs*_16shoal_membership7machine4swim*
+    .text._RNvMNtNtCs*_16shoal_membership7machine5leave*
+    .text._RNvMNtNtCs*_16shoal_membership7machine7membersNtB?_10Membership10emit_event*
+    .text._RNvMNtNtCs*_16shoal_membership7machine7receive*
+    .text._RNvMNtNtCs*_16shoal_membership7members*
+    .text._RNvMNtNtCs*_16shoal_membership7runtime*
+    .text._RNvMNtNtCs*_16shoal_membership9admission10rate_limit*
+    .text._RNvMNtNtCs*_16shoal_membership9admission5seeds*
+    .text._RNvMNtNtCs*_16shoal_membership9admission6replay*
+    .text._RNvMNtNtCs*_16shoal_membership9admission9challenge*
+    .text._RNvMNtNtCs*_16shoal_membership9broadcast5queueNtB?_14BroadcastQueue4take*
+    .text._RNvMNtNtCs*_16shoal_serve_core5route*
     .text._RNvMNtNtCs*_17shoal_agent_shell7metrics*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime11log_handlesNtB?_10LogHandles5sweep*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime3log*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4gpus*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4wire*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5store*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6checksNtB?_6Checks3new*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime4pidsNtB?_4Pids10invalidate*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11report_live*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver12apply_update*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver15recover_secrets*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver18release_terminated*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4send*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4step*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5drain*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5event*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5sweep*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver6stored*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver7perform*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver7publish*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver8snapshot*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime5trashNtB?_11VolumeTrash3new*
     .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime6windowNtB?_6Window3new*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes3new*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7sandboxNtB?_9Sandboxes5sweep*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation17with_default_user*
-    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime9isolationNtB?_9Isolation2of*
+    .text._RNvMNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RNvMNtNtCs*_17shoal_agent_shell8settings7storage*
-    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip13introductions*
-    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip4tags*
-    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip5seeds*
-    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip6memory*
+    .text._RNvMNtNtCs*_17shoal_serve_mesos10libprocess8executor*
+    .text._RNvMNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvMNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvMNtNtCs*_18shoal_gossip_shell8handlers8coalesce*
     .text._RNvMNtNtCs*_18shoal_master_shell5drive*
@@ -2996,7 +3318,7 @@ SECTIONS {
     .text._RNvMNtNtCs*_5hyper4body4chanNtB?_6Sender10poll_ready*
     .text._RNvMNtNtCs*_5hyper4body4chanNtB?_6Sender13try_send_data*
     .text._RNvMNtNtCs*_5hyper6common4date*
-    .text._RNvMNtNtCs*_5tokio3net*
+    .text._RNvMNtNtCs*_5tokio3net3udp*
     .text._RNvMNtNtCs*_5tokio4sync*
     .text._RNvMNtNtCs*_5tokio4time*
     .text._RNvMNtNtCs*_5tokio4util*
@@ -3006,15 +3328,49 @@ SECTIONS {
     .text._RNvMNtNtCs*_8poly13057backend4avx2NtB?_5State3new*
     .text._RNvMNtNtCs*_8poly13057backend4avx2NtB?_5State8finalize*
     .text._RNvMNtNtCs*_9crc*
+    .text._RNvMNtNtCs*_9shoal_api4base*
+    .text._RNvMNtNtCs*_9shoal_api7cluster*
+    .text._RNvMNtNtCs*_9shoal_api8resource*
     .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log6filter*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log3new*
+    .text._RNvMNtNtNtCs*_10shoal_host9telemetry3log8loudnessNtB?_3Log7install*
     .text._RNvMNtNtNtCs*_10shoal_host9telemetry7metrics7process*
     .text._RNvMNtNtNtCs*_10shoal_host9telemetry7metrics7samples*
+    .text._RNvMNtNtNtCs*_11shoal_agent5agent7offline4jobsNtB?_5Agent13evaluate_jobs*
     .text._RNvMNtNtNtCs*_12clap_builder*
-    .text._RNvMNtNtNtCs*_13shoal_builtin8services5gates*
+    .text._RNvMNtNtNtCs*_12shoal_master6leader10scheduling*
+    .text._RNvMNtNtNtCs*_12shoal_master6ledger6compat*
+    .text._RNvMNtNtNtCs*_12shoal_master6ledger6events*
+    .text._RNvMNtNtNtCs*_12shoal_master6ledger7volumes5homes*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply10frameworks*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply11maintenance*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply5roles*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply6agents12registration*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply6agents5drain*
+    .text._RNvMNtNtNtCs*_12shoal_offers5apply6agents7session*
+    .text._RNvMNtNtNtCs*_12shoal_offers9allocator11eligibility11constraints*
+    .text._RNvMNtNtNtCs*_12shoal_offers9allocator11eligibility12capabilities*
+    .text._RNvMNtNtNtCs*_12shoal_offers9allocator11eligibility7filters*
+    .text._RNvMNtNtNtCs*_13shoal_builtin4jobs11definitions7catalogNtB?_7Catalog3new*
+    .text._RNvMNtNtNtCs*_13shoal_builtin4jobs4runs6activeNtB?_10ActiveRuns3new*
+    .text._RNvMNtNtNtCs*_13shoal_builtin4jobs7history5storeNtB?_7History3new*
+    .text._RNvMNtNtNtCs*_13shoal_builtin8services9reconcile6systemNtB?_8Services24outdated_system_services*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime13containerizer5queueNtB?_11LaunchQueue3new*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7contextNtB?_12AgentContext12retain_tasks*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime13containerizer7contextNtB?_12AgentContext2of*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime3api6handleNtB?_11AgentHandle3new*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime5trash9inventoryNtB?_16InventorySources5stamp*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime6health6checksNtB?_6Checks3new*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime7sandbox6layoutNtB?_9Sandboxes5sweep*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime9isolators4gpus*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime9isolators9isolationNtB?_9Isolation17with_default_user*
+    .text._RNvMNtNtNtCs*_17shoal_agent_shell7runtime9isolators9isolationNtB?_9Isolation2of*
     .text._RNvMNtNtNtCs*_17shoal_serve_mesos10libprocess8executor6recordNtB?_6Record4load*
-    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status5watch*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status5paths*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status6routes*
     .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status7ingress*
-    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status7volumesNtB?_9Inspector15volume_problems*
+    .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status7volumes*
     .text._RNvMNtNtNtCs*_18shoal_serve_native2v16status8servicesNtB?_9Inspector18latest_deployments*
     .text._RNvMNtNtNtCs*_3mio*
     .text._RNvMNtNtNtCs*_3std4sync*
@@ -3025,6 +3381,9 @@ SECTIONS {
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE14poll_read_head*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE20poll_read_keep_alive*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_body*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE10write_head*
+    .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEENtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ServerE18write_body_and_end*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE10write_head*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE12maybe_notify*
     .text._RNvMNtNtNtCs*_5hyper5proto2h14connINtB?_4ConnNtNtNtCs*_7reqwest7connect6sealed4ConnNtNtCs*_5bytes5bytes5BytesNtNtB?_4role6ClientE14poll_read_body*
@@ -3037,32 +3396,28 @@ SECTIONS {
     .text._RNvMNtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
     .text._RNvMNtNtNtCs*_5tokio3net3tcp8listener*
     .text._RNvMNtNtNtCs*_5tokio3net4unix6streamNtB?_10Unix*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE10find_block*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot6SenderNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenEE4push*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtB?_7oneshot6SenderNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle13AgentSnapshotEE10find_block*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_10shoal_peer*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent4port5InputE10find_block*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_11shoal_agent4port5InputE5closeCs*_16shoal_serve_core*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_10shoal_peer4link*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_10shoal_peer9transport*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_12shoal_client*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE10find_blockCs*_10shoal_peer*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE4push*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtCs*_5bytes5bytes5BytesE5close*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_11shoal_mesos*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_16shoal_membership*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime5lanes5EventE5closeCs*_16shoal_serve_core*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime5store*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_11shoal_agent2io4port5InputE10find_block*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime5lanes5EventE5close*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime6keeper*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime7callers5VisitE5closeCs*_16shoal_serve_core*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_gossip_shell6gossip*
     .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE10find_block*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailE4push*
-    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxTNtNtCs*_9shoal_api*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxNtNtNtNtCs*_17shoal_agent_shell7runtime9executors7callers13ExecutorInputE5close*
+    .text._RNvMNtNtNtCs*_5tokio4sync4mpsc4listINtB?_2TxTNtNtNtCs*_9shoal_api*
     .text._RNvMNtNtNtCs*_5tokio4sync5watch*
     .text._RNvMNtNtNtCs*_5tokio4util*
     .text._RNvMNtNtNtCs*_5tokio7runtime2io*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_10shoal_peer*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_11shoal_chaos*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_12shoal_client*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_14shoal_security*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_15shoal_dataplane*
+    .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_18shoal_gossip_shell*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE10bind_innerCs*_18shoal_master_shell*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_node*
     .text._RNvMNtNtNtCs*_5tokio7runtime4task4listINtB?_10OwnedTasksINtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE10bind_innerCs*_10shoal_peer*
@@ -3081,66 +3436,75 @@ SECTIONS {
     .text._RNvMNtNtNtCs*_5tokio7runtime7context*
     .text._RNvMNtNtNtCs*_5tokio7runtime7metrics*
     .text._RNvMNtNtNtCs*_5tokio7runtime9scheduler*
+    .text._RNvMNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer6docker6eventsNtB?_12DockerEvents10delay_kill*
+    .text._RNvMNtNtNtNtCs*_17shoal_agent_shell7runtime13containerizer6docker6eventsNtB?_12DockerEvents9translate*
     .text._RNvMNtNtNtNtCs*_3std3sys3pal*
     .text._RNvMNtNtNtNtCs*_3std3sys4sync*
     .text._RNvMNtNtNtNtCs*_3std3sys7process*
     .text._RNvMNtNtNtNtCs*_5tokio*
+    .text._RNvMNtNtNtNtCs*_6memchr4arch6x86_644avx26memchr*
     .text._RNvMNtNtNtNtNtCs*_3std*
+    .text._RNvMNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetpE5drainINtB?_10AllEntriesINtNtNtNtB?_7runtime4task4join10JoinHandleuENCNvXs0_NtNtB?_4task8join_setINtB??_7JoinSetuENtNtNtCs*_4core3ops4drop4Drop4drop0E8pop_nextCs*_10shoal_node*
     .text._RNvMs0_Cs*_4want*
     .text._RNvMs0_NtCs*_10prometheus*
+    .text._RNvMs0_NtCs*_10serde_json5error*
     .text._RNvMs0_NtCs*_10shoal_auth9authorize*
-    .text._RNvMs0_NtCs*_10shoal_disk6writer*
+    .text._RNvMs0_NtCs*_10shoal_disk6writerNtB?_9LogWriter5order*
+    .text._RNvMs0_NtCs*_10shoal_disk6writerNtB?_9LogWriter7persist*
     .text._RNvMs0_NtCs*_10shoal_disk9directory*
+    .text._RNvMs0_NtCs*_10shoal_feed*
+    .text._RNvMs0_NtCs*_11shoal_agent5storeNtB?_5Store6record*
+    .text._RNvMs0_NtCs*_11shoal_agent5storeNtB?_5Store9pop_ready*
+    .text._RNvMs0_NtCs*_11shoal_agent5tasksNtB?_5Tasks9recovered*
     .text._RNvMs0_NtCs*_11shoal_proxy5setupNtB?_8Settings2of*
-    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash3ids*
-    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash3new*
-    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash4list*
-    .text._RNvMs0_NtCs*_13shoal_volumes5storeNtB?_5Trash5sweep*
+    .text._RNvMs0_NtCs*_11shoal_proxy5storeINtB?_5StoreNtNtB?_8protocol6RoutesE4open*
+    .text._RNvMs0_NtCs*_11shoal_proxy5storeINtB?_5StoreNtNtB?_8protocol8NetworksE4open*
     .text._RNvMs0_NtCs*_12shoal_client9transport*
-    .text._RNvMs0_NtCs*_12shoal_config4node*
     .text._RNvMs0_NtCs*_12shoal_config8settingsNtB?_8Settings2of*
     .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers3new*
     .text._RNvMs0_NtCs*_12shoal_images6layersNtB?_6Layers4tidy*
-    .text._RNvMs0_NtCs*_12shoal_keeper7network*
-    .text._RNvMs0_NtCs*_12shoal_master5fleet*
-    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join14end_older_life*
-    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join20apply_offers_command*
-    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join6offers*
-    .text._RNvMs0_NtCs*_12shoal_master5stateNtB?_4Join8conclude*
-    .text._RNvMs0_NtCs*_12shoal_master8sessions*
     .text._RNvMs0_NtCs*_12shoal_quorum*
-    .text._RNvMs0_NtCs*_13shoal_builtin8servicesNtB?_8Services12wants_offers*
-    .text._RNvMs0_NtCs*_13shoal_builtin8servicesNtB?_8Services8next_due*
-    .text._RNvMs0_NtCs*_13shoal_secrets*
+    .text._RNvMs0_NtCs*_13shoal_secrets5agentNtB?_11TaskSecrets7observe*
+    .text._RNvMs0_NtCs*_13shoal_volumes5trashNtB?_5Trash3ids*
+    .text._RNvMs0_NtCs*_13shoal_volumes5trashNtB?_5Trash3new*
+    .text._RNvMs0_NtCs*_13shoal_volumes5trashNtB?_5Trash4list*
+    .text._RNvMs0_NtCs*_13shoal_volumes5trashNtB?_5Trash5sweep*
+    .text._RNvMs0_NtCs*_13shoal_volumes5trashNtB?_5Trash9recording*
     .text._RNvMs0_NtCs*_16shoal_membership*
-    .text._RNvMs0_NtCs*_18shoal_master_shell*
-    .text._RNvMs0_NtCs*_18tracing_subscriber6reload*
+    .text._RNvMs0_NtCs*_18shoal_certificates*
+    .text._RNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers12certificates*
+    .text._RNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RNvMs0_NtCs*_18shoal_master_shell11controllersINtB?_7SessionNtNtCs*_17shoal_controllers*
+    .text._RNvMs0_NtCs*_18shoal_master_shell7metrics*
     .text._RNvMs0_NtCs*_20signal_hook_registry*
     .text._RNvMs0_NtCs*_4raft*
     .text._RNvMs0_NtCs*_4ring*
-    .text._RNvMs0_NtCs*_9shoal_api4site*
-    .text._RNvMs0_NtCs*_9shoal_api8resource*
-    .text._RNvMs0_NtNtCs*_10shoal_auth5audit3log*
-    .text._RNvMs0_NtNtCs*_10shoal_auth5audit5entry*
+    .text._RNvMs0_NtCs*_6rustls7builderINtB?_13ConfigBuilderNtNtNtB?_6client11client_conn12ClientConfigNtB?_13WantsVersionsE22with_protocol_versionsCs*_10shoal_auth*
+    .text._RNvMs0_NtCs*_9shoal_api*
+    .text._RNvMs0_NtNtCs*_10shoal_auth*
     .text._RNvMs0_NtNtCs*_10shoal_http6server*
     .text._RNvMs0_NtNtCs*_12clap_builder*
-    .text._RNvMs0_NtNtCs*_12shoal_master*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator6agents*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking4find*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking4slot*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking5first*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking6remove*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking6settle*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7compare*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7promise*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking7refresh*
-    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator7rankingNtB?_7Ranking8set_used*
-    .text._RNvMs0_NtNtCs*_13shoal_builtin8services5trashNtB?_10TrashMoves2on*
-    .text._RNvMs0_NtNtCs*_13shoal_builtin8services8recoveryNtB?_8Services4hold*
-    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7prepareNtB?_12Surroundings11free_others*
-    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker3new*
-    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker5sweep*
-    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB?_9Caretaker8has_more*
+    .text._RNvMs0_NtNtCs*_12shoal_images4root4keptNtB?_6Images12collect_kept*
+    .text._RNvMs0_NtNtCs*_12shoal_images4root4keptNtB?_6Images8all_kept*
+    .text._RNvMs0_NtNtCs*_12shoal_master11replication*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State10apply_next*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State11incarnation*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State15scheduling_hash*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State3new*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State4hash*
+    .text._RNvMs0_NtNtCs*_12shoal_master6ledger5stateNtB?_5State6origin*
+    .text._RNvMs0_NtNtCs*_12shoal_master8sessions*
+    .text._RNvMs0_NtNtCs*_12shoal_offers5state10frameworks*
+    .text._RNvMs0_NtNtCs*_12shoal_offers5state6agents*
+    .text._RNvMs0_NtNtCs*_12shoal_offers5state6offers*
+    .text._RNvMs0_NtNtCs*_12shoal_offers9allocator*
+    .text._RNvMs0_NtNtCs*_13shoal_builtin8services8recoveryNtB?_8Services16stalled_removals*
+    .text._RNvMs0_NtNtCs*_16shoal_membership*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime12housekeepingNtB?_11Housekeeper3new*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime12housekeepingNtB?_11Housekeeper5sweep*
+    .text._RNvMs0_NtNtCs*_17shoal_agent_shell7runtime12housekeepingNtB?_11Housekeeper8has_more*
     .text._RNvMs0_NtNtCs*_17shoal_agent_shell8settings*
     .text._RNvMs0_NtNtCs*_17shoal_controllers*
     .text._RNvMs0_NtNtCs*_18shoal_gossip_shell*
@@ -3157,7 +3521,6 @@ SECTIONS {
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap15try_reserve_oneCs*_7reqwest*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap17try_with_capacity*
     .text._RNvMs0_NtNtCs*_4http6header3mapNtB?_9HeaderMap5clear*
-    .text._RNvMs0_NtNtCs*_5alloc*
     .text._RNvMs0_NtNtCs*_5tokio*
     .text._RNvMs0_NtNtCs*_6rustls6client7builder*
     .text._RNvMs0_NtNtCs*_8arc_swap*
@@ -3168,41 +3531,54 @@ SECTIONS {
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_17shoal_agent_shell*
     .text._RNvMs0_NtNtCs*_8postcard2de12deserializerINtB?_12DeserializerNtNtB?_7flavors5SliceE19try_take_varint_u64Cs*_18shoal_master_shell*
     .text._RNvMs0_NtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvMs0_NtNtNtCs*_12shoal_master6ledger8built_in*
+    .text._RNvMs0_NtNtNtCs*_12shoal_offers*
+    .text._RNvMs0_NtNtNtCs*_13shoal_builtin8services9instances7indexesNtB?_8Services18assign_all_indexes*
     .text._RNvMs0_NtNtNtCs*_3std3sys*
     .text._RNvMs0_NtNtNtCs*_3std4sync*
-    .text._RNvMs0_NtNtNtCs*_5alloc11collections5btree3fixINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtCs*_9shoal_api*
+    .text._RNvMs0_NtNtNtCs*_5alloc11collections5btree3fixINtNtB?_4node7NodeRefNtNtB?_6marker5OwnedNtNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxINtNtB?_7oneshot*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_10shoal_feed*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_10shoal_peer*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_11shoal_agent*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_18shoal_gossip_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_http*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_node*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_10shoal_peer*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_18shoal_gossip_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_5bytes5bytes5BytesE3popCs*_18shoal_master_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtCs*_9shoal_api*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_11shoal_agent*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_16shoal_membership*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxTNtNtCs*_9shoal_api*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtCs*_9shoal_api*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs0_NtNtNtCs*_5tokio4sync4mpsc4listINtB?_2RxTNtNtNtCs*_9shoal_api*
     .text._RNvMs0_NtNtNtCs*_5tokio4sync4task*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime2io*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CellNCNvMNtCs*_11shoal_chaos*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CellNCNvNtCs*_13shoal_upgrade*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxDNtNtNtB??_6future*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics6scrapeNCNCNvNtCs*_10shoal_node8dispatch*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents9Agent*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtNtCs*_17shoal_controllers8networks*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers13notifications*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers9snapshots*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver18release_terminateds*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime12housekeepingNtB??_11Housekeeper5sweep*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth5audit3log5flushENtNtB??_8schedule16BlockingScheduleE15try_read_output*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth5audit3log5flushENtNtB??_8schedule16BlockingScheduleE21drop_join_handle_slow*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth5audit3log5flushENtNtB??_8schedule16BlockingScheduleE4poll*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth5audit3log5flushENtNtB??_8schedule16BlockingScheduleE8complete*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtCs*_13shoal_ingress7ingress7IngressE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtCs*_13shoal_ingress7ingress7IngressEs_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvMNtCs*_15shoal_dataplane10supervisorNtB??_10Supervisor9componentNtNtNtB??_10components5ports5PortsE0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
@@ -3214,49 +3590,53 @@ SECTIONS {
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCINvNtCs*_12shoal_client9transport4waitINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCINvNtCs*_10shoal_http6server9serve_allNCNvMNtCs*_10shoal_node9listenersNtB??_9Listeners5serve0INtNtNtB?_4task10task_local15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtB??_8dispatch7respond0EE00INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNCNvNtNtCs*_18shoal_master_shell5drive*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvCs*_13shoal_network*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvCs*_13shoal_network14watch_firewall0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMCs*_14shoal_floatingNtB??_8Floating5starts_0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node6reloadNtB??_8Reloader5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_10shoal_node6uplinkNtB??_7Masters12follow_plans0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_11shoal_chaos*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_11shoal_proxy3hub*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_15shoal_dataplane*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_12shoal_routes*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_15shoal_dataplane10supervisor*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtCs*_18shoal_master_shell7backupsNtB??_7Backups3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_11shoal_proxy8networks6clientNtB??_6Client3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime4wireNtB??_5Wires4dial*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime7mastersNtB??_11Connections4dial0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMNtNtCs*_17shoal_agent_shell7runtime7mastersNtB??_11Connections4dial0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtCs*_10shoal_peer4linkNtB??_8LinkTask3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs0_NtNtCs*_18shoal_gossip_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtCs*_17shoal_agent_shell*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtCs*_17shoal_agent_shell7runtimeNtB??_12AgentRuntime14compare_clocks0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_10shoal_peer4feed8followerNtB??_7Context3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node11controllers5start0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node4node12show_members0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7publish10report_nfs0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7publish14follow_session0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_node7systemd9supervise0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5admit0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5admit0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE4poll*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_10shoal_peer8listener5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler12multi_thread6handle6HandleEE8complete*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_11shoal_proxy5agent3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_11shoal_proxy8floating6report0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_13shoal_upgrade7service3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_14shoal_security13plain_secrets5start0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_16shoal_serve_core5lanes12keep_guarded0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_16shoal_serve_edge9inventory3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_chaos7janitor3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_17shoal_serve_mesos9scheduler5carry0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_certificates6issuer*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_certificates8delivery3run*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell11master_tags7publish0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell7masters*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_gossip_shell8handlers*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_master_shell7outputs3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native10autoscaler3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native3dns5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtCs*_18shoal_serve_native6routes*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_13shoal_network7private6follow6follow0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_16shoal_edge_shell4lane6worker8announce0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_16shoal_serve_edge8rollouts6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7metrics5agent10show_agent0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_agent_shell7runtime6keeper3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_17shoal_serve_mesos5agent7relayed5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler14current_thread6HandleEE15try_read_output*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory4keep0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
@@ -3267,29 +3647,30 @@ SECTIONS {
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound5serve0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive7inbound9write_all0INtNtCs*_5alloc4sync3ArcNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell5drive8founding6listen0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtCs*_18shoal_master_shell6notify10dispatcher3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v16images6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
-    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v16status5watch3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v17offsite6leader3run0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
+    .text._RNvMs0_NtNtNtCs*_5tokio7runtime4task7harnessINtB?_7HarnessNCNvNtNtNtCs*_18shoal_serve_native2v18security3sso15watch_providers0INtNtCs*_5alloc4sync3ArcNtNtNtNtB?_9scheduler*
     .text._RNvMs0_NtNtNtCs*_5tokio7runtime9scheduler*
     .text._RNvMs0_NtNtNtNtCs*_10hyper_util*
     .text._RNvMs0_NtNtNtNtCs*_3std*
     .text._RNvMs0_NtNtNtNtCs*_5tokio*
+    .text._RNvMs10_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_16BalancingContextNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio*
     .text._RNvMs16_NtCs*_3std*
+    .text._RNvMs1_Cs*_8chacha*
     .text._RNvMs1_Cs*_8clap_lex*
     .text._RNvMs1_NtCs*_10shoal_auth11rate_limits*
+    .text._RNvMs1_NtCs*_10shoal_auth9authorize*
     .text._RNvMs1_NtCs*_10shoal_peer*
     .text._RNvMs1_NtCs*_12shoal_client*
-    .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api5agent*
-    .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtCs*_9shoal_api9framework*
+    .text._RNvMs1_NtCs*_12shoal_config*
+    .text._RNvMs1_NtCs*_12shoal_ledger4hashINtB?_6SealedNtNtNtCs*_9shoal_api7cluster*
     .text._RNvMs1_NtCs*_12shoal_ledger5entry*
     .text._RNvMs1_NtCs*_12shoal_ledger8outcomes*
-    .text._RNvMs1_NtCs*_12shoal_master7upgrade*
-    .text._RNvMs1_NtCs*_16shoal_membership*
     .text._RNvMs1_NtCs*_3url*
     .text._RNvMs1_NtCs*_4ring*
     .text._RNvMs1_NtCs*_5alloc3vecINtB?_3VechE17extend_from_sliceCs*_10shoal_auth*
     .text._RNvMs1_NtCs*_5alloc3vecINtB?_3VechE17extend_from_sliceCs*_10shoal_node*
+    .text._RNvMs1_NtCs*_5alloc3vecINtB?_3VechE17extend_from_sliceCs*_18shoal_serve_native*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapINtNtCs*_5alloc*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EINtNtB?_4hash18BuildHasherDefaultNtB??_8IdHasherEE6insertCs*_10hyper_util*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EINtNtB?_4hash18BuildHasherDefaultNtB??_8IdHasherEE6insertCs*_7reqwest*
@@ -3299,48 +3680,56 @@ SECTIONS {
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapj*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapy*
     .text._RNvMs1_NtCs*_9hashbrown3mapINtB?_7HashMapyu*
+    .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources13non_revocable*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources3add*
+    .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources3has*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources6scalar*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources7add_one*
-    .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources7lasting*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources8contains*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources8subtract*
+    .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources8take_one*
     .text._RNvMs1_NtCs*_9shoal_api8resourceNtB?_9Resources9revocable*
-    .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime6nestedNtB?_10Containers4find*
-    .text._RNvMs1_NtNtCs*_17shoal_agent_shell7runtime7prepareNtB?_8Preparer3new*
+    .text._RNvMs1_NtNtCs*_17shoal_controllers9snapshots6recordNtB?_14SnapshotRecord3all*
     .text._RNvMs1_NtNtCs*_3std6thread9lifecycleINtB?_9JoinInneru*
-    .text._RNvMs1_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_9shoal_api*
-    .text._RNvMs1_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api*
-    .text._RNvMs1_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core*
-    .text._RNvMs1_NtNtCs*_5tokio7process*
-    .text._RNvMs1_NtNtCs*_5tokio7runtime*
+    .text._RNvMs1_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_9shoal_api*
+    .text._RNvMs1_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_9shoal_api*
+    .text._RNvMs1_NtNtCs*_5tokio*
     .text._RNvMs1_NtNtCs*_7reqwest*
     .text._RNvMs1_NtNtNtCs*_10hyper_util*
-    .text._RNvMs1_NtNtNtCs*_18shoal_serve_native2v111volume_data7recordsNtB?_14SnapshotRecord3all*
-    .text._RNvMs1_NtNtNtCs*_5tokio*
+    .text._RNvMs1_NtNtNtCs*_17shoal_agent_shell7runtime3api6nestedNtB?_10Containers4find*
+    .text._RNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs1_NtNtNtCs*_5tokio4sync4mpsc7boundedINtB?_6SenderNtNtCs*_5bytes*
+    .text._RNvMs1_NtNtNtCs*_5tokio7runtime9scheduler*
     .text._RNvMs1_NtNtNtNtCs*_5tokio*
     .text._RNvMs2_NtCs*_10shoal_disk*
     .text._RNvMs2_NtCs*_12shoal_config*
-    .text._RNvMs2_NtCs*_16shoal_membership*
     .text._RNvMs2_NtCs*_16shoal_serve_core*
     .text._RNvMs2_NtCs*_3std2fs*
     .text._RNvMs2_NtCs*_4idna5uts46NtB?_5Uts4617process_innermost*
     .text._RNvMs2_NtCs*_4idna5uts46NtB?_5Uts4617to_ascii_from_cow*
     .text._RNvMs2_NtCs*_7metrics*
     .text._RNvMs2_NtCs*_7reqwest*
-    .text._RNvMs2_NtNtCs*_13shoal_builtin8services5indexNtB?_8Services18assign_all_indexes*
-    .text._RNvMs2_NtNtCs*_17shoal_agent_shell8settings*
+    .text._RNvMs2_NtNtCs*_16shoal_membership*
+    .text._RNvMs2_NtNtCs*_17shoal_agent_shell*
+    .text._RNvMs2_NtNtCs*_3std4sync4mpmcINtB?_6SenderINtNtCs*_5alloc*
+    .text._RNvMs2_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtCs*_10shoal_disk*
+    .text._RNvMs2_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs2_NtNtCs*_4core3num*
     .text._RNvMs2_NtNtCs*_5tokio4sync*
     .text._RNvMs2_NtNtCs*_5tokio4util11linked_list*
-    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
-    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
     .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEE11insert_idle*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEE12pop_notified*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEE16try_pop_notified*
+    .text._RNvMs2_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEE3new*
     .text._RNvMs2_NtNtCs*_7reqwest*
     .text._RNvMs2_NtNtNtCs*_5tokio3net*
-    .text._RNvMs2_NtNtNtCs*_5tokio7runtime*
+    .text._RNvMs2_NtNtNtCs*_5tokio4sync*
+    .text._RNvMs2_NtNtNtCs*_5tokio7runtime8blocking*
     .text._RNvMs2_NtNtNtNtCs*_5tokio*
     .text._RNvMs2_NtNtNtNtCs*_6memchr*
     .text._RNvMs3_Cs*_16percent_encoding*
+    .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read7StrReadE10peek_errorCs*_13shoal_network*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE12parse_numberCs*_12shoal_client*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE13parse_integerCs*_11shoal_mesos*
@@ -3350,29 +3739,23 @@ SECTIONS {
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seqCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_10serde_json2deINtB?_12DeserializerNtNtB?_4read9SliceReadE7end_seqCs*_12shoal_client*
     .text._RNvMs3_NtCs*_10serde_json4read*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11agent_added*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived11offer_added*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13offer_removed*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived13reserved_more*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived15framework_added*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived17framework_removed*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived4give*
-    .text._RNvMs3_NtCs*_12shoal_offers7derivedNtB?_7Derived4take*
     .text._RNvMs3_NtCs*_15shoal_telemetry*
-    .text._RNvMs3_NtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_4raft*
     .text._RNvMs3_NtCs*_5alloc3stre*
+    .text._RNvMs3_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtCs*_8hashring*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtB?_5boxed*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartINtNtB?_4sync*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtB?_5table*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB?_5table*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11Framework*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdIB?_B??_TB??_INtNtB?_5table*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdTB??_INtNtB?_5table*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id11Framework*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_12shoal_ledger6sorted4Partu*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_17shoal_controllers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4core6option*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4core6result*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_4foca*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtCs*_9addr*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecINtNtNtCs*_4http*
@@ -3383,99 +3766,113 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10prometheus*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10serde_json*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_disk*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_host*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_feed*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_http*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_10shoal_peer*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12clap_builder*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client4sync*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client7secrets*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_client9transport*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_config*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_keeper*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_master*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12shoal_quorum*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_12tracing_core*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_13shoal_builtin4jobs*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_13shoal_builtin*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_16shoal_membership*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_17shoal_controllers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_4raft*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_5bytes*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_7reqwest*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8protobuf*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_kv*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_v15tasks*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_v15teams*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_v17upgrade*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_8shoal_v19placement*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9addr*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api10constraint*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api11maintenance*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api2id*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api3job*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api5quota*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api6member*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api7service*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api7session*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api8resource*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api9operation*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10raft_proto*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_10shoal_auth*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_11shoal_mesos5agent*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_keeper*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_master*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_offers5model*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_12shoal_offers5state*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_17shoal_controllers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_18tracing_subscriber*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_8protobuf*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api4base*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api8protocol*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api8resource*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api8workload3job*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api8workload3run*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtCs*_9shoal_api8workload7service*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_11shoal_mesos*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_12clap_builder*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_12shoal_master*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_5tokio*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtCs*_6rustix*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecNtNtNtNtNtCs*_5tokio*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecOINtNtNtNtCs*_5tokio*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecPaE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRINtNtCs*_9addr*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_10shoal_site*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_16shoal_repository*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_12clap_builder*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_12shoal_offers*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_13shoal_builtin*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRTRNtNtCs*_13shoal_builtin*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRNtNtNtCs*_9shoal_api*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecRTRNtNtNtCs*_13shoal_builtin*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecReE8grow_one*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_3vec*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtB?_4sync*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTINtNtCs*_4foca*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtCs*_20signal_hook_registry*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_master5input*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtB?_6string6StringB?_yEE8grow_one*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtB?_6string6StringNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_master*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_12shoal_quorum*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_3std*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_4core*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id4Role*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id5Index*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api3run*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api4time*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtCs*_9shoal_api5level*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_10raft_proto*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12clap_builder*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_16shoal_serve_core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_3std*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRNtNtCs*_12shoal_client*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRNtNtCs*_9shoal_api*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id5Index*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api4base5level*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api8workload3run*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtCs*_9shoal_api8workload7service*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtNtCs*_12shoal_offers*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRNtNtNtCs*_9shoal_api*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReINtNtCs*_4core*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReNtNtB?_6string*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTReTmm*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTRem*
-    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTTNtNtCs*_9shoal_api2id*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTTNtNtNtCs*_9shoal_api4base*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTdNtNtB?_6string*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTjNtNtB?_6string*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecTlNtCs*_20signal_hook_registry*
@@ -3488,57 +3885,69 @@ SECTIONS {
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVech*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecj*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecm*
+    .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecx*
     .text._RNvMs3_NtCs*_5alloc7raw_vecINtB?_6RawVecy*
-    .text._RNvMs3_NtCs*_5tokio*
+    .text._RNvMs3_NtCs*_5tokio7process*
     .text._RNvMs3_NtNtCs*_12clap_builder7builder7commandNtB?_7Command11__build_self*
     .text._RNvMs3_NtNtCs*_12clap_builder7builder7commandNtB?_7Command9__do_parse*
+    .text._RNvMs3_NtNtCs*_16shoal_membership*
     .text._RNvMs3_NtNtCs*_4core3ffi*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtB?_3vec*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputINtNtB??_6alerts*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputINtNtB??_6images*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_10autoscaler*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_13notifications*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_9snapshots*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_4core*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtCs*_4foca*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper*
-    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_11shoal_agent*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_feed*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_master*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_4raft*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10raft_proto*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_11shoal_agent*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_12shoal_master*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtNtCs*_5tokio*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTINtNtB?_4sync*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_12shoal_quorum*
-    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_4core*
-    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_16shoal_membership*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_9shoal_api*
     .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTyINtNtB?_3vec*
+    .text._RNvMs3_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequej*
     .text._RNvMs3_NtNtCs*_5tokio4util17idle_notified_setINtB?_20EntryInOneOfTheListsINtNtNtNtB?_7runtime4task4join10JoinHandleu*
+    .text._RNvMs3_NtNtCs*_9shoal_api8workload*
     .text._RNvMs3_NtNtNtNtCs*_3std*
-    .text._RNvMs3a_NtCs*_9shoal_api*
-    .text._RNvMs3u_NtCs*_9shoal_api*
+    .text._RNvMs3c_NtNtCs*_9shoal_api*
+    .text._RNvMs3w_NtNtCs*_9shoal_api*
     .text._RNvMs4_Cs*_8httparse*
     .text._RNvMs4_NtCs*_12clap_builder*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api3run*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
-    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6Sortedy*
-    .text._RNvMs4_NtCs*_12shoal_offers7derived*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api8workload*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api*
+    .text._RNvMs4_NtCs*_12shoal_ledger6sortedINtB?_6SortedTyy*
     .text._RNvMs4_NtCs*_12tracing_core*
     .text._RNvMs4_NtCs*_4raft*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growB?_*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10hyper_util*
-    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10lzma_rust*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10prometheus*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10raft_proto*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10serde_json*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_auth*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_disk*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_feed*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_host*
-    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_http*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_node*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_peer*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_10shoal_site*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_agent*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_bench*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_lanes*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_11shoal_mesos*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12clap_builder*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12regex_syntax*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_client*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_config*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_keeper*
@@ -3547,6 +3956,8 @@ SECTIONS {
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_offers*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12shoal_quorum*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_12tracing_core*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_13shoal_ingress*
+    .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_13shoal_network*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_membership*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_16shoal_serve_core*
     .text._RNvMs4_NtCs*_5alloc7raw_vecNtB?_11RawVecInner11finish_growCs*_17shoal_agent_shell*
@@ -3573,14 +3984,21 @@ SECTIONS {
     .text._RNvMs4_NtNtCs*_18tracing_subscriber*
     .text._RNvMs4_NtNtCs*_5tokio*
     .text._RNvMs4_NtNtCs*_7reqwest*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core6basics6scrapeNCNCNvNtCs*_10shoal_node8dispatch*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCINvNtCs*_16shoal_serve_core7listing7writtenNCNCINvMNtCs*_18shoal_serve_native2v1NtB??_4Call7writtenNtNtCs*_8shoal_v16agents9Agent*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNCNvNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6alerts*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtCs*_17shoal_controllers6images*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionINtNtNtCs*_17shoal_controllers*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers10autoscaler*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers13notifications*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvMs0_NtCs*_18shoal_master_shell11controllersINtB??_7SessionNtNtCs*_17shoal_controllers9snapshots*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_10shoal_node3dev*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtCs*_18shoal_serve_native*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_13shoal_network*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNCNvNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5drive*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreINtNtNtB?_8blocking4task12BlockingTaskNvNtNtCs*_10shoal_auth*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvMNtCs*_15shoal_dataplane*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCINvNtCs*_10shoal_http6server*
@@ -3589,91 +4007,100 @@ SECTIONS {
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNCNvNtNtCs*_18shoal_master_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvCs*_13shoal_network*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMCs*_14shoal_floating*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_10shoal_node*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_10shoal_node6reload*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_10shoal_node6uplink*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_11shoal_chaos*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_11shoal_proxy*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_12shoal_routes*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_15shoal_dataplane*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtCs*_18shoal_master_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_11shoal_proxy*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_17shoal_agent_shell7runtime5drive*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMNtNtCs*_17shoal_agent_shell7runtime7masters*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtCs*_10shoal_peer*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs0_NtNtCs*_18shoal_gossip_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_10shoal_peer*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node11controllers*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node4node*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node7publish*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_node7systemd*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_10shoal_peer*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_11shoal_proxy5agent*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_11shoal_proxy*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_13shoal_upgrade*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_14shoal_security13plain_secrets*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_16shoal_serve_core*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_16shoal_serve_edge*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_17shoal_serve_chaos*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_17shoal_serve_mesos*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_certificates*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_gossip_shell*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_master_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtCs*_18shoal_serve_native*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_13shoal_network*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_16shoal_serve_edge8rollouts*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_agent_shell*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_17shoal_serve_mesos*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtCs*_18shoal_master_shell*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v111volume_data6leader*
     .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v16images*
-    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v17offsite*
+    .text._RNvMs4_NtNtNtCs*_5tokio7runtime4task4coreINtB?_4CoreNCNvNtNtNtCs*_18shoal_serve_native2v18security*
+    .text._RNvMs4_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryRNtNtNtCs*_9shoal_api*
     .text._RNvMs5_Cs*_8httparse*
     .text._RNvMs5_NtCs*_10prometheus*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin4jobs7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin8services7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_13shoal_builtin8services7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api11maintenance7MachineINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row10MachineRowEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api11maintenance7MachineINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row10MachineRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row12Framework*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row14ConstraintsRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row14ConstraintsRowEE6remove*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row18CompletedFrameworkEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row18CompletedFrameworkEE6insert*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE6insert*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE7get_mut*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdINtNtB?_5table6HashedNtNtCs*_12shoal_master*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6NodeIdNtB?_7Agent*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedINtNtB?_5proto*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7LentRowEE6remove*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE6insert*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8AgentRowEE7get_mut*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9DownAgentEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9DownAgentEE6remove*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9OrdersRowEE3get*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row9OrdersRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_5alloc*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7AgentIdINtNtNtCs*_5alloc*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7OfferIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8OfferRowEE3getB??_*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7OfferIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8OfferRowEE3getCs*_12shoal_master*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7OfferIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8OfferRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7OfferIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8OfferRowEE6insert*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7OfferIdINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row8OfferRowEE6remove*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row7TaskRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id7TaskKeyuE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api3job8JobRunIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin4jobs3row4MarkEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin8services3row4MarkEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEEINtNtB?_5table6HashedNtNtCs*_12shoal_offers3row12OperationRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_4Role*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id11FrameworkIdNtB?_7Offer*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_5trash9VolumeKeyEINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api4time7InstantNtNtB?_2id*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_13shoal_builtin8services8counters7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_13shoal_builtin8services8counters7CounterINtNtB?_5table6HashedNtNtB?_3row5CountEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row12Framework*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row14ConstraintsRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row14ConstraintsRowEE6remove*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row18CompletedFrameworkEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row18CompletedFrameworkEE6insert*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE6insert*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_5table6HashedNtNtB?_8outcomes6SenderEE7get_mut*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6NodeIdNtB?_7Agent*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedINtNtB?_5proto*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row7LentRowEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row7LentRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row7LentRowEE6remove*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8AgentRowEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8AgentRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8AgentRowEE6insert*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8AgentRowEE7get_mut*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9DownAgentEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9DownAgentEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9DownAgentEE6remove*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9GoneAgentEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9OrdersRowEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row9OrdersRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtCs*_5alloc*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtNtCs*_5alloc*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7OfferIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8OfferRowEE3getB??_*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7OfferIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8OfferRowEE3getCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7OfferIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8OfferRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7OfferIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8OfferRowEE6insert*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7OfferIdINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row8OfferRowEE6remove*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7TaskKeyINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row7TaskRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id7TaskKeyuE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api7cluster11maintenance7MachineINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row10MachineRowEE3get*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api7cluster11maintenance7MachineINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row10MachineRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api8workload3job8JobRunIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin4jobs3row4MarkEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5table6HashedNtNtNtCs*_13shoal_builtin8services3row4MarkEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtCs*_5alloc4sync3ArceEEINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers5model3row12OperationRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB?_4Role*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB?_7Offer*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtB??_8workload6volume5trash9VolumeKeyEINtNtB?_5table6HashedNtNtNtNtCs*_13shoal_builtin8services7volumes5trash12TrashMoveRowEE4find*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api4base4time7InstantNtNtB?_2id*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api7cluster*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getB?_*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_11shoal_proxy*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE3getCs*_12shoal_master*
@@ -3684,16 +4111,14 @@ SECTIONS {
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_12shoal_master*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_17shoal_controllers*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_17shoal_serve_chaos*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_18shoal_master_shell*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_18shoal_serve_native*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedTmNtNtCs*_5alloc6string6StringEINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtB?_7records3RowEEE4findCs*_9shoal_sso*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedhINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEE3get*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SortedhINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtNtCs*_12shoal_master*
     .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services8recovery11RecoveryRowEEE4find*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtCs*_12shoal_master*
-    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtCs*_12shoal_offers*
-    .text._RNvMs5_NtCs*_12shoal_master7charter*
-    .text._RNvMs5_NtCs*_16shoal_membership*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtNtCs*_12shoal_master*
+    .text._RNvMs5_NtCs*_12shoal_ledger6sortedINtB?_6SorteduINtNtB?_5table6HashedNtNtNtCs*_12shoal_offers*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE11send_append*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE12append_entry*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE12bcast_append*
@@ -3713,63 +4138,68 @@ SECTIONS {
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE5reset*
     .text._RNvMs5_NtCs*_4raft4raftINtB?_4RaftNtNtCs*_12shoal_quorum4tail4TailE8campaign*
     .text._RNvMs5_NtNtCs*_12clap_builder7builder7commandNtB?_7Command14required_graph*
+    .text._RNvMs5_NtNtCs*_12shoal_master*
     .text._RNvMs5_NtNtCs*_3std*
     .text._RNvMs5_NtNtCs*_5hyper6client8dispatchINtB?_8CallbackINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionINtNtCs*_5alloc*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtCs*_14shoal_floating*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtCs*_5alloc*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_4core6option6OptionNtNtNtB?_3net*
-    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtCs*_5alloc*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderINtNtNtNtCs*_5alloc*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_11shoal_proxy*
-    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtCs*_9shoal_api*
+    .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6SenderNtNtNtCs*_9shoal_api*
     .text._RNvMs5_NtNtCs*_5tokio4sync5watchINtB?_6Senderb*
     .text._RNvMs5_NtNtCs*_5tokio4sync6notify*
-    .text._RNvMs5_NtNtNtCs*_5tokio*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryINtNtB?_3vec*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvMs5_NtNtNtCs*_5tokio7runtime*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core3net11socket_addr*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_4core3net7ip_addr6IpAddrINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7InstantyEINtNtNtB??_4sync7oneshot6SenderuEEE10or_defaultCs*_10shoal_node*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
+    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntryRen*
-    .text._RNvMs5_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_5EntrymINtNtB?_3vec*
-    .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtCs*_5alloc2rcINtB?_2RcINtNtCs*_4core*
+    .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedNtNtNtCs*_9shoal_api*
+    .text._RNvMs6_NtCs*_12shoal_ledger6sortedINtB?_6SortedTNtNtNtCs*_9shoal_api*
+    .text._RNvMs6_NtCs*_5alloc2rc*
     .text._RNvMs6_NtNtCs*_3std4sync4mpscINtB?_10SyncSenderINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
     .text._RNvMs6_NtNtCs*_3std4sync4mpscINtB?_10SyncSenderINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxINtNtB?_7oneshot*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_feed*
     .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_peer*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox4MailNtNtB?_7bounded9SemaphoreE4sendB?_*
-    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell5drive7mailbox5Reply*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_9shoal_api*
+    .text._RNvMs6_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxTNtNtNtCs*_9shoal_api*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync3ArceEB??_E12insert_entryCs*_10shoal_node*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryINtNtB?_4sync3ArceEB??_E12insert_entryCs*_18shoal_gossip_shell*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_10shoal_node*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_12shoal_client*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE12insert_entryCs*_18shoal_serve_native*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringNtNtCs*_5bytes5bytes5BytesE12insert_entryCs*_10shoal_node*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtB?_6string6StringdE12insert_entryCs*_15shoal_dataplane*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_11shoal_agent4port*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master5input3AskINtNtNtCs*_5tokio4sync7oneshot6SenderNtB??_6Answer*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master5input4Conn*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_10shoal_feed*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_12shoal_master*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_16shoal_membership*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReINtNtB?_3vec3VecNtNtB?_6string*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtCs*_10prometheus*
-    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryReNtNtNtCs*_12shoal_config*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtCs*_3std*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE12insert_entryCs*_18shoal_master_shell*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryTNtNtNtCs*_5tokio*
     .text._RNvMs6_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_11VacantEntryyINtNtB?_4sync*
     .text._RNvMs6_NtNtNtNtCs*_6memchr*
-    .text._RNvMs7_Cs*_8hashringINtB?_8HashRingNtNtCs*_9shoal_api4ring5PointE9batch_addCs*_12shoal_master*
+    .text._RNvMs7_Cs*_8hashringINtB?_8HashRingNtNtNtCs*_9shoal_api4base4ring5PointE9batch_addCs*_12shoal_master*
+    .text._RNvMs7_Cs*_8hashringINtB?_8HashRingNtNtNtCs*_9shoal_api4base4ring5PointE9batch_addCs*_18shoal_gossip_shell*
     .text._RNvMs7_NtNtCs*_3std*
-    .text._RNvMs7_NtNtNtNtCs*_3std3sys*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_11shoal_agent*
+    .text._RNvMs7_NtNtNtNtCs*_3std*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_10shoal_feed*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_12shoal_master*
     .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_16shoal_membership*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryy*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtNtCs*_4core*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryTNtNtNtCs*_5tokio*
+    .text._RNvMs7_NtNtNtNtCs*_5alloc11collections5btree3map5entryINtB?_13OccupiedEntryyINtNtB?_4sync*
     .text._RNvMs8_NtCs*_3std*
     .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser10parse_host*
     .text._RNvMs8_NtCs*_3url6parserNtB?_6Parser10parse_path*
@@ -3785,47 +4215,53 @@ SECTIONS {
     .text._RNvMs9_NtNtCs*_11shoal_mesos*
     .text._RNvMs9_NtNtCs*_4core*
     .text._RNvMs9_NtNtCs*_5alloc*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11FrameworkIdIB?_B??_TB??_INtNtB??_5table*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11FrameworkIdTB??_INtNtB??_5table*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdIB?_B??_TB??_INtNtNtB?_11collections*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtB??_5table6HashedNtNtCs*_12shoal_offers3row8Agent*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7AgentIdTB??_INtNtNtB?_11collections*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_7Offer*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api4time7Instant*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id11FrameworkIdIB?_B??_TB??_INtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id11FrameworkIdTB??_INtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdIB?_B??_TB??_INtNtB??_5table6HashedNtNtNtCs*_12shoal_offers*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdIB?_B??_TB??_INtNtNtB?_11collections*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdTB??_INtNtB??_5table6HashedNtNtNtCs*_12shoal_offers*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7AgentIdTB??_INtNtNtB?_11collections*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB??_4Role*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB??_7Offer*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base4time7Instant*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartuIB?_uTuINtNtB??_5table*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartuTuINtNtB??_5table*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecNtNtCs*_9shoal_api*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers3row8Agent*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtNtB?_11collections*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api4time*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_master*
-    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtNtCs*_12shoal_offers*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtNtB?_11collections*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtNtCs*_12shoal_master*
+    .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger5table6HashedNtNtNtCs*_12shoal_offers*
     .text._RNvMsB_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_10hyper_util*
     .text._RNvMsC_NtCs*_3std*
     .text._RNvMsD_NtCs*_4core*
     .text._RNvMsF_NtCs*_3std*
-    .text._RNvMsF_NtCs*_5alloc*
+    .text._RNvMsF_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_16shoal_serve_core*
     .text._RNvMsH_Cs*_8smol_str*
     .text._RNvMsP_NtNtCs*_4http*
-    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtB?_6string*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtB?_6string6StringNtNtCs*_10serde_json*
     .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_12shoal_master*
     .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_3std*
-    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingTNtNtCs*_9shoal_api*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingTNtNtNtCs*_9shoal_api*
     .text._RNvMsY_NtCs*_3std*
+    .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases14recover_bridge*
     .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases3get*
     .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases4read*
     .text._RNvMs_Cs*_13shoal_networkNtB?_6Leases6settle*
@@ -3837,35 +4273,18 @@ SECTIONS {
     .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicF64E7collect*
     .text._RNvMs_NtCs*_10prometheus5valueINtB?_5ValueNtNtB?_8atomic649AtomicU64E7collect*
     .text._RNvMs_NtCs*_10shoal_disk6writer*
+    .text._RNvMs_NtCs*_10shoal_feed5inbox*
+    .text._RNvMs_NtCs*_10shoal_feed5table*
     .text._RNvMs_NtCs*_10shoal_host*
     .text._RNvMs_NtCs*_10shoal_http4body*
     .text._RNvMs_NtCs*_10shoal_http6clientNtB?_6Client10build_with*
     .text._RNvMs_NtCs*_10shoal_http6clientNtB?_6Client5build*
     .text._RNvMs_NtCs*_10shoal_peer10connection*
     .text._RNvMs_NtCs*_10shoal_peer4link*
-    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book5apply*
-    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book6replay*
-    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book9allocated*
-    .text._RNvMs_NtCs*_11shoal_agent4bookNtB?_4Book9last_time*
-    .text._RNvMs_NtCs*_11shoal_agent4siteNtNtB?_7machine5Agent14report_to_site*
-    .text._RNvMs_NtCs*_11shoal_agent4siteNtNtB?_7machine5Agent9step_site*
-    .text._RNvMs_NtCs*_11shoal_agent4view*
-    .text._RNvMs_NtCs*_11shoal_agent5clock*
-    .text._RNvMs_NtCs*_11shoal_agent5localNtNtB?_7machine5Agent12look_at_jobs*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent5obeys*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent7dial_to*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent8welcomed*
-    .text._RNvMs_NtCs*_11shoal_agent7sessionNtNtB?_7machine5Agent9tell_room*
-    .text._RNvMs_NtCs*_11shoal_agent9executorsNtNtB?_7machine5Agent21acknowledge_executors*
-    .text._RNvMs_NtCs*_11shoal_agent9overrides*
+    .text._RNvMs_NtCs*_11shoal_agent6statusNtB?_13StatusUpdates5pause*
+    .text._RNvMs_NtCs*_11shoal_agent6statusNtB?_13StatusUpdates6resume*
     .text._RNvMs_NtCs*_11shoal_chaos6freezeNtB?_6Record4read*
-    .text._RNvMs_NtCs*_11shoal_proxy4site*
-    .text._RNvMs_NtCs*_11shoal_proxy5tableNtB?_7Deriver9endpoints*
-    .text._RNvMs_NtCs*_13shoal_volumes4copyNtB?_6Copies5sweep*
-    .text._RNvMs_NtCs*_13shoal_volumes5store*
     .text._RNvMs_NtCs*_12metrics_util*
-    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client19unreachable_masters*
-    .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3get*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client3new*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4read*
     .text._RNvMs_NtCs*_12shoal_client6clientNtB?_6Client4with*
@@ -3875,112 +4294,77 @@ SECTIONS {
     .text._RNvMs_NtCs*_12shoal_client8contextsNtB?_8Contexts6chosen*
     .text._RNvMs_NtCs*_12shoal_client8contextsNtB?_8Contexts7of_user*
     .text._RNvMs_NtCs*_12shoal_client9transport*
+    .text._RNvMs_NtCs*_12shoal_config4nodeNtB?_10NodeConfig15master_settings*
     .text._RNvMs_NtCs*_12shoal_images7sources*
     .text._RNvMs_NtCs*_12shoal_images9downloadsNtB?_9Downloads3new*
-    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table2of*
-    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table4reap*
-    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table7records*
-    .text._RNvMs_NtCs*_12shoal_keeper5tableNtB?_5Table7shorten*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_13shoal_builtin4runs7CounterNtB?_5CountE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5named14NamedVolumeRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4LifeE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master7charter4MarkE6remove*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id6RaftIdNtNtCs*_12shoal_master7charter4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8Agent*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_13shoal_builtin8services3row4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3job8JobRunIdNtNtNtCs*_13shoal_builtin4jobs3row4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run4SlotNtNtCs*_13shoal_builtin4runs7SlotRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10DemandsRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs10SecretsRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api3run5RunIdNtNtCs*_13shoal_builtin4runs6RunRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index11IdentityRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index12HomeIndexRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5trash10TrashLabelEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_9shoal_api7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10Service*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_5trash9VolumeKeyENtNtNtCs*_13shoal_builtin8services5trash12TrashMoveRowE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row10VolumeCopyEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtCs*_9shoal_api3job*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row12FrameworkRowE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_12shoal_offers5model3row18CompletedFrameworkE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master6ledger8metadata4LifeE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master6ledger8metadata4LifeE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master6ledger8metadata4MarkE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master6ledger8metadata4MarkE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master6ledger8metadata4MarkE6remove*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtCs*_12shoal_master6config10MasterInfoE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtCs*_12shoal_master6ledger8metadata4MarkE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row8Agent*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Down*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Gone*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row9Orders*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_12shoal_offers5model3row7TaskRowE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtCs*_13shoal_builtin8services3row10ServiceRowE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtNtCs*_9shoal_api8workload3job7UrgencyNtB?_8JobRunIdENtNtNtCs*_13shoal_builtin4jobs3row4MarkE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTmINtNtCs*_5alloc4sync3ArceEEINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store4NodeEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableTymEINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services5index8IndexRowEE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TablehINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store8CountersEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtCs*_12shoal_master6format*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtCs*_12shoal_master7charter9RegionRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services8recovery11RecoveryRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter5ClockE6insert*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtCs*_12shoal_master7charter8IdentityE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtNtCs*_12shoal_master6ledger6format*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuINtNtB?_5proto5ProtoNtNtNtCs*_12shoal_master6ledger8metadata9RegionRowEE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtNtCs*_12shoal_master6ledger8metadata5ClockE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtNtCs*_12shoal_master6ledger8metadata5ClockE6insert*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtNtCs*_12shoal_master6ledger8metadata8IdentityE4hash*
+    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableuNtNtNtCs*_12shoal_master6ledger8metadata8IdentityE6insert*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TablexINtNtB?_5proto5ProtoNtNtCs*_8shoal_kv5store7SessionEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7partial8RangeRowEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtCs*_13shoal_builtin8services7unknown14UnknownServiceEE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyINtNtB?_5proto5ProtoNtNtNtNtCs*_13shoal_builtin8services9transfers3row8TransferEE4hash*
     .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyNtNtNtCs*_13shoal_builtin4jobs3row7DemandsE4hash*
-    .text._RNvMs_NtCs*_12shoal_ledger5tableINtB?_5TableyNtNtNtCs*_13shoal_builtin8services3row4MarkE4hash*
-    .text._RNvMs_NtCs*_12shoal_master4lazy*
-    .text._RNvMs_NtCs*_12shoal_master4lead*
-    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State10apply_next*
-    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State13apply_command*
-    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State3new*
-    .text._RNvMs_NtCs*_12shoal_master5stateNtB?_5State4hash*
-    .text._RNvMs_NtCs*_12shoal_master6format*
-    .text._RNvMs_NtCs*_12shoal_master6hashes*
-    .text._RNvMs_NtCs*_12shoal_master7placingNtNtB?_6master6Master11take_offers*
-    .text._RNvMs_NtCs*_12shoal_master8networksNtNtB?_5state5State17private_workloads*
-    .text._RNvMs_NtCs*_12shoal_offers5applyNtNtB?_5state6Offers5apply*
-    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers11drain_state*
-    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers12check_stream*
-    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers15pending_updates*
-    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers7held_by*
-    .text._RNvMs_NtCs*_12shoal_offers5queryNtNtB?_5state6Offers9offers_of*
-    .text._RNvMs_NtCs*_12shoal_offers5quotaNtNtB?_5state6Offers11consumption*
-    .text._RNvMs_NtCs*_12shoal_offers5quotaNtNtB?_5state6Offers14enforce_limits*
-    .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers10take_offer*
-    .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers13put_framework*
-    .text._RNvMs_NtCs*_12shoal_offers5stateNtB?_6Offers7release*
-    .text._RNvMs_NtCs*_12shoal_offers6moduleNtNtB?_5state6Offers12hash_changed*
-    .text._RNvMs_NtCs*_12shoal_offers7operateNtNtB?_5state6Offers18pending_operations*
     .text._RNvMs_NtCs*_12shoal_quorum6quorum*
-    .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs8next_due*
-    .text._RNvMs_NtCs*_13shoal_builtin4jobsNtB?_4Jobs9next_late*
+    .text._RNvMs_NtCs*_12shoal_routes5tableNtB?_7Deriver9endpoints*
+    .text._RNvMs_NtCs*_12shoal_routes7reportsINtB?_7ReportsINtNtCs*_5alloc*
+    .text._RNvMs_NtCs*_12shoal_routes7reportsINtB?_7ReportsNtNtCs*_11shoal_proxy*
+    .text._RNvMs_NtCs*_12shoal_routes7reportsINtB?_7ReportsNtNtCs*_5alloc*
+    .text._RNvMs_NtCs*_12shoal_routes7reportsINtB?_7ReportsTINtNtCs*_5alloc*
+    .text._RNvMs_NtCs*_13shoal_builtin8servicesNtB?_8Services12wants_offers*
+    .text._RNvMs_NtCs*_13shoal_builtin8servicesNtB?_8Services4hold*
     .text._RNvMs_NtCs*_13shoal_ingress7ingressNtB?_7Ingress3new*
     .text._RNvMs_NtCs*_13shoal_ingress7ingressNtB?_7Ingress6status*
+    .text._RNvMs_NtCs*_13shoal_ingress7ingressNtB?_7Ingress7traffic*
+    .text._RNvMs_NtCs*_13shoal_secrets*
+    .text._RNvMs_NtCs*_13shoal_volumes4copyNtB?_6Copies5sweep*
+    .text._RNvMs_NtCs*_13shoal_volumes5trash*
     .text._RNvMs_NtCs*_15shoal_dataplane10supervisorNtB?_7Control7recover*
     .text._RNvMs_NtCs*_15shoal_dataplane7samples*
-    .text._RNvMs_NtCs*_16shoal_membership10coordinate*
-    .text._RNvMs_NtCs*_16shoal_membership4jury*
-    .text._RNvMs_NtCs*_16shoal_membership5codec*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table11set_leaving*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table3new*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6digest*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6insert*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table6stands*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table7observe*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table8set_meta*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table9choose_up*
-    .text._RNvMs_NtCs*_16shoal_membership5tableNtB?_5Table9holder_of*
-    .text._RNvMs_NtCs*_16shoal_membership7keyring*
-    .text._RNvMs_NtCs*_16shoal_membership7message*
-    .text._RNvMs_NtCs*_16shoal_membership8doorstep*
-    .text._RNvMs_NtCs*_16shoal_membership8entering*
-    .text._RNvMs_NtCs*_16shoal_membership9suspicion*
+    .text._RNvMs_NtCs*_16shoal_membership*
     .text._RNvMs_NtCs*_16shoal_serve_core8counters*
-    .text._RNvMs_NtCs*_17shoal_agent_shell7runtime*
-    .text._RNvMs_NtCs*_18shoal_certificates9inventory*
+    .text._RNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineINtNtB?_12certificates*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineINtNtB?_6alerts*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineINtNtB?_6images*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineINtNtNtB?_8networks*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineINtNtNtB?_8rollouts*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_10autoscaler*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_10prefetches*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_13notifications*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_7outputs*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_7updates*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8restarts*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_8upgrades*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_9snapshots*
+    .text._RNvMs_NtCs*_17shoal_controllers7machineINtB?_7MachineNtNtB?_9transfers*
+    .text._RNvMs_NtCs*_18shoal_certificates9passwords*
     .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys3ids*
     .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys3new*
     .text._RNvMs_NtCs*_18shoal_gossip_shell7keyringNtB?_4Keys7secrecy*
-    .text._RNvMs_NtCs*_18shoal_master_shell*
+    .text._RNvMs_NtCs*_18shoal_master_shell11controllers*
+    .text._RNvMs_NtCs*_18shoal_master_shell7metrics*
     .text._RNvMs_NtCs*_4foca*
     .text._RNvMs_NtCs*_4raft6config*
     .text._RNvMs_NtCs*_4raft8raft_logINtB?_7RaftLogNtNtCs*_12shoal_quorum4tail4TailE10applied_to*
@@ -3998,10 +4382,15 @@ SECTIONS {
     .text._RNvMs_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_5bytes*
     .text._RNvMs_NtCs*_5bytes9bytes_mut*
     .text._RNvMs_NtCs*_7reqwest7connect*
-    .text._RNvMs_NtCs*_9shoal_pki11cluster_keyNtB?_10ClusterKey5parse*
+    .text._RNvMs_NtCs*_9shoal_pki11cluster_key*
     .text._RNvMs_NtNtCs*_10shoal_auth5audit3log*
     .text._RNvMs_NtNtCs*_10shoal_http6client*
     .text._RNvMs_NtNtCs*_10shoal_http6server4pace*
+    .text._RNvMs_NtNtCs*_10shoal_site7volumes8registerNtB?_8Register7recover*
+    .text._RNvMs_NtNtCs*_11shoal_agent10checkpoint*
+    .text._RNvMs_NtNtCs*_11shoal_agent7offline5clock*
+    .text._RNvMs_NtNtCs*_11shoal_agent7offline9followersNtB?_9Followers12remove_ended*
+    .text._RNvMs_NtNtCs*_11shoal_agent7offline9followersNtB?_9Followers9recovered*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser12add_defaults*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15parse_opt_value*
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser15push_arg_values*
@@ -4013,39 +4402,52 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_12clap_builder6parser6parserNtB?_6Parser7add_env*
     .text._RNvMs_NtNtCs*_12clap_builder6parser9validator*
     .text._RNvMs_NtNtCs*_12shoal_images9downloads5storeNtB?_5Store7collect*
-    .text._RNvMs_NtNtCs*_12shoal_master4edge*
-    .text._RNvMs_NtNtCs*_12shoal_master6drains10supervisor*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator5share*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas12free_changed*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas4read*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas6remove*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas6settle*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas7promise*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas7refresh*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator6quotasNtB?_6Quotas8set_used*
-    .text._RNvMs_NtNtCs*_12shoal_offers9allocator8minimums*
-    .text._RNvMs_NtNtCs*_13shoal_builtin8services10preemptionNtB?_8Services8pressing*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime11controllers*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime13executor_pids*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus2of*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4gpusNtB?_4Gpus4keep*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4site*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11hear_keeper*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver11keeper_news*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver14sweep_networks*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4more*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver4show*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5event*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver5sweep*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver6stored*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB?_6Driver7perform*
+    .text._RNvMs_NtNtCs*_12shoal_keeper5tasks8registryNtB?_8Registry7compact*
+    .text._RNvMs_NtNtCs*_12shoal_master10frameworks*
+    .text._RNvMs_NtNtCs*_12shoal_master11replication*
+    .text._RNvMs_NtNtCs*_12shoal_master6ledger*
+    .text._RNvMs_NtNtCs*_12shoal_master6master5readsNtB?_6Master10after_read*
+    .text._RNvMs_NtNtCs*_12shoal_master6master5readsNtB?_6Master14run_after_read*
+    .text._RNvMs_NtNtCs*_12shoal_master8sessions*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks15set_constraints*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks16record_completed*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks3new*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks6insert*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks6remove*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10frameworksNtB?_10Frameworks9assign_id*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10operationsNtB?_10Operations12of_framework*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10operationsNtB?_10Operations16remove_framework*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state10operationsNtB?_10Operations3new*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state11allocations*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state5tasksNtB?_5Tasks12executors_on*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state5tasksNtB?_5Tasks14unacknowledged*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state5tasksNtB?_5Tasks3new*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state5tasksNtB?_5Tasks8on_agent*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6agentsNtB?_6Agents10last_epoch*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6agentsNtB?_6Agents13duplicates_of*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6agentsNtB?_6Agents14free_revocable*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6agentsNtB?_6Agents14sync_revocable*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6agentsNtB?_6Agents7release*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state6offers*
+    .text._RNvMs_NtNtCs*_12shoal_offers5state8snapshotNtB?_6Offers12hash_changed*
+    .text._RNvMs_NtNtCs*_16shoal_membership4wire5codec*
+    .text._RNvMs_NtNtCs*_16shoal_membership4wire7message*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table11notify_dead*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table11set_leaving*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table19is_death_suppressed*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table3new*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table6digest*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table6get_up*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table6insert*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table7observe*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table8set_meta*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table9choose_up*
+    .text._RNvMs_NtNtCs*_16shoal_membership7members5tableNtB?_5Table9holder_of*
+    .text._RNvMs_NtNtCs*_16shoal_membership9admission*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4siteNtB?_12SiteChannels3new*
+    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime4siteNtB?_12SiteChannels7publish*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5lanesNtB?_11LaneStreams3new*
     .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5lanesNtB?_11LaneStreams4show*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5scopeNtB?_5Scope2of*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime5store*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6dockerNtB?_6Docker2of*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime6tokens*
-    .text._RNvMs_NtNtCs*_17shoal_agent_shell7runtime7prepare*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook4told*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip4tagsNtB?_7TagBook9set_lanes*
     .text._RNvMs_NtNtCs*_18shoal_gossip_shell6gossip5drive*
@@ -4062,36 +4464,62 @@ SECTIONS {
     .text._RNvMs_NtNtCs*_4raft10confchange7changerNtB?_7Changer6simple*
     .text._RNvMs_NtNtCs*_5alloc3ffi*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4core6result6ResultINtNtCs*_4http8response8ResponseNtNtNtCs*_5hyper4body8incoming8IncomingEINtNtNtB??_6client8dispatch12TrySendErrorINtNtB??_7request7RequestNtNtNtCs*_7reqwest*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_12shoal_master*
     .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtCs*_5tokio4sync7oneshotINtB?_6SenderNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api*
     .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_17shoal_controllers*
     .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_4core*
     .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api3job*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api5agent*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTNtNtCs*_5alloc6string6StringB?_NtNtNtCs*_17shoal_controllers*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE14poll_join_next*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE6insertCs*_17shoal_agent_shell*
-    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE9abort_all*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTNtNtCs*_5alloc*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTyy*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTjINtNtCs*_4core6result*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTyINtNtCs*_4core*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE14poll_join_nextCs*_10shoal_node*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE14poll_join_nextCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetuE6insert*
+    .text._RNvMs_NtNtCs*_5tokio4util12sharded_listINtB?_10ShardGuardINtNtNtB?_7runtime4task4TaskINtNtCs*_5alloc4sync3ArcNtNtNtNtB??_9scheduler*
     .text._RNvMs_NtNtCs*_5tokio7runtime*
     .text._RNvMs_NtNtCs*_7reqwest*
     .text._RNvMs_NtNtNtCs*_10hyper_util6client*
     .text._RNvMs_NtNtNtCs*_10shoal_host9telemetry*
-    .text._RNvMs_NtNtNtCs*_3std2io8buffered9bufwriterINtB?_9BufWriterNtNtB?_5stdio*
+    .text._RNvMs_NtNtNtCs*_11shoal_agent5agent7offline4siteNtB?_5Agent14report_to_site*
+    .text._RNvMs_NtNtNtCs*_11shoal_agent5agent7offline4siteNtB?_5Agent9step_site*
+    .text._RNvMs_NtNtNtCs*_12shoal_master6leader*
+    .text._RNvMs_NtNtNtCs*_12shoal_master6ledger10networking8networksNtNtB?_5state5State17private_workloads*
+    .text._RNvMs_NtNtNtCs*_12shoal_master6ledger10networking9hostnamesNtNtB?_5state5State19claim_all_hostnames*
+    .text._RNvMs_NtNtNtCs*_12shoal_master6ledger8built_in*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers5apply*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas11headroom_of*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas12free_changed*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas4read*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas6charge*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas6remove*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas7refresh*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility6quotasNtB?_6Quotas8set_used*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator11eligibility8minimums*
+    .text._RNvMs_NtNtNtCs*_12shoal_offers9allocator3drf*
+    .text._RNvMs_NtNtNtCs*_13shoal_builtin4jobs4runs6active*
+    .text._RNvMs_NtNtNtCs*_13shoal_builtin4jobs8schedule*
+    .text._RNvMs_NtNtNtCs*_13shoal_builtin8services10scheduling10preemptionNtB?_8Services10preemptors*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime13containerizer6dockerNtB?_6Docker2of*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime13containerizer8launcherNtB?_8Launcher3new*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime7cgroups11controllers*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime7cgroups5scopeNtB?_5Scope2of*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime9executors*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime9isolators4gpusNtB?_4Gpus2of*
+    .text._RNvMs_NtNtNtCs*_17shoal_agent_shell7runtime9isolators4gpusNtB?_4Gpus6retain*
+    .text._RNvMs_NtNtNtCs*_3std2io8buffered9bufwriterINtB?_9BufWriterNtNtB?_5stdio9Stdout*
     .text._RNvMs_NtNtNtCs*_3std2os*
-    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelINtNtCs*_5alloc*
     .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtCs*_10shoal_disk*
-    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE18has_buffered_write*
-    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net4unix6stream10UnixStreamEEINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEE21consume_leading_lines*
+    .text._RNvMs_NtNtNtCs*_3std4sync4mpmc5arrayINtB?_7ChannelNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio*
     .text._RNvMs_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedNtNtNtCs*_7reqwest*
-    .text._RNvMs_NtNtNtCs*_5tokio7runtime*
+    .text._RNvMs_NtNtNtCs*_5tokio7runtime2io*
     .text._RNvMs_NtNtNtCs*_6rustls*
+    .text._RNvMs_NtNtNtNtCs*_13shoal_builtin8services10deployment*
     .text._RNvMs_NtNtNtNtCs*_3std3sys*
     .text._RNvMs_NtNtNtNtCs*_5tokio*
     .text._RNvMsa_NtCs*_4core3fmtNtB?_9Formatter12pad_integral*
@@ -4102,23 +4530,24 @@ SECTIONS {
     .text._RNvMsa_NtCs*_9hashbrown*
     .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refB??_*
     .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell6gossip11user_events9HappeningE8recv_refCs*_10shoal_node*
-    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
+    .text._RNvMsa_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtB?_7oneshot*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer10connection*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer4link*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer9transport*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_feed*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE4recvCs*_10shoal_http*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreE9recv_many*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_9shoal_api*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_11shoal_agent*
     .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_16shoal_membership*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_9shoal_api*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsa_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtNtCs*_9shoal_api*
     .text._RNvMsa_NtNtNtNtCs*_3std*
     .text._RNvMsb_NtNtCs*_4http*
     .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtB?_6string6StringE10differenceCs*_12shoal_images*
-    .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE10difference*
-    .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtCs*_9shoal_api2id4RoleE9is_subsetCs*_12shoal_offers*
+    .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id4RoleE10difference*
+    .text._RNvMsc_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id4RoleE9is_subsetCs*_12shoal_offers*
     .text._RNvMsc_NtNtNtNtCs*_10hyper_util*
     .text._RNvMsd_NtNtNtNtCs*_10hyper_util*
     .text._RNvMsf_NtCs*_10prometheus*
@@ -4130,8 +4559,11 @@ SECTIONS {
     .text._RNvMsf_NtNtNtCs*_4core*
     .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
     .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest10async_impl8response*
+    .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtCs*_10shoal_disk*
+    .text._RNvMsg_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsh_NtNtCs*_5tokio*
-    .text._RNvMsh_NtNtNtCs*_5alloc*
+    .text._RNvMsh_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_11shoal_agent*
+    .text._RNvMsh_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api*
     .text._RNvMsi_NtNtNtCs*_3std3sys*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_E6insert*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE6insertCs*_10prometheus*
@@ -4140,37 +4572,42 @@ SECTIONS {
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE6insertCs*_18shoal_serve_native*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_5bytes*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringdE6insertCs*_15shoal_dataplane*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE6insertCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdReE6insert*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net7ip_addr6IpAddrE6insertCs*_10shoal_node*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdm*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE9pop_first*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id8Stream*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_offers*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtB??_10frameworks*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtNtB??_10frameworks*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master5input4ConnNtNtNtB??_8sessions*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtNtCs*_12shoal_keeper*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrIB?_TNtNtNtCs*_5tokio*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE6insertCs*_12shoal_offers*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE6insertCs*_16shoal_membership*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdReE6insert*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_4core3net7ip_addr6IpAddrE6insertCs*_10shoal_node*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7Offer*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTE6insertCs*_11shoal_mesos*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtCs*_12shoal_config*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id4Role*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_16shoal_membership*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7InstantyEINtNtNtB??_4sync7oneshot6SenderuEE6insertCs*_10shoal_node*
-    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_5Epoch*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_12shoal_master*
+    .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtCs*_13shoal_builtin*
     .text._RNvMsi_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Partu*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsk_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
     .text._RNvMsk_NtNtNtCs*_4core*
     .text._RNvMsl_NtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcANtNtCs*_16shoal_serve_core*
@@ -4189,32 +4626,31 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcDNtNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartIB?_eEIB?_B??_TB??_yEEEEE9drop_slow*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtB?_6string*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin4jobs*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin4runs*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin8services7Counter*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api11maintenance*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id4Role*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id7Task*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api3job*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api3run*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api4time*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api7service*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_13shoal_builtin*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_13shoal_builtin8services8counters*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api8workload3job*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api8workload3run*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api8workload7service10Instance*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api8workload7service9Service*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTIB?_eExEIB?_B??_TB??_uEEEEE9drop_slow*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api11maintenance*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api3job*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api4time*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api7service*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api8workload*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTmIB?_eEEIB?_B??_TB??_INtNtB??_5table*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTmNtNtB?_6string*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTxIB?_eEEIB?_B??_TB??_uEEEEE9drop_slow*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTyNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTyNtNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTym*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartTyy*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4Parth*
@@ -4223,31 +4659,49 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecINtNtCs*_12shoal_ledger6sorted4PartyIB?_yTyINtNtB??_5table*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecNtNtCs*_7reqwest*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecNtNtCs*_9shoal_api*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtCs*_9shoal_api2id9Request*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api4base*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTTNtNtNtCs*_9shoal_api7cluster*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtB?_3vec3VecTuINtNtCs*_12shoal_ledger*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtCs*_13shoal_secrets*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std4sync*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_3std6thread9lifecycle6Packetu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5mutex*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedIB?_SNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedIB?_SNtNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedINtB?_4Weak*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedINtNtB?_3vec*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedINtNtNtNtB?_11collections*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_10shoal_feed*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_10shoal_site*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_11shoal_chaos*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_11shoal_proxy*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_12shoal_ledger*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtCs*_18shoal_master_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtNtCs*_16shoal_membership*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6SharedNtNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6Sharedb*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync5watch6Sharedu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core6result6ResultINtNtCs*_4http*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerINtNtCs*_4http*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtCs*_5hyper*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtCs*_18shoal_master_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5InnerNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot5Inneru*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync7oneshot6Senderu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4sync9broadcast*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6option*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtCs*_5tokio4util17idle_notified_set9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std11collections*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtB?_3vec*
@@ -4255,33 +4709,52 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexINtNtNtNtB?_11collections*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtB?_4time*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_10shoal_peer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtCs*_13shoal_volumes*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtCs*_13shoal_volumes*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5MutexNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison5mutex5Mutexu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_3std4sync6poison6rwlock*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtB?_3vec*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_17shoal_controllers*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTIB?_eEINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtB?_6string*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtCs*_10shoal_peer*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtCs*_10shoal_site*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtNtNtCs*_6lettre*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTTNtNtB?_6string*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTTyy*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTjINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTjINtNtNtNtB?_11collections*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleTyINtNtCs*_4core*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4loom3std5mutex5MutexINtNtNtB?_4util17idle_notified_set10ListsInnerINtNtNtNtB?_7runtime4task4join10JoinHandleu*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanINtNtB?_7oneshot*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanINtNtNtCs*_5hyper6client8dispatch8EnvelopeINtNtCs*_4http7request7RequestNtNtNtCs*_7reqwest*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_10shoal_feed*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_10shoal_peer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_11shoal_agent*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_5bytes*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_11shoal_agent*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_16shoal_membership*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_18shoal_master_shell*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanTNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtCs*_9shoal_api*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtCs*_5tokio4sync4mpsc4chan4ChanTNtNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcINtNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_12shoal_images*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_13shoal_network*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtCs*_4want*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_10shoal_feed*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_10shoal_peer*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_11shoal_chaos*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_11shoal_proxy*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_client*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_images*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_master*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_12shoal_routes*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_ingress*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_secrets*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_13shoal_upgrade*
@@ -4292,12 +4765,9 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_6rustls*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_7reqwest*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5agent*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api5offer*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api6member*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtCs*_9shoal_api9framework*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_10shoal_http*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_12shoal_images*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_17shoal_serve_mesos*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_18shoal_master_shell*
@@ -4308,25 +4778,30 @@ SECTIONS {
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_6rustls*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_7reqwest*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtCs*_9shoal_api8protocol*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_3std*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_10hyper_util*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcNtNtNtNtNtCs*_5tokio*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_12shoal_master*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_5bytes*
-    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsn_NtCs*_5alloc4syncINtB?_3ArcSNtNtNtCs*_9shoal_api*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arce*
     .text._RNvMsn_NtCs*_5alloc4syncINtB?_3Arcu*
     .text._RNvMsp_NtCs*_12shoal_config*
+    .text._RNvMsp_NtCs*_5alloc*
     .text._RNvMsq_NtCs*_5alloc4syncINtB?_3ArcShE15copy_from_sliceCs*_11shoal_mesos*
-    .text._RNvMsr_NtCs*_3std4path*
+    .text._RNvMsr_NtCs*_3std*
     .text._RNvMsu_NtNtCs*_4core*
-    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_12shoal_master*
-    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutNtNtCs*_9shoal_api*
-    .text._RNvMsu_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_7NodeRefNtNtB?_6marker3MutTNtNtCs*_9shoal_api*
     .text._RNvMsy_NtNtCs*_4http6header3mapINtB?_11VacantEntryNtNtB?_5value11HeaderValueE10try_insertCs*_7reqwest*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VecNtNtB?_6string6StringENtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VecReEIB??_mEE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VecReETRNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_3vec3VechETNtNtCs*_3std4time7InstantINtNtCs*_4core6result6ResultNtNtCs*_12shoal_client4copy14InspectedImageNtNtB?_6string6StringEEE10dying_nextCs*_16shoal_serve_core*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_12shoal_config*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEB??_E10dying_nextCs*_12shoal_master*
@@ -4337,270 +4812,317 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core6option*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceEINtNtCs*_4core6result6Resultd*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_edge_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextB??_*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextCs*_16shoal_edge_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master4edge5sites4SiteE10dying_nextCs*_18shoal_serve_native*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceETNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtCs*_9shoal_api8resource5ValueE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master6ledger5sites4SiteE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master6ledger5sites4SiteE10dying_nextCs*_16shoal_edge_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master6ledger5sites4SiteE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master8sessions*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync3ArceENtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtCs*_4core6option6OptionINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtCs*_4core6option6OptionNtNtCs*_18shoal_certificates*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtCs*_11shoal_lanes8StreamIdINtNtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtCs*_11shoal_lanes8StreamIdNtNtB??_6worker*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_11shoal_proxy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_12shoal_config*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_12shoal_routes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_13shoal_upgrade*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringB??_E10dying_nextCs*_18shoal_serve_native*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtB?_8BTree*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3set8BTreeSetB??_EE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtB?_8BTreeMapB??_NtNtCs*_10serde_json5value5ValueEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtB?_8BTreeMapB??_NtNtNtCs*_14shoal_workload5model6digest11ImageDigestEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtB?_8BTreeMapB??_bEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3set8BTreeSetNtNtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_10serde_json5value5ValueEE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_11shoal_agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_14shoal_marathon4tree5GroupEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecB??_EE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecB??_EE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_10serde_json*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_14shoal_marathon4tree*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_8shoal_v18projects17ContainerAdditionEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtCs*_8shoal_v18projects17ContainerAdditionEE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_16shoal_membership*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec3VechEE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_10serde_json3map3MapB??_NtNtB??_5value5ValueEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_10serde_json3map3MapB??_NtNtB??_5value5ValueEE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits4RateEE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits4RateEE10dying_nextCs*_12shoal_config*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtCs*_10shoal_auth11rate_limits5Queue*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersEE10dying_nextB??_*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionTmy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_14shoal_workload*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base2id6NodeIdEE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base4time7Instant*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api4base4time9Timestamp*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtCs*_9shoal_api8workload*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6option6OptionNtNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtCs*_4core6result6ResultB??_B??_EE10dying_next*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_14shoal_workload5model5forms9OneOrManyB??_EE10dying_nextCs*_18shoal_serve_native*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_proxy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_volumes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_images*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_volumes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_15shoal_dataplane*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueE10dying_nextCs*_9shoal_cli*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site4note6WantedE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site4plan8ListenerE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site4plan8ListenerE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site5lease*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site8failures7HistoryE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_site8takeover8TakeoverE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply17AppliedDeploymentE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply17AppliedDeploymentE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10shoal_spec5apply7OutcomeE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_11shoal_lanes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_client4sync11FingerprintE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_client4sync11FingerprintE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_client5lanes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_17shoal_controllers8restarts*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_13shoal_ingress7traffic5Tally*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_13shoal_ingress7traffic7ReadingE10dying_nextCs*_15shoal_dataplane*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_5bytes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v113member_events*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v15roles12RoleResourceE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v13sso7SsoRuleE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_8shoal_v17traefik7Service*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api4time7InstantE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api4time9Timestamp*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_18shoal_serve_native*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension12TemplateTextE10dying_nextCs*_9shoal_cli*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension8ExposureE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9extension8ExposureE10dying_nextCs*_17shoal_controllers*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_9shoal_api9overrides*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_agent5image*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersE10dying_nextB??_*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos5proto2v112OfferFiltersE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_proxy5setup6grants11NamedIssuerE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model3job9ParameterE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model3job9ParameterE10dying_nextCs*_18shoal_serve_native*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4file4FileE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4file4FileE10dying_nextCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4file4FileE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueE10dying_nextCs*_9shoal_cli*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8TemplateE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model6digest11ImageDigestE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model6digest11ImageDigestE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model6digest11ImageDigestE10dying_nextCs*_9shoal_cli*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitE10dying_nextCs*_9shoal_cli*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers6images*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers9snapshots*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_4core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api4base4time7InstantE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api4base4time7InstantE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api4base4time9Timestamp*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api8workload9extension12TemplateTextE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api8workload9extension12TemplateTextE10dying_nextCs*_9shoal_cli*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api8workload9extension8ExposureE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_9shoal_api8workload9extension8ExposureE10dying_nextCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_11shoal_mesos5proto2v15value6ScalarE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler17offer_constraints15RoleConstraintsE10dying_nextB??_*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos5proto2v19scheduler17offer_constraints15RoleConstraintsE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtNtCs*_11shoal_mesos*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_12shoal_offers*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtCs*_10serde_json*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtNtCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringRNtNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringReE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTB??_NtNtCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_12shoal_keeper*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtCs*_3std*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTNtNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTxx*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringTyy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringbE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringdE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringdE10dying_nextCs*_15shoal_dataplane*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringjE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringjE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringmE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6Stringx*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_13shoal_volumes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_12shoal_keeper*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_13shoal_ingress*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_15shoal_dataplane*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent4port*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent5timer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_agent7callers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringyE10dying_nextCs*_18shoal_serve_native*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_10shoal_feed*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_chaos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_mesos6nested*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_proxy9listeners*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_client*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input3Ask*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_18shoal_master_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtB??_7streams*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_quorum5input*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_16shoal_membership2io*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnINtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtNtB??_10frameworks*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_master5input4ConnNtNtNtB??_8sessions*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_12shoal_quorum*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_16shoal_membership*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_16shoal_repository6format2IdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB??_4time*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_secrets*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_5bytes*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdANtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11ContainerIdNtNtCs*_13shoal_network*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3set*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtB??_4time*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11FrameworkIdNtNtNtCs*_18shoal_master_shell6events7conduct7ConductE10dying_nextB??_*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_offers*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_master_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4RoleTNtNtNtCs*_12shoal_offers*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Rolej*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcNtNtCs*_11shoal_proxy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync3ArcSNtNtCs*_11shoal_proxy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_membership*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_gossip_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site7network*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site9neighbour9NeighbourE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership5table*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership6replay*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership9suspicion*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdReE10dying_next*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdTINtNtB?_4sync*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id6TaskIdTNtNtB??_4time*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3set*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3vec3VecNtNtNtCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_16shoal_serve_edge*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyB??_E10dying_next*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyINtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_8resource*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_secrets*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_10shoal_host*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent13job_downloads*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4port*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7lending*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7process*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9exclusive*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9executors*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9site_jobs*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_lanes*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_lanes*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeyNtNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeymE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7TaskKeymE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api5agent8HostPortNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api5agent8HostPortNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_8resource*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service10InstanceIdTdNtNtNtCs*_5tokio*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api7service9ServiceIdTNtNtB??_4time9TimestampRNtNtNtCs*_13shoal_builtin8services3row10VersionRowEE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_3std4path7PathBufNtNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent2io12executor_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent2io4port*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent2io5timer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_11shoal_agent5image*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_12shoal_master10frameworks*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_13shoal_builtin9placement*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk10user_event9UserEventNtNtCs*_9shoal_api*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4talk5query*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_16shoal_membership4wire*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtB??_14authentication*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtB??_8executor*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtNtB??_7gateway*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerINtNtB?_4sync4WeakNtNtNtB??_9scheduler*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_17shoal_serve_mesos10libprocess3pid4PeerTNtNtB??_14authentication*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell6notify5queue3KeyRNtB??_6Queued*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_10shoal_node*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_17shoal_agent_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EE10dying_nextCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_3std3ffi6os_str8OsStringNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net11socket_addr*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net7ip_addr6IpAddr*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11ContainerIdANtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11ContainerIdINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11ContainerIdNtNtCs*_13shoal_network*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB??_4time*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtNtCs*_18shoal_master_shell6events7conduct7ConductE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_master_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtB??_8resource*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtCs*_11shoal_mesos7listing6values3SumE10dying_nextCs*_16shoal_serve_core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleTNtNtNtB??_8resource*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4RoleTNtNtNtNtCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4Rolej*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtB?_8BTree*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcINtNtB?_3vec3VecNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcSNtNtCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcTIB??_SNtNtCs*_11shoal_proxy*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync3ArcTNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_membership*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_serve_core*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtCs*_10shoal_site7network*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtCs*_10shoal_site9neighbour9NeighbourE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership7members*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership8detector*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership9admission*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdReE10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id6TaskIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_3set*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyB??_E10dying_next*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyINtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB??_8resource*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_secrets*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_10shoal_host*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent16oversubscription*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent6checks*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent6status6Stream*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent6status9Tombstone*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent9executors*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_lanes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent10checkpoint*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent2io*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent5tasks*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent7offline*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_lanes*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeyTNtNtB?_6string*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeymE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7TaskKeymE10dying_nextCs*_17shoal_agent_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id9Request*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api7cluster5agent8HostPortNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api7cluster5agent8HostPortNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload3job8Job*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload7service10Instance*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload7service9ServiceIdINtNtB?_3vec*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload7service9ServiceIdTNtNtNtB??_4base4time9TimestampRNtNtNtCs*_13shoal_builtin8services3row10VersionRowEE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtB?_6string6StringINtNtB?_3set*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_builtin*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4jobs*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin4runs*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin8services*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api11maintenance*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdINtNtB?_3vec3VecRNtNtCs*_12shoal_offers3row13CompletedTaskEE10dying_nextCs*_10shoal_node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id11FrameworkIdNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id4Role*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id6Node*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api2id7Task*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api3job*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api3run*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api4time*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service10Instance*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service9ServiceIdNtNtB?_7set_val*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_9shoal_api7service9ServiceIdNtNtCs*_8shoal_v18rollouts*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtCs*_13shoal_builtin*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_13shoal_builtin8services*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id11FrameworkIdINtNtB?_3vec3VecRNtNtNtCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api8workload3job*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api8workload3run*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api8workload7service10Instance*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtB?_7set_val*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTNtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTmINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTmNtNtB?_6string*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyNtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTym*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRTyy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3set*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtB?_6string*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3VecNtNtNtCs*_9shoal_api*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec3Vech*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtB?_7set_val9SetValZSTE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtB?_7set_val9SetValZSTE10dying_nextCs*_16shoal_serve_core*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_10prometheus5proto12MetricFamilyE10dying_nextCs*_10shoal_host*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_12shoal_master5named*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_12shoal_config*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtNtNtCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRhNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRuNtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterRxNtNtB?_7set_val*
@@ -4608,45 +5130,50 @@ SECTIONS {
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync3ArceEAhj*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtB?_4sync3ArceEINtNtCs*_4core*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtCs*_4core6option6OptionINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtCs*_4core6option6OptionNtNtCs*_18shoal_certificates*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringB??_ENtNtB?_7set_val*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringB??_NtNtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringNtNtCs*_11shoal_proxy*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6Stringb*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string6Stringm*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Container*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_18shoal_master_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7AgentIdNtB??_4Role*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Task*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time7InstantNtNtCs*_11shoal_agent*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtCs*_9shoal_api4time7Instanty*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_11shoal_lanes*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_16shoal_membership*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_5tokio*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id4RoleNtB??_11FrameworkIdEmE10dying_nextCs*_18shoal_master_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base4time7InstantNtNtNtCs*_11shoal_agent*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base4time7Instanty*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTRem*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTTINtNtCs*_4core*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTjNtNtB?_6string6StringEINtNtB?_3vec*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyy*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterjTINtNtB?_4sync*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyyENtNtCs*_17shoal_controllers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyyENtNtNtCs*_11shoal_mesos*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTyyNtNtNtCs*_9shoal_api*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterjTINtNtB?_4sync3ArcNtNtNtCs*_9shoal_api8workload7service11ServiceSpecEIB??_NtNtCs*_12shoal_routes5table5PortsEEE10dying_nextB??_*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterjTINtNtB?_4sync3ArcNtNtNtCs*_9shoal_api8workload7service11ServiceSpecEIB??_NtNtCs*_12shoal_routes5table5PortsEEE10dying_nextCs*_18shoal_serve_native*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterlNtNtB?_6string*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtB?_7set_val9SetValZSTE10dying_nextCs*_17shoal_agent_shell*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_12shoal_master*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers9allocator11constraints6ClientE10dying_nextCs*_18shoal_master_shell*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtCs*_12shoal_offers*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtNtCs*_12shoal_offers9allocator11eligibility11constraints6ClientE10dying_nextCs*_12shoal_master*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtNtCs*_12shoal_offers9allocator11eligibility11constraints6ClientE10dying_nextCs*_18shoal_master_shell*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItermNtNtNtNtCs*_3std*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoItero*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_3vec*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryINtNtB?_4sync*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtB?_7set_val9SetValZSTE10dying_nextCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtB?_7set_val9SetValZSTE10dying_nextCs*_13shoal_builtin*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_keeper*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master5files*
-    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_12shoal_master9proposals*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_17shoal_controllers*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtCs*_3std4path7PathBufE10dying_nextCs*_10shoal_node*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtCs*_12shoal_keeper*
+    .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtCs*_12shoal_master*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryNtNtNtNtCs*_5tokio*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryRNtNtNtCs*_13shoal_builtin*
     .text._RNvMsz_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIteryj*
@@ -4654,8 +5181,6 @@ SECTIONS {
     .text._RNvNtCs*_10raft_proto*
     .text._RNvNtCs*_10shoal_auth8key_text*
     .text._RNvNtCs*_10shoal_disk4copy*
-    .text._RNvNtCs*_10shoal_disk4file*
-    .text._RNvNtCs*_13shoal_durable*
     .text._RNvNtCs*_10shoal_disk8recovery*
     .text._RNvNtCs*_10shoal_disk8snapshot*
     .text._RNvNtCs*_10shoal_disk9directory13read_identity*
@@ -4670,7 +5195,6 @@ SECTIONS {
     .text._RNvNtCs*_10shoal_host7address*
     .text._RNvNtCs*_10shoal_host7cgroups7mounted*
     .text._RNvNtCs*_10shoal_host7entropy*
-    .text._RNvCs*_13shoal_program*
     .text._RNvNtCs*_10shoal_http4body*
     .text._RNvNtCs*_10shoal_http4gzip11is_accepted*
     .text._RNvNtCs*_10shoal_http5query*
@@ -4678,21 +5202,18 @@ SECTIONS {
     .text._RNvNtCs*_10shoal_http6client3url*
     .text._RNvNtCs*_10shoal_http6server*
     .text._RNvNtCs*_10shoal_node10forwarding5start*
-    .text._RNvNtCs*_10shoal_node13local_control5start*
-    .text._RNvNtCs*_10shoal_node3dev14leave_networks*
-    .text._RNvNtCs*_10shoal_node3dev3run*
-    .text._RNvNtCs*_10shoal_node3dev6usable*
-    .text._RNvNtCs*_10shoal_node3dev8announce*
+    .text._RNvNtCs*_10shoal_node13local_control*
+    .text._RNvNtCs*_10shoal_node3dev*
     .text._RNvNtCs*_10shoal_node4node*
     .text._RNvNtCs*_10shoal_node5chaos*
     .text._RNvNtCs*_10shoal_node5facts*
-    .text._RNvNtCs*_10shoal_node6uplink10adopt_site*
-    .text._RNvNtCs*_10shoal_node6uplink4open*
+    .text._RNvNtCs*_10shoal_node6uplink*
     .text._RNvNtCs*_10shoal_node7address*
-    .text._RNvNtCs*_10shoal_node7publish*
     .text._RNvNtCs*_10shoal_node7systemd*
     .text._RNvNtCs*_10shoal_node7upgrade*
-    .text._RNvNtCs*_10shoal_node8commands*
+    .text._RNvNtCs*_10shoal_node8commands18log_of_environment*
+    .text._RNvNtCs*_10shoal_node8commands4main*
+    .text._RNvNtCs*_10shoal_node8commands6keeper*
     .text._RNvNtCs*_10shoal_node8dispatch6handle*
     .text._RNvNtCs*_10shoal_node8security*
     .text._RNvNtCs*_10shoal_node9discovery*
@@ -4700,6 +5221,7 @@ SECTIONS {
     .text._RNvNtCs*_10shoal_node9listeners*
     .text._RNvNtCs*_10shoal_peer10connection*
     .text._RNvNtCs*_10shoal_peer5slots*
+    .text._RNvNtCs*_10shoal_peer7masters*
     .text._RNvNtCs*_10shoal_peer8identity*
     .text._RNvNtCs*_11rand_chacha*
     .text._RNvNtCs*_11shoal_chaos4plan*
@@ -4719,15 +5241,19 @@ SECTIONS {
     .text._RNvNtCs*_11shoal_mesos9record_io*
     .text._RNvNtCs*_11shoal_mesos9resources6valued*
     .text._RNvNtCs*_11shoal_mesos9resources7to_wire*
+    .text._RNvNtCs*_11shoal_proxy4http5merge*
     .text._RNvNtCs*_11shoal_proxy5agent*
-    .text._RNvNtCs*_11shoal_proxy5table*
+    .text._RNvNtCs*_11shoal_proxy5paths*
     .text._RNvNtCs*_11shoal_proxy7ingress*
+    .text._RNvNtCs*_11shoal_proxy7traffic*
     .text._RNvNtCs*_11xxhash_rust4xxh317xxh*
+    .text._RNvNtCs*_11xxhash_rust4xxh318xxh*
+    .text._RNvNtCs*_11xxhash_rust4xxh323hash_long_internal_loop*
+    .text._RNvNtCs*_11xxhash_rust4xxh323xxh*
     .text._RNvNtCs*_12metrics_util*
     .text._RNvNtCs*_12shoal_client6client10parse_json*
     .text._RNvNtCs*_12shoal_client6client12past_gateway*
     .text._RNvNtCs*_12shoal_client6client9endpoints*
-    .text._RNvNtCs*_12shoal_client9transport*
     .text._RNvNtCs*_12shoal_config10forwarding*
     .text._RNvNtCs*_12shoal_config3key*
     .text._RNvNtCs*_12shoal_config4bind5apply*
@@ -4743,42 +5269,33 @@ SECTIONS {
     .text._RNvNtCs*_12shoal_config7backups*
     .text._RNvNtCs*_12shoal_config8warnings*
     .text._RNvNtCs*_12shoal_images4root4used*
-    .text._RNvNtCs*_12shoal_images6layers*
-    .text._RNvNtCs*_12shoal_keeper5spawn26keep_inherited_descriptors*
-    .text._RNvNtCs*_12shoal_keeper5spawn7signals*
-    .text._RNvNtCs*_12shoal_keeper6groups6settle*
-    .text._RNvNtCs*_12shoal_keeper6groups7try_out*
-    .text._RNvNtCs*_12shoal_keeper6groups9write_all*
+    .text._RNvNtCs*_12shoal_images4root5sweep*
+    .text._RNvNtCs*_12shoal_images6layers5names*
     .text._RNvNtCs*_12shoal_keeper6server*
-    .text._RNvNtCs*_12shoal_keeper7process15living_children*
-    .text._RNvNtCs*_12shoal_keeper7process4stat*
-    .text._RNvNtCs*_12shoal_keeper7process5short*
-    .text._RNvNtCs*_12shoal_keeper7program*
+    .text._RNvNtCs*_12shoal_keeper7cgroups12probe_cgroup*
+    .text._RNvNtCs*_12shoal_keeper7cgroups14write_deferred*
     .text._RNvNtCs*_12shoal_ledger11compression8compress*
-    .text._RNvNtCs*_12shoal_master5named*
-    .text._RNvNtCs*_12shoal_master7narrate*
-    .text._RNvNtCs*_12shoal_master8built_in*
-    .text._RNvNtCs*_12shoal_offers12subscription*
-    .text._RNvNtCs*_12shoal_offers5merge13check_amounts*
-    .text._RNvNtCs*_12shoal_offers5query*
-    .text._RNvNtCs*_12shoal_offers6update*
-    .text._RNvNtCs*_12shoal_offers7derived*
-    .text._RNvNtCs*_12shoal_offers7operate12carried_over*
-    .text._RNvNtCs*_12shoal_offers7operate15without_resized*
-    .text._RNvNtCs*_12shoal_offers8offering*
     .text._RNvNtCs*_12shoal_quorum4wire10conf_state*
     .text._RNvNtCs*_12shoal_quorum4wire5check*
     .text._RNvNtCs*_12shoal_quorum4wire5frame*
     .text._RNvNtCs*_12shoal_quorum4wire7message*
     .text._RNvNtCs*_12shoal_quorum5entry*
     .text._RNvNtCs*_12shoal_quorum9bootstrap*
-    .text._RNvNtCs*_14shoal_security13plain_secrets*
+    .text._RNvNtCs*_12shoal_routes*
+    .text._RNvNtCs*_13shoal_durable4file*
+    .text._RNvNtCs*_13shoal_durable4tree9sync_path*
+    .text._RNvNtCs*_13shoal_ingress7traffic*
+    .text._RNvNtCs*_13shoal_network10forwarding9has_value*
+    .text._RNvNtCs*_13shoal_network10forwarding9is_marked*
+    .text._RNvNtCs*_13shoal_network6bridge5route*
+    .text._RNvNtCs*_13shoal_upgrade7crashes5reset*
     .text._RNvNtCs*_14shoal_serve_kv9zookeeper*
     .text._RNvNtCs*_15shoal_dataplane10components*
+    .text._RNvNtCs*_15shoal_dataplane6limits*
     .text._RNvNtCs*_15shoal_telemetry6health*
     .text._RNvNtCs*_16shoal_membership*
     .text._RNvNtCs*_16shoal_serve_core13authorization9framework*
-    .text._RNvNtCs*_16shoal_serve_core4cors14allowed_origin*
+    .text._RNvNtCs*_16shoal_serve_core4cors*
     .text._RNvNtCs*_16shoal_serve_core5audit6finish*
     .text._RNvNtCs*_16shoal_serve_core5audit9object_of*
     .text._RNvNtCs*_16shoal_serve_core5audit9visit_ids*
@@ -4790,7 +5307,6 @@ SECTIONS {
     .text._RNvNtCs*_16shoal_serve_core6origin*
     .text._RNvNtCs*_16shoal_serve_core9discovery*
     .text._RNvNtCs*_16shoal_serve_core9websocket*
-    .text._RNvNtCs*_17shoal_controllers8networks*
     .text._RNvNtCs*_17shoal_serve_chaos7janitor6export*
     .text._RNvNtCs*_17shoal_serve_mesos10libprocess*
     .text._RNvNtCs*_17shoal_serve_mesos2v14text*
@@ -4798,7 +5314,6 @@ SECTIONS {
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler12named_stream*
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler4note*
     .text._RNvNtCs*_17shoal_serve_mesos9scheduler8streamed*
-    .text._RNvNtCs*_18shoal_certificates6issuer5count*
     .text._RNvNtCs*_18shoal_gossip_shell4tags16bootstrap_expect*
     .text._RNvNtCs*_18shoal_gossip_shell4tags2of*
     .text._RNvNtCs*_18shoal_gossip_shell4tags4peer*
@@ -4842,10 +5357,7 @@ SECTIONS {
     .text._RNvNtCs*_9crc*
     .text._RNvNtCs*_9getrandom*
     .text._RNvNtCs*_9once_cell*
-    .text._RNvNtCs*_9shoal_api13resource_text*
-    .text._RNvNtCs*_9shoal_api2id*
-    .text._RNvNtCs*_9shoal_api4size*
-    .text._RNvNtCs*_9shoal_api8resource*
+    .text._RNvNtCs*_9shoal_api*
     .text._RNvNtCs*_9shoal_cli6output10print_text*
     .text._RNvNtCs*_9shoal_cli7upgrade5parse*
     .text._RNvNtNtCs*_10prometheus*
@@ -4861,10 +5373,13 @@ SECTIONS {
     .text._RNvNtNtCs*_10shoal_node3dev7control5claim*
     .text._RNvNtNtCs*_10shoal_node3dev7orphans*
     .text._RNvNtNtCs*_10shoal_node7address7restart*
+    .text._RNvNtNtCs*_10shoal_node7upgrade8launcher4data*
+    .text._RNvNtNtCs*_10shoal_node7upgrade8launcher4node*
     .text._RNvNtNtCs*_10shoal_node8commands4node*
     .text._RNvNtNtCs*_10shoal_node8commands6direct*
     .text._RNvNtNtCs*_10std_detect*
     .text._RNvNtNtCs*_11shoal_agent5image4keep*
+    .text._RNvNtNtCs*_11shoal_agent7offline9overrides*
     .text._RNvNtNtCs*_11shoal_mesos4call11constraints4read*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework10subscriber*
     .text._RNvNtNtCs*_11shoal_mesos4call9framework12with_options*
@@ -4872,55 +5387,65 @@ SECTIONS {
     .text._RNvNtNtCs*_11shoal_mesos4json*
     .text._RNvNtNtCs*_11shoal_mesos8operator5roles4role*
     .text._RNvNtNtCs*_11shoal_proxy8networks6client*
-    .text._RNvNtNtCs*_13shoal_volumes4copy9snapshots11directories*
     .text._RNvNtNtCs*_12clap_builder6parser*
+    .text._RNvNtNtCs*_12shoal_config8settings4file5split*
     .text._RNvNtNtCs*_12shoal_config8settings5flags*
     .text._RNvNtNtCs*_12shoal_config8settings6layers*
-    .text._RNvNtNtCs*_12shoal_master4edge4pins*
-    .text._RNvNtNtCs*_12shoal_master4edge5lanes*
-    .text._RNvNtNtCs*_12shoal_master6drains8progress8progress*
+    .text._RNvNtNtCs*_12shoal_keeper3sys4heap*
+    .text._RNvNtNtCs*_12shoal_keeper3sys6procfs10read_small*
+    .text._RNvNtNtCs*_12shoal_keeper3sys6procfs15living_children*
+    .text._RNvNtNtCs*_12shoal_keeper3sys6procfs4stat*
+    .text._RNvNtNtCs*_12shoal_keeper3sys7program*
+    .text._RNvNtNtCs*_12shoal_keeper3sys7signals*
+    .text._RNvNtNtCs*_12shoal_keeper7cgroups6memory18record_reservation*
+    .text._RNvNtNtCs*_12shoal_keeper7cgroups8cgroupfs9write_all*
+    .text._RNvNtNtCs*_12shoal_master10frameworks*
+    .text._RNvNtNtCs*_12shoal_master11replication*
+    .text._RNvNtNtCs*_12shoal_master6leader4jobs*
+    .text._RNvNtNtCs*_12shoal_master6leader7cluster*
+    .text._RNvNtNtCs*_12shoal_master6leader7orphans*
+    .text._RNvNtNtCs*_12shoal_master6leader8job_pins*
+    .text._RNvNtNtCs*_12shoal_master6leader8services*
+    .text._RNvNtNtCs*_12shoal_master6ledger8built_in*
+    .text._RNvNtNtCs*_12shoal_master6master8requests10check_call*
+    .text._RNvNtNtCs*_12shoal_master8sessions10run_starts*
+    .text._RNvNtNtCs*_12shoal_offers5state5tasks*
+    .text._RNvNtNtCs*_12shoal_offers5state6agents*
+    .text._RNvNtNtCs*_12shoal_offers9resources10conversion12carried_over*
+    .text._RNvNtNtCs*_12shoal_offers9resources10conversion15without_resized*
     .text._RNvNtNtCs*_12shoal_quorum*
     .text._RNvNtNtCs*_13shoal_network7private6follow*
     .text._RNvNtNtCs*_13shoal_network7private6router7publish*
     .text._RNvNtNtCs*_16shoal_edge_shell4lane7placers*
     .text._RNvNtNtCs*_16shoal_edge_shell4site5agent*
     .text._RNvNtNtCs*_16shoal_edge_shell4site6ledger*
+    .text._RNvNtNtCs*_16shoal_membership4wire7message*
+    .text._RNvNtNtCs*_16shoal_membership6config*
+    .text._RNvNtNtCs*_16shoal_membership7machine*
+    .text._RNvNtNtCs*_16shoal_membership7members*
     .text._RNvNtNtCs*_16shoal_serve_edge5sites7sharing5start*
+    .text._RNvNtNtCs*_16shoal_serve_edge5sites9snapshots5start*
     .text._RNvNtNtCs*_16shoal_serve_edge8rollouts6leader*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers4find*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers5quota*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime11controllers6parent*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime3log*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5apart*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5store*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime5usage*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6access13close_entries*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6access7prepare*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime6keeper6encode*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime7sandbox7folders*
-    .text._RNvNtNtCs*_17shoal_agent_shell7runtime9isolators*
+    .text._RNvNtNtCs*_17shoal_agent_shell7runtime12capabilities*
+    .text._RNvNtNtCs*_17shoal_controllers13notifications*
+    .text._RNvNtNtCs*_17shoal_controllers9snapshots8schedule*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file10read_given*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file4load*
     .text._RNvNtNtCs*_18shoal_gossip_shell7keyring4file5store*
-    .text._RNvNtNtCs*_18shoal_master_shell5drive4feed*
     .text._RNvNtNtCs*_18shoal_master_shell5drive5start*
     .text._RNvNtNtCs*_18shoal_master_shell5drive7mailbox*
-    .text._RNvNtNtCs*_18shoal_master_shell5drive8founding*
-    .text._RNvNtNtCs*_18shoal_master_shell6notify10dispatcher*
-    .text._RNvNtNtCs*_18shoal_master_shell6notify5queue*
-    .text._RNvNtNtCs*_18shoal_master_shell6notify8services*
     .text._RNvNtNtCs*_18shoal_serve_native2v110agent_list*
     .text._RNvNtNtCs*_18shoal_serve_native2v115upgrade_rollout8describe*
     .text._RNvNtNtCs*_18shoal_serve_native2v16quorum*
+    .text._RNvNtNtCs*_18shoal_serve_native2v17offsite*
     .text._RNvNtNtCs*_18shoal_serve_native2v17upgrade*
     .text._RNvNtNtCs*_18shoal_serve_native2v19published8describe*
     .text._RNvNtNtCs*_18shoal_serve_native2v19published9endpoints*
     .text._RNvNtNtCs*_18shoal_serve_native7members4list*
     .text._RNvNtNtCs*_3std3sys2fs10remove_dir*
-    .text._RNvNtNtCs*_3std3sys2fs12canonicalize*
+    .text._RNvNtNtCs*_3std3sys2fs11remove_file*
     .text._RNvNtNtCs*_3std3sys2fs15set_permissions*
     .text._RNvNtNtCs*_3std3sys2fs16symlink_metadata*
-    .text._RNvNtNtCs*_3std3sys2fs6exists*
     .text._RNvNtNtCs*_3std3sys2fs6rename*
     .text._RNvNtNtCs*_3std3sys2fs8metadata*
     .text._RNvNtNtCs*_3std3sys2fs8read_dir*
@@ -4937,16 +5462,47 @@ SECTIONS {
     .text._RNvNtNtCs*_8httparse*
     .text._RNvNtNtCs*_9crc32fast11specialized9pclmulqdq9calculate*
     .text._RNvNtNtCs*_9quinn_udp*
+    .text._RNvNtNtCs*_9shoal_api4base2id*
+    .text._RNvNtNtCs*_9shoal_api4base4size*
+    .text._RNvNtNtCs*_9shoal_api8resource10host_ports5plain*
+    .text._RNvNtNtCs*_9shoal_api8resource5parse*
     .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client11origin_form*
     .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client13domain_as_uri*
     .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client14extract_domain*
     .text._RNvNtNtNtCs*_10hyper_util6client6legacy6client20get_non_default_port*
-    .text._RNvNtNtNtCs*_10shoal_host*
-    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime6nested4kept*
-    .text._RNvNtNtNtCs*_18shoal_serve_native2v111volume_data8schedule*
-    .text._RNvNtNtNtCs*_18shoal_serve_native2v16images*
-    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status5nodes*
+    .text._RNvNtNtNtCs*_10shoal_host9telemetry3log4file*
+    .text._RNvNtNtNtCs*_10shoal_host9telemetry3log6filter*
+    .text._RNvNtNtNtCs*_10shoal_host9telemetry7metrics*
+    .text._RNvNtNtNtCs*_12shoal_master6leader4edge4pins*
+    .text._RNvNtNtNtCs*_12shoal_master6leader4edge5lanes*
+    .text._RNvNtNtNtCs*_12shoal_master6leader4edge5ports21reclaim_for_instances*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger10networking9hostnames*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger6drains7volumes9next_move*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger6drains8progress8progress*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger6events*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger7volumes*
+    .text._RNvNtNtNtCs*_12shoal_master6ledger8built_in4pins*
+    .text._RNvNtNtNtCs*_12shoal_offers5apply10frameworks*
+    .text._RNvNtNtNtCs*_12shoal_offers5apply11maintenance*
+    .text._RNvNtNtNtCs*_12shoal_offers5apply6agents12registration*
+    .text._RNvNtNtNtCs*_16shoal_serve_edge5sites7control8takeover*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime10checkpoint*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups11controllers4find*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups11controllers5quota*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups11controllers6parent*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups4unit*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7cgroups5usage*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7sandbox6access*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime7sandbox7volumes14subdirectories*
+    .text._RNvNtNtNtCs*_17shoal_agent_shell7runtime9isolators9selection*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status5nodes7masters*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status5nodes8describe*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status5nodes9no_leader*
     .text._RNvNtNtNtCs*_18shoal_serve_native2v16status7metrics*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status7offsite*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status8capacity*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v16status8floating*
+    .text._RNvNtNtNtCs*_18shoal_serve_native2v18security3sso*
     .text._RNvNtNtNtCs*_3mio*
     .text._RNvNtNtNtCs*_3std3sys2fs4unix12canonicalize*
     .text._RNvNtNtNtCs*_3std3sys2fs4unix9try_statx*
@@ -4960,11 +5516,13 @@ SECTIONS {
     .text._RNvNtNtNtCs*_6base*
     .text._RNvNtNtNtCs*_8poly*
     .text._RNvNtNtNtNtCs*_10hyper_util*
-    .text._RNvNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvNtNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RNvNtNtNtNtCs*_3std3sys12thread_local*
     .text._RNvNtNtNtNtCs*_3std3sys2io*
     .text._RNvNtNtNtNtCs*_3std3sys3pal*
     .text._RNvNtNtNtNtCs*_4core3num7flt2dec8strategy5grisu*
+    .text._RNvNtNtNtNtCs*_4core3num7flt2dec8strategy6dragon15format_shortest*
+    .text._RNvNtNtNtNtCs*_4core3num7flt2dec8strategy6dragon9mul_pow*
     .text._RNvNtNtNtNtCs*_5tokio*
     .text._RNvNtNtNtNtNtCs*_3std*
     .text._RNvNvMNtNtCs*_4core*
@@ -4979,6 +5537,8 @@ SECTIONS {
     .text._RNvNvNtCs*_5alloc*
     .text._RNvNvNtCs*_8chacha*
     .text._RNvNvNtNtNtCs*_6memchr4arch6x86_646memchr11memchr*
+    .text._RNvNvNtNtNtCs*_6memchr4arch6x86_646memchr11memrchr_raw*
+    .text._RNvNvNtNtNtCs*_6memchr4arch6x86_646memchr9count_raw*
     .text._RNvNvNtNtNtCs*_8poly*
     .text._RNvNvNtNtNtNtCs*_3std*
     .text._RNvNvXs_Cs*_8smol_str*
@@ -4986,6 +5546,7 @@ SECTIONS {
     .text._RNvXNtCs*_10shoal_disk*
     .text._RNvXNtCs*_12futures_util3fnsNCNCNvMs_NtNtNtCs*_10hyper_util*
     .text._RNvXNtCs*_12hyper_rustls*
+    .text._RNvXNtCs*_12shoal_config10http_hosts*
     .text._RNvXNtCs*_12shoal_config12backup_count*
     .text._RNvXNtCs*_12shoal_config14event_handlers*
     .text._RNvXNtCs*_12shoal_config14resource_names*
@@ -4995,237 +5556,305 @@ SECTIONS {
     .text._RNvXNtCs*_12shoal_config7network*
     .text._RNvXNtCs*_12shoal_config8settings*
     .text._RNvXNtCs*_12shoal_config9kv_values*
-    .text._RNvXNtCs*_12shoal_ledger5tableINtB?_6HashedNtNtCs*_12shoal_offers*
-    .text._RNvXNtCs*_12shoal_offers4view*
-    .text._RNvXNtCs*_12shoal_offers5state*
-    .text._RNvXNtCs*_12shoal_offers6moduleNtNtB?_5state6OffersNtNtCs*_12shoal_ledger6module6Module4hash*
-    .text._RNvXNtCs*_13shoal_builtin4jobsNtB?_4Jobs*
-    .text._RNvXNtCs*_17shoal_controllers8restartsNtB?_14SecretRestartsNtNtB?_7machine10Controller8has_work*
-    .text._RNvXNtCs*_17shoal_controllers8upgradesNtB?_8UpgradesNtNtB?_7machine10Controller8has_work*
+    .text._RNvXNtCs*_12shoal_ledger5tableINtB?_6HashedNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtCs*_12shoal_offers*
+    .text._RNvXNtCs*_13shoal_builtin4jobsINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload3job8JobRunIdNtNtB?_3row4Mark*
+    .text._RNvXNtCs*_13shoal_builtin8servicesNtB?_8Services*
+    .text._RNvXNtCs*_17shoal_controllers10autoscaler*
+    .text._RNvXNtCs*_17shoal_controllers10prefetchesNtB?_10PrefetchesNtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers12certificatesINtB?_12CertificatesNtNtCs*_18shoal_certificates6issuer6IssuerENtNtB?_7machine10Controller5reset*
+    .text._RNvXNtCs*_17shoal_controllers12certificatesINtB?_12CertificatesNtNtCs*_18shoal_certificates6issuer6IssuerENtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers6imagesINtB?_6ImagesNtNtNtNtCs*_18shoal_serve_native2v16images6leader9RequestedENtNtB?_7machine10Controller5reset*
+    .text._RNvXNtCs*_17shoal_controllers6imagesINtB?_6ImagesNtNtNtNtCs*_18shoal_serve_native2v16images6leader9RequestedENtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers6imagesINtB?_6ImagesNtNtNtNtCs*_18shoal_serve_native2v16images6leader9RequestedENtNtB?_7machine10Controller9reconcile*
+    .text._RNvXNtCs*_17shoal_controllers7updatesNtB?_7UpdatesNtNtB?_7machine10Controller5reset*
+    .text._RNvXNtCs*_17shoal_controllers7updatesNtB?_7UpdatesNtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers8restartsNtB?_14SecretRestartsNtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers8upgradesNtB?_8UpgradesNtNtB?_7machine10Controller6inputs*
+    .text._RNvXNtCs*_17shoal_controllers9snapshots*
+    .text._RNvXNtCs*_17shoal_controllers9transfersNtB?_9TransfersNtNtB?_7machine10Controller6inputs*
     .text._RNvXNtCs*_17shoal_serve_mesos*
     .text._RNvXNtCs*_4core3anyNtNtCs*_10tower_http*
     .text._RNvXNtCs*_4core3anyNtNtCs*_3std*
     .text._RNvXNtCs*_4core3anyNtNtCs*_5alloc*
     .text._RNvXNtCs*_4core3anyNtNtNtB?_3net*
+    .text._RNvXNtCs*_4core3anyNtNtNtNtCs*_18shoal_serve_native*
     .text._RNvXNtCs*_4core3anyb*
     .text._RNvXNtCs*_4core3anyh*
     .text._RNvXNtCs*_4core3fmtQNtNtCs*_5alloc*
     .text._RNvXNtCs*_4foca*
     .text._RNvXNtCs*_9hashbrown3mapINtB?_7HashMapNtNtCs*_5alloc*
-    .text._RNvXNtCs*_9shoal_api2id*
     .text._RNvXNtNtCs*_10hyper_util2rt5tokioNtB?_13Tokio*
     .text._RNvXNtNtCs*_10shoal_node3dev5flags*
     .text._RNvXNtNtCs*_11shoal_mesos4json9generated*
     .text._RNvXNtNtCs*_12shoal_config8settings5flags*
-    .text._RNvXNtNtCs*_13shoal_builtin8services8recovery*
-    .text._RNvXNtNtCs*_13shoal_builtin8services9transfersNtB?_9Transfers*
-    .text._RNvXNtNtCs*_15shoal_dataplane10components*
+    .text._RNvXNtNtCs*_12shoal_offers5state4view*
+    .text._RNvXNtNtCs*_12shoal_offers5state8snapshotNtB?_6OffersNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services11definitionsNtB?_11Definitions*
+    .text._RNvXNtNtCs*_13shoal_builtin8services5sites*
+    .text._RNvXNtNtCs*_13shoal_builtin8services7volumesNtB?_7Volumes*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8recoveryNtB?_8Recovery*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtB?_8counters7CounterNtNtB?_3row5CountENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtB?_7volumes5named14NamedVolumeRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtB?_7volumes9transfers3row10VolumeCopyEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtCs*_5alloc6string6StringINtNtB?_5proto5ProtoNtNtNtNtCs*_9shoal_api8workload4site12site_volumes16VolumeGenerationEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_3row4MarkENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api4base4time9TimestampNtNtB?_3row7RootRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtB?_7volumes5homes12HomeIndexRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtB?_7volumes5trash10TrashLabelEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdINtNtB?_5proto5ProtoNtNtNtB?_9instances5table11IdentityRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtB?_3row11InstanceRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtB?_3row4MarkENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtB?_3row9HealthRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtB?_7volumes5homes7HomeRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtB?_3row8GroupRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_5alloc6string6StringEINtNtB?_5proto5ProtoNtNtNtNtB?_7volumes9transfers3row10VolumeCopyEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtB??_8workload6volume5trash9VolumeKeyENtNtNtB?_7volumes5trash12TrashMoveRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api4base4time7InstantNtNtB?_3row3DueENtB??_4MarkENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampEINtNtB?_5proto5ProtoNtNtNtB?_11definitions7history13VersionRecordEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtNtB??_4base4time9TimestampENtNtB?_3row10VersionRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTyNtNtNtCs*_9shoal_api8workload3job7JobNameENtNtB?_3row5CountENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTymEINtNtB?_5proto5ProtoNtNtNtB?_7volumes6layers9LayersRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTymEINtNtB?_5proto5ProtoNtNtNtB?_9instances7indexes8IndexRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableTymEINtNtB?_5proto5ProtoNtNtNtNtB?_9instances7indexes8outcomes10OutcomeRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableuINtNtB?_5proto5ProtoNtNtB?_8recovery11RecoveryRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_10deployment5gates4GateEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_10deployment6verify12VerificationEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_5sites9overrides11OverrideRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_7volumes5carry8CarryRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_8recovery7unknown14UnknownServiceEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtB?_9instances8failures11FailuresRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtB?_7volumes9transfers3row8TransferEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyINtNtB?_5proto5ProtoNtNtNtNtB?_9instances7indexes7partial8RangeRowEENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyNtNtB?_3row13DeploymentRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyNtNtB?_3row4MarkENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyNtNtB?_3row5NamedENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_13shoal_builtin8services8snapshotINtNtCs*_12shoal_ledger5table5TableyNtNtNtB?_10deployment9autoscale8ScaleRowENtB?_8AnyTable4hash*
+    .text._RNvXNtNtCs*_15shoal_dataplane10components5ports*
+    .text._RNvXNtNtCs*_15shoal_dataplane10components7ingress*
     .text._RNvXNtNtCs*_17shoal_controllers8rollouts10controllerINtB?_8RolloutsNtNtNtCs*_16shoal_serve_edge8rollouts6leader5PortsENtNtB?_7machine10Controller5reset*
-    .text._RNvXNtNtCs*_17shoal_controllers8rollouts10controllerINtB?_8RolloutsNtNtNtCs*_16shoal_serve_edge8rollouts6leader5PortsENtNtB?_7machine10Controller8has_work*
+    .text._RNvXNtNtCs*_17shoal_controllers8rollouts10controllerINtB?_8RolloutsNtNtNtCs*_16shoal_serve_edge8rollouts6leader5PortsENtNtB?_7machine10Controller6inputs*
     .text._RNvXNtNtCs*_18metrics_prometheus*
     .text._RNvXNtNtCs*_18tracing_subscriber*
     .text._RNvXNtNtCs*_3std6thread*
-    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_keeper8protocol5Group*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtB?_5slice4iter4IterTINtNtCs*_5alloc*
     .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_3map3MapINtNtNtCs*_5alloc*
-    .text._RNvXNtNtCs*_4core6future6futureQINtNtNtCs*_5tokio4sync7oneshot8Receiveru*
+    .text._RNvXNtNtCs*_4core4iter8adaptersINtB?_12GenericShuntINtNtB?_7flatten*
+    .text._RNvXNtNtCs*_4core6future6futureQINtNtNtCs*_5tokio*
     .text._RNvXNtNtCs*_4core6future6futureQINtNtNtNtCs*_5tokio*
-    .text._RNvXNtNtCs*_5alloc11collections9vec_deque*
+    .text._RNvXNtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_10shoal_feed*
     .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecNtNtCs*_11shoal_proxy*
     .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecNtNtCs*_5bytes*
-    .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecTNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec11spec_extendINtB?_3VecTNtNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtB?_4sync3ArceEEINtB?_12SpecFromIterB?_INtNtNtNtB?_11collections*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core6option6OptionNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtB?_6borrow*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecINtNtCs*_4core6option6OptionmEEINtB?_12SpecFromIterB?_INtNtNtNtB?_4iter8adapters3map3MapINtNtB??_7flatten7FlatMapINtNtB??_9enumerate9EnumerateINtNtNtB?_5slice4iter4IteryEEINtNtNtB??_7sources7from_fn6FromFnNCNCNvMNtNtCs*_12shoal_offers9allocator6bitsetNtB??_6Bitset4iter00ENCB??_0ENCINvMB??_NtB??_9Allocator8allocateNtNtB??_5state6OffersEs0_0EE9from_iterCs*_12shoal_master*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_7flatten*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map9FilterMapINtNtB??_5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterB?_ENCINvMNtNtCs*_12shoal_config*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMs5_NtCs*_10prometheus*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections5btree3set4IterNtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtB??_10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_10shoal_site4plan4Node*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_agent4port*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_11shoal_chaos*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_16shoal_membership7keyring*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id4RoleEINtB?_12SpecFromIterB?_INtNtNtCs*_4core4iter8adapters12GenericShuntINtNtB??_3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvNtNtCs*_11shoal_mesos*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6copied*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtB??_10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api4task8Task*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvB??_7lasting*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvNtCs*_12shoal_offers*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtB??_6filter*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtB??_5slice4iter4IterB?_EB?_NCINvMNtNtCs*_12shoal_config*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_3std4path*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvB??_13non_revocable*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNCNvNtNtCs*_12shoal_offers*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api8resource8ResourceEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterB?_ENCINvMs1_B?_NtB?_9Resources6filterNvMs0_B?_B?_12is_revocable*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtCs*_9shoal_api9framework*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_11shoal_agent*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_12clap_builder*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_3std3ffi6os_str8OsStringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_4skip*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_3std3ffi6os_str8OsStringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_4core3net7ip_addr8Ipv*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_5tokio6signal*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api2id*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api4task*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtCs*_9shoal_api6member*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id4RoleEINtB?_12SpecFromIterB?_INtNtNtCs*_4core4iter8adapters12GenericShuntINtNtB??_3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvNtNtCs*_11shoal_mesos*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id4RoleEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters4take*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id6NodeIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7AgentIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_INtNtB??_10take_while*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_INtNtB??_7flatten*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7OfferIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6copied*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api4base4ring5PointEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtNtB?_11collections5btree3set8IntoIterNtNtB?_2id6NodeIdEINtNtB??_3map3MapINtNtNtB??_3ops5range5RangehENCNCINvMB?_NtB?_4Ring3newIB??_INtNtNtB??_5slice*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api7cluster9framework*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api8workload4task*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api8workload7service9ServiceIdEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_3map*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtB?_6string6StringEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters7flatten7FlatMapINtNtNtB??_5slice4iter4IterRNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtNtCs*_9shoal_api4base*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecRNtNtNtCs*_9shoal_api8workload*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecReEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTINtNtB?_4sync3ArceEB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtCs*_4core*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtNtB?_11collections*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters5chain5ChainINtNtB??_3map*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringNtNtCs*_10shoal_site*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringTNtNtCs*_9shoal_api*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6Stringy*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringB?_EEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter6FilterIB??_NtNtCs*_3std*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringINtNtCs*_4core6option*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtB?_6string6StringNtNtCs*_10shoal_site5lease*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_4core4time*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleNtNtB?_5quota*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id4RoleTNtNtB?_5quota*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6NodeIdNtNtB?_6member*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6NodeIdReEEINtB?_12Spec*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id6RaftIdNtNtB?_5agent*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_of*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_17forget_answers_on*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_24recall_inverse_offers_on*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_26withdraw_inverse_offers_of*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtCs*_12shoal_offers3row10InverseRowENCINvMNtB??_7inverseNtNtB??_5state6Offers12inverse_keysNCNvB??_9ask_again*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_4time*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyB?_EEINtB?_12Spec*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api3job8JobRunIdNtNtB?_2id*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtCs*_9shoal_api7service10InstanceIdNtNtB?_4time*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtNtCs*_13shoal_builtin*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRINtNtB?_4sync*
-    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRNtNtCs*_9shoal_api7service9ServiceIdRNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtB??_8resource*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id4RoleTNtNtNtB??_8resource*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtB??_7cluster*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtNtCs*_12shoal_offers5model3row10InverseRowENCINvMs_NtNtB??_5state14inverse_offersNtB??_13InverseOffers4keysNCINvB??_7rescind*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtNtCs*_12shoal_offers5model3row10InverseRowENCINvMs_NtNtB??_5state14inverse_offersNtB??_13InverseOffers4keysNCNvB??_13clear_filters*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtNtCs*_12shoal_offers5model3row10InverseRowENCINvMs_NtNtB??_5state14inverse_offersNtB??_13InverseOffers4keysNCNvB??_16remove_framework*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11FrameworkIdEEINtB?_12SpecFromIterB?_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IterB?_NtNtNtCs*_12shoal_offers5model3row10InverseRowENCINvMs_NtNtB??_5state14inverse_offersNtB??_13InverseOffers4keysNCNvB??_8withdraw*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_4time*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_4core*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7TaskKeyB?_EEINtB?_12Spec*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtB??_4base*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTRem*
     .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecTTyj*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_10take_while*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecyEINtB?_12SpecFromIteryINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecyEINtB?_12SpecFromIteryINtNtNtNtCs*_4core4iter8adapters5chain*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtCs*_4foca*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtB??_7flatten*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtNtB??_5slice4iter4IterNtNtCs*_9shoal_api*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_INtNtNtB??_3str*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map9FilterMapINtNtNtB??_5slice4iter4IterNtNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtB??_3zip*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterNtNtNtB??_3net*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str4iter5SplitcENvMs3_NtB?_3stre*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str4iter5SplitcENvYeNtNtB?_6borrow*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_3str4iter5SplitcENvYeNtNtB?_6borrow7ToOwned8to_ownedEE9from_iterCs*_10shoal_host*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapNtNtNtB??_3str4iter15Split*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtNtNtCs*_12clap_builder*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map3MapIB??_INtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_host7cgroups*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol7Failure*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config10MasterInfoEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_3map3MapINtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id6RaftIdB??_ENCNvMs5_NtB??_7charterNtB??_7Charter7masters0EEE9from_iterB??_*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_offers5query7Desired*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_site5fault5FaultEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_site7network6Subnet*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy4site*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_proxy8protocol*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_ledger5entry*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master5input*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_master6config*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_ingress6config5RouteEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_ingress8outcomes*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_network*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_3std4path7PathBufEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter6FilterINtNtB??_3map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_5bytes*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v15chaos*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v16agents*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v17upgrade*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11ContainerIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6RaftIdEINtB?_18Spec*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_IB??_INtNtB??_10take_while*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_10take_while*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_7flatten*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api3job8JobRunIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent8HostPortEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5trash11OwnedVolumeEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member11Member*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6notice*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api7service10InstanceIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api9operation*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_sso*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12clap_builder7builder*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_offers*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_13shoal_builtin4jobs6rewind*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net11socket_addr*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_13shoal_builtin8services5gates*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_images4root*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_master11replication*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_offers5state5query*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_offers9allocator*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_17shoal_controllers9snapshots*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_18shoal_gossip_shell8handlers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net11socket_addr10SocketAddrEINtB?_18SpecFromIterNestedB??_INtNtNtNtB??_4iter8adapters6copied*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id11ContainerIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id6NodeIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtCs*_12shoal_ledger*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7AgentIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6filter*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7OfferIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtB??_7flatten*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtNtB?_11collections5btree3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtNtB?_11collections5btree3set4IterB??_ENCNvMNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned6ClonedINtNtB??_6filter6FilterINtNtNtNtB?_11collections5btree3set4IterB??_ENCNvMNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent8HostPortEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api7cluster6member*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8protocol6notice*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8protocol9operation*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8workload4site*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8workload7service10InstanceIdEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_12shoal_offers9allocator*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_17shoal_serve_mesos*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_18shoal_serve_native2v111volume_data*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_9shoal_api8workload6volume5trash11OwnedVolumeEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_9shoal_api8workload7service12dependencies*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_3std*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtCs*_8shoal_v16quorum*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtNtCs*_13shoal_builtin8services3row10ServiceRowEINtB?_18Spec*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecRNtNtNtCs*_16shoal_membership*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_10shoal_host*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_12shoal_offers*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtCs*_4core3str4iter5SplitcEE9from_iterCs*_3url*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_10filter_map*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTINtNtB?_4sync3ArceENtNtCs*_9shoal_api*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtB??_5slice4iter4IterNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecReEINtB?_18SpecFromIterNestedB??_NtNtNtCs*_4core3str4iter15Split*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTINtNtCs*_4core*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringB??_EEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtCs*_4http*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtCs*_12tracing_core*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtCs*_17shoal_serve_chaos*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtNtNtCs*_18shoal_serve_native*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_12shoal_client5trash*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringTNtNtCs*_3std*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_12shoal_client*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_12shoal_master*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_13shoal_network*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_3std*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB??_5Epoch*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdRNtNtCs*_12shoal_offers*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdb*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyb*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api3job*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_9shoal_api4time*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api4task*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api5agent*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtCs*_9shoal_api6member*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_5Epoch*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdRNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdb*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7TaskKeyb*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base4time7Instant*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtNtCs*_18shoal_serve_native*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_13shoal_builtin8services3row10ServiceRowNtNtB??_6launch*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_9shoal_api8workload4task*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_9shoal_api8workload7service9ServiceIdRNtB??_11ServiceSpecEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters5chain5ChainINtNtB??_3map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTRNtNtNtCs*_9shoal_api8workload7service9ServiceIdRNtNtNtCs*_13shoal_builtin8services3row10ServiceRowEEINtB?_18SpecFromIterNestedB??_INtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtB?_6string*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReRNtNtNtNtCs*_3std*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTTNtNtNtCs*_9shoal_api*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTjNtNtNtNtCs*_6rustix*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTyb*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters10filter_map*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapIB??_INtNtB??_6filter*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterIB??_IB??_INtNtCs*_12shoal_ledger*
-    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger5table4IteryINtNtB??_5proto*
+    .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtCs*_12shoal_ledger*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_6filter6FilterINtNtNtNtB?_11collections*
     .text._RNvXNtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters6cloned*
-    .text._RNvXNtNtCs*_5hyper7service4httpINtNtB?_4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connection*
     .text._RNvXNtNtCs*_5tokio6signal*
+    .text._RNvXNtNtCs*_9shoal_api4base2idNtB?_6Origin*
+    .text._RNvXNtNtCs*_9shoal_api8workload3runNtB?_5Run*
     .text._RNvXNtNtNtCs*_10shoal_host9telemetry*
+    .text._RNvXNtNtNtCs*_13shoal_builtin8services7volumes9transfersNtB?_9Transfers*
+    .text._RNvXNtNtNtCs*_13shoal_builtin8services9instances*
     .text._RNvXNtNtNtCs*_18tracing_subscriber*
     .text._RNvXNtNtNtCs*_3std6thread*
     .text._RNvXNtNtNtCs*_4core3fmt*
-    .text._RNvXNtNtNtCs*_4core4iter*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_3vec3VecNtNtB?_6string*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_3vec3VechETNtNtCs*_3std*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_config*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtB?_3set*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceEINtNtCs*_4core6option*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceENtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtCs*_4core6option6OptionNtNtCs*_18shoal_certificates*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync3ArceENtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtCs*_4core6option*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtCs*_11shoal_lanes8StreamIdINtNtNtNtCs*_5tokio*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtCs*_11shoal_lanes8StreamIdNtNtB??_6worker*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_config*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_13shoal_upgrade*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_controllers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_3set8BTreeSetB??_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_3vec3VecINtNtB?_4sync*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_3vec3VecNtNtNtCs*_18shoal_serve_native*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringINtNtB?_4sync*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_9shoal_cli*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site4note*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site5lease*
@@ -5233,120 +5862,163 @@ SECTIONS {
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_10shoal_site8takeover*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_client*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_5bytes*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtCs*_9shoal_api9overrides*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent4port*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent5timer*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent6record*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_agent7callers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container4WordENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_controllers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers9snapshots*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringNtNtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtCs*_3std*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringTNtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_10shoal_feed6client*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_chaos*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_proxy9listeners*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_client4copy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_12shoal_quorum*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtCs*_12shoal_keeper*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB??_5quota*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4RoleTNtNtB??_5quota*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id4Rolej*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB??_6member*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_proxy*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_10shoal_site*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdRNtNtB??_6member6MemberENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6NodeIdTmNtNtB??_4time*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id6Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdINtNtB?_3set*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdNtNtNtCs*_4core3net*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7AgentIdmENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7Offer*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyB??_ENtNtNtCs*_4core*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_4time*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_8resource*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_10shoal_host*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent13job_downloads*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7lending*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7process*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent7updates*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9exclusive*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9executors*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent9site_jobs*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_lanes*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_lanes*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_11shoal_mesos*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeyNtNtNtNtCs*_5tokio*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id7TaskKeym*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api3job*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api5agent*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api7service10InstanceIdNtNtB??_4time*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api9operation13OperationKindAyj2_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_13hickory_proto*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk10user_event*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query10Query*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB??_9answering*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4talk5query8QueryKeyNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_16shoal_repository6format2IdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_3std4path7PathBufNtNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_11shoal_agent10checkpoint*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_11shoal_agent2io*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_keeper*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_12shoal_master10frameworks*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_16shoal_membership4wire*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_agent_shell7metrics*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_controllers13notifications*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_17shoal_serve_mesos10libprocess*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_3std3ffi6os_str8OsStringINtNtCs*_4core6option6OptionB??_EENtNtNtB??_3ops4drop4Drop4dropCs*_17shoal_agent_shell*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val9SetValZSTENtNtNtB??_3ops4drop4Drop4dropCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrNtNtB?_7set_val*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net11socket_addr10SocketAddrm*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrIB?_TNtNtNtCs*_5tokio*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr6IpAddrNtNtNtCs*_9shoal_api*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtCs*_3std*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_4core3net7ip_addr8Ipv4AddrNtNtNtCs*_13shoal_network*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleNtNtNtB??_8resource*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4RoleTNtNtNtB??_8resource*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id4Rolej*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdIB?_NtNtCs*_10shoal_feed*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_routes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtCs*_10shoal_site9neighbour*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtB??_7cluster*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdRNtNtNtB??_7cluster6member6MemberENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6NodeIdTmNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdINtNtB?_3vec*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdINtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtCs*_10shoal_peer*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtCs*_12shoal_quorum*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtB??_7cluster*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdNtNtNtCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id6RaftIdTNtB??_5Index*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtB?_3set8BTreeSetNtNtNtB??_8workload7service10InstanceIdEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_4core3net*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7AgentIdm*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyB??_ENtNtNtCs*_4core*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB??_4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB??_8resource*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_10shoal_host*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_agent*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyNtNtNtNtCs*_5tokio*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeyTNtNtB?_6string*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id7TaskKeym*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api4base2id8Stream*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api7cluster5agent*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api7cluster9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api7cluster9framework10CapabilityNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8protocol9operation13OperationKindAyj2_ENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload3job*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload7service10InstanceIdNtNtNtB??_4base*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload7service10InstanceIdTNtNtNtB??_4base*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload7service10InstanceIdTdNtNtNtB??_4base*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api8workload7service9ServiceIdNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtNtNtCs*_13shoal_builtin*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRINtNtB?_4sync*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id4Name*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtCs*_9shoal_api3job7JobNameNtNtB?_7set_val*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_agent*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtB?_6string6Stringj*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRNtNtNtCs*_9shoal_api8workload7service9ServiceIdINtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReINtNtB?_3vec*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_mesos*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtCs*_14shoal_marathon7outline8UnparsedENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtCs*_12shoal_config*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReNtNtNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapReRINtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapRen*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtB?_4sync*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core3cmp*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTINtNtCs*_4core6option*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtB?_6string6StringB??_NtNtNtCs*_17shoal_controllers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtB?_6string6StringNtNtCs*_13shoal_ingress*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtCs*_9shoal_api4time*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_11shoal_lanes*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_16shoal_membership*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_4core3net7ip_addr6IpAddrhETmNtNtNtCs*_5tokio4time7instant7InstantEENtNtNtB??_3ops4drop4Drop4dropCs*_16shoal_serve_core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_5tokio4time7instant7Instanty*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTReB??_B??_EyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_4Role*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_5Epoch*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB??_7Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_6string*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTRNtNtNtCs*_9shoal_api4base2id11FrameworkIdReERNtNtNtB??_8workload4task10AssignmentENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTReB??_B??_EyENtNtNtCs*_4core*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyj*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyy*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapTyyENtNtCs*_17shoal_controllers*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapj*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmINtNtB?_3vec*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtCs*_10shoal_host*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtCs*_13shoal_network*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmNtNtNtNtCs*_12shoal_offers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapmj*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapx*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyINtNtB?_3vec*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyINtNtB?_4sync*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtB?_7set_val9SetValZSTENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_membership*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_13shoal_builtin8services6steady7TriggerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_17shoal_controllers*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtCs*_13shoal_builtin8services9reconcile6steady7TriggerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtCs*_13shoal_builtin8services9reconcile6steady7TriggerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtCs*_5tokio*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyNtNtNtNtNtCs*_18shoal_serve_native*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtCs*_9shoal_api*
-    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtCs*_12shoal_master*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_4core3net*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyTNtNtNtCs*_9shoal_api*
+    .text._RNvXNtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapyyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_serve_native*
     .text._RNvXNtNtNtCs*_5alloc11collections9vec_deque*
     .text._RNvXNtNtNtCs*_5hyper5proto*
     .text._RNvXNtNtNtCs*_5tokio2io4util10read_exactINtB?_9ReadExactNtNtCs*_10shoal_peer*
@@ -5356,7 +6028,6 @@ SECTIONS {
     .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_17shoal_agent_shell*
     .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtCs*_10shoal_peer9transport9TransportENtNtNtCs*_4core6future6future6Future4pollCs*_18shoal_master_shell*
-    .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net3tcp11split_owned*
     .text._RNvXNtNtNtCs*_5tokio2io4util9write_allINtB?_8WriteAllNtNtNtNtB?_3net4unix*
     .text._RNvXNtNtNtCs*_6rustls6crypto4ring2kx*
     .text._RNvXNtNtNtCs*_6rustls6crypto4ring4hash*
@@ -5364,17 +6035,22 @@ SECTIONS {
     .text._RNvXNtNtNtCs*_6rustls6crypto4ring5tls12NtB?_12GcmAlgorithmNtNtB?_6cipher18Tls12AeadAlgorithm4fips*
     .text._RNvXNtNtNtCs*_6rustls6crypto4ring5tls13NtB?_20Chacha*
     .text._RNvXNtNtNtNtCs*_5hyper6client4conn5http18upgradesINtB?_21UpgradeableConnectionNtNtNtCs*_7reqwest*
-    .text._RNvXNvMsT_NtNtNtCs*_5alloc*
+    .text._RNvXNvMsT_NtNtNtCs*_5alloc11collections5btree4nodeINtB?_6HandleINtB?_7NodeRefNtNtB?_6marker5DyingpppENtB??_2KVE12drop_key_valINtB?_7DropperNtNtCs*_10serde_json5value5ValueENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs0_NtCs*_10shoal_host*
     .text._RNvXs0_NtCs*_10shoal_peer*
-    .text._RNvXs0_NtCs*_12shoal_config*
-    .text._RNvXs0_NtCs*_12shoal_ledger4form*
-    .text._RNvXs0_NtCs*_12shoal_ledger8outcomes*
-    .text._RNvXs0_NtCs*_12shoal_master6formatNtB?_6FormatNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXs0_NtCs*_12shoal_config13api_addresses*
+    .text._RNvXs0_NtCs*_12shoal_config3key*
+    .text._RNvXs0_NtCs*_12shoal_config6images*
+    .text._RNvXs0_NtCs*_12shoal_config7network*
+    .text._RNvXs0_NtCs*_12shoal_config9isolation*
+    .text._RNvXs0_NtCs*_12shoal_config9kv_values*
+    .text._RNvXs0_NtCs*_12shoal_ledger*
     .text._RNvXs0_NtCs*_12shoal_quorum*
+    .text._RNvXs0_NtCs*_13shoal_builtin*
+    .text._RNvXs0_NtCs*_17shoal_controllers*
     .text._RNvXs0_NtCs*_5alloc5sliceSAhj*
-    .text._RNvXs0_NtCs*_5alloc5sliceSRSNtNtCs*_10shoal_site*
     .text._RNvXs0_NtCs*_5alloc5sliceSRSNtNtCs*_13shoal_ingress*
+    .text._RNvXs0_NtCs*_5alloc5sliceSRSNtNtNtCs*_9shoal_api*
     .text._RNvXs0_NtCs*_5alloc5sliceSRSReINtB?_6Concat*
     .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6ConcathE6concatCs*_10shoal_disk*
     .text._RNvXs0_NtCs*_5alloc5sliceSRShINtB?_6ConcathE6concatCs*_17shoal_agent_shell*
@@ -5383,159 +6059,172 @@ SECTIONS {
     .text._RNvXs0_NtNtCs*_10raft_proto*
     .text._RNvXs0_NtNtCs*_11shoal_mesos*
     .text._RNvXs0_NtNtCs*_12shoal_config*
-    .text._RNvXs0_NtNtCs*_13shoal_builtin*
+    .text._RNvXs0_NtNtCs*_12shoal_master6ledger6formatNtB?_6FormatNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs0_NtNtCs*_18metrics_prometheus*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber3fmt*
     .text._RNvXs0_NtNtCs*_18tracing_subscriber8registry7shardedNtB?_8RegistryNtNtCs*_12tracing_core10subscriber10Subscriber12current_span*
-    .text._RNvXs0_NtNtCs*_3std6thread*
-    .text._RNvXs0_NtNtCs*_4core3net*
+    .text._RNvXs0_NtNtCs*_3std6thread9lifecycleINtB?_6Packetu*
     .text._RNvXs0_NtNtCs*_4core3str*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http6server*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http7offload5scopeINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxINtNtNtCs*_5tokio*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtCs*_17shoal_controllers10promotions*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtCs*_17shoal_controllers12certificates*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtCs*_17shoal_controllers4keys*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtCs*_17shoal_controllers6alerts*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtCs*_17shoal_controllers6images*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveINtNtNtCs*_17shoal_controllers*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvMs_NtCs*_18shoal_master_shell11controllersNtB??_6Driver5driveNtNtCs*_17shoal_controllers*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCINvNtCs*_10shoal_http6server9serve_all*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNCNvMCs*_14shoal_floating*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNCNvMNtCs*_11shoal_proxy7ingressNtB??_8Channels3run00s0_0ENtNtB?_6future*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtCs*_15shoal_dataplane*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtCs*_11shoal_proxy*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtNtCs*_5tokio4sync4mpsc7boundedINtB??_8ReceiverNtNtCs*_10shoal_peer*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtNtCs*_5tokio4sync4mpsc7boundedINtB??_8ReceiverNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMNtNtNtCs*_5tokio4sync4mpsc7boundedINtB??_8ReceiverNtNtCs*_5bytes*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs0_NtCs*_10shoal_peer*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_10shoal_peer*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvMs_NtNtCs*_18shoal_master_shell*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_node11controllers*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_peer8listener5admit00ENtNtB?_6future6Future4pollCs*_10shoal_node*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_10shoal_peer8listener5serve0s0_0ENtNtB?_6future6Future4pollCs*_10shoal_node*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_13shoal_upgrade7service*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_14shoal_security13plain_secrets*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_17shoal_serve_chaos*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_17shoal_serve_mesos*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_gossip_shell*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_master_shell7outputs*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtCs*_18shoal_serve_native*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_13shoal_network*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_16shoal_serve_edge*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_17shoal_agent_shell*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell6gossip6memory*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell6gossip7streams*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_gossip_shell7keyring*
     .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtCs*_18shoal_master_shell*
-    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtNtCs*_18shoal_serve_native2v16status*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtNtCs*_18shoal_serve_native2v16images*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtNtCs*_18shoal_serve_native2v17offsite*
+    .text._RNvXs0_NtNtCs*_4core6future7poll_fnINtB?_6PollFnNCNCNvNtNtNtCs*_18shoal_serve_native2v18security*
     .text._RNvXs0_NtNtCs*_5hyper4body4chan*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
     .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_17shoal_controllers*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtCs*_4core*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtCs*_9shoal_api*
-    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTTNtNtCs*_5alloc*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTNtNtNtCs*_9shoal_api*
+    .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetTjINtNtCs*_4core*
     .text._RNvXs0_NtNtCs*_5tokio4task8join_setINtB?_7JoinSetu*
     .text._RNvXs0_NtNtNtCs*_10hyper_util6client*
     .text._RNvXs0_NtNtNtCs*_12futures_util*
+    .text._RNvXs0_NtNtNtCs*_17shoal_agent_shell7runtime13containerizer8launcher*
     .text._RNvXs0_NtNtNtCs*_18tracing_subscriber*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapIB?_INtNtNtNtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB??_IB??_INtNtNtB?_5slice*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterIB?_NtNtCs*_3std3env6VarsOsNCNvNtNtCs*_10shoal_node*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_10take_while*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_3map3MapINtNtCs*_12shoal_ledger*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMap*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtB?_7flatten7FlattenIB??_INtNtB?_6result*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtNtB?_5slice*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_routes*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMapINtB??_7Flatten*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMapINtNtB?_6option*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvMNtCs*_12shoal_keeper*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlatMapINtNtB?_6option8IntoIterReEINtNtNtB?_3str*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvMNtNtCs*_12shoal_keeper*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtCs*_12shoal_images*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenIB??_INtNtB?_6result8IntoIterNtNtCs*_3std2fs7ReadDirEEENCNvNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtB?_7flatten7FlattenINtNtB?_6result*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent9AttributeENCNvNtCs*_11shoal_mesos*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api5agent9AttributeENvNtNtCs*_18shoal_serve_native*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_17shoal_serve_chaos*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api7cluster5agent9AttributeENCNvNtCs*_11shoal_mesos*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters10filter_mapINtB?_9FilterMapINtNtNtNtCs*_5alloc11collections5btree3map8IntoIterNtNtNtCs*_9shoal_api*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtB?_10take_while*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id4RoleNtNtCs*_12shoal_offers3row8QuotaRowENCNvMs_NtB??_5quotaNtNtB??_5state6Offers6quotas0ENCNvXNtB??_4view*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_offers3row8AgentRowENCNvMs_NtB??_5queryNtNtB??_5state6Offers6agents0ENCNvNtNtCs*_18shoal_serve_native*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtB?_10take_while*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapIB?_INtNtCs*_12shoal_ledger5table4IterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtNtCs*_12shoal_offers5model3row8AgentRowENCNvMNtNtB??_5state5queryNtB??_6Offers6agents0ENCNvNtNtCs*_18shoal_serve_native*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtB?_5chain*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger5table10TableRangeTmNtNtCs*_5alloc6string6StringEINtNtB??_5proto5ProtoNtNtB??_7records3RowEINtNtNtB?_3ops5range5RangeB??_EENCINvMs_B??_NtB??_7Records4listNtNtCs*_17shoal_serve_chaos*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger5table10TableRangeTmNtNtCs*_5alloc6string6StringEINtNtB??_5proto5ProtoNtNtB??_7records3RowEINtNtNtB?_3ops5range5RangeB??_EENCINvMs_B??_NtB??_7Records4listNtNtNtCs*_17shoal_controllers*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice4iter4IterNtNtNtCs*_9shoal_api*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_10take_while*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_5chain5ChainIB?_IB?_INtNtB?_7flatten*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6copied*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterIB?_IB?_IB?_IB?_INtNtNtNtCs*_5alloc*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtB?_10filter_map9FilterMapNtNtNtB?_3str*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMapINtNtNtB?_5slice4iter4IterTNtNtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtCs*_12shoal_ledger5table4Iter*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtB?_5array*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterTRem*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc11collections5btree3map4Iter*
-    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_10filter_map9FilterMapINtNtCs*_12shoal_ledger*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtB?_10filter_map*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlatMapINtNtCs*_12shoal_ledger*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenINtNtB?_6option8IntoIterRINtNtNtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtB?_7flatten7FlattenINtNtB?_6option8IntoIterRINtNtNtNtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtCs*_4http*
+    .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapINtNtNtNtCs*_3std*
     .text._RNvXs0_NtNtNtCs*_4core4iter8adapters3mapINtB?_3MapNtNtNtB?_3str4iter15SplitWhitespaceNvMs3_NtCs*_5alloc*
     .text._RNvXs0_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTree*
     .text._RNvXs0_NtNtNtCs*_5hyper5proto2h14role*
-    .text._RNvXs0_NtNtNtCs*_5tokio3net*
+    .text._RNvXs0_NtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
     .text._RNvXs0_NtNtNtCs*_5tokio7runtime7context*
-    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCINvMs1_NtCs*_13shoal_secrets*
-    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNCNvMs_NtCs*_15shoal_dataplane*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCINvMs0_NtCs*_13shoal_secrets*
     .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNCNvNtNtNtB?_9scheduler*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMNtNtCs*_17shoal_agent_shell*
     .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMNtNtNtB?_9scheduler*
-    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime7storageNtB??_9Caretaker5sweep*
-    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMs_NtNtCs*_17shoal_agent_shell7runtime5driveNtB??_6Driver14sweep_networkss*
+    .text._RNvXs0_NtNtNtCs*_5tokio7runtime8blocking4taskINtB?_12BlockingTaskNCNvMs0_NtNtCs*_17shoal_agent_shell7runtime12housekeepingNtB??_11Housekeeper5sweep*
     .text._RNvXs0_NtNtNtCs*_6rustls6crypto4ring5tls*
-    .text._RNvXs0_NvNtNtCs*_5tokio4task10task_local1__INtB?_15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtCs*_10shoal_node*
+    .text._RNvXs0_NvNtNtCs*_5tokio4task10task_local1__INtB?_15TaskLocalFutureINtNtCs*_4core4cell*
     .text._RNvXs0_NvNtNtCs*_5tokio4task10task_local1__INtB?_15TaskLocalFutureINtNtCs*_5alloc*
     .text._RNvXs10_NtCs*_12shoal_config*
     .text._RNvXs13_NtCs*_12tracing_core*
-    .text._RNvXs14_NtCs*_9shoal_api*
+    .text._RNvXs16_NtNtCs*_9shoal_api*
     .text._RNvXs16_NtNtNtCs*_5alloc*
     .text._RNvXs17_NtCs*_12shoal_config*
     .text._RNvXs17_NtCs*_12tracing_core*
     .text._RNvXs18_NtNtCs*_10raft_proto*
-    .text._RNvXs1H_NtCs*_9shoal_api*
-    .text._RNvXs1I_NtNtCs*_16shoal_membership*
-    .text._RNvXs1J_NtCs*_9shoal_api*
+    .text._RNvXs1J_NtNtCs*_9shoal_api*
+    .text._RNvXs1L_NtNtCs*_9shoal_api*
     .text._RNvXs1P_NtCs*_12tracing_core*
-    .text._RNvXs1U_NtCs*_9shoal_api*
-    .text._RNvXs1W_NtCs*_9shoal_api*
+    .text._RNvXs1W_NtNtCs*_9shoal_api*
     .text._RNvXs1Y_NtCs*_3std*
-    .text._RNvXs1_Cs*_16chacha*
+    .text._RNvXs1Y_NtNtCs*_9shoal_api*
+    .text._RNvXs1_Cs*_16chacha20poly1305INtB?_14ChaChaPoly1305INtNtNtCs*_6cipher6stream7wrapper23StreamCipherCoreWrapperINtCs*_8chacha*
+    .text._RNvXs1_Cs*_8poly*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_5gauge*
     .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicF64EENtNtB?_7metrics*
+    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecINtNtB?_7counter17CounterVecBuilderNtNtB?_8atomic649AtomicU64EENtNtB?_7metrics9Collector7collectCs*_10shoal_host*
+    .text._RNvXs1_NtCs*_10prometheus3vecINtB?_9MetricVecNtNtB?_9histogram*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechEENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_18shoal_gossip_shell*
     .text._RNvXs1_NtCs*_10serde_json3serQINtB?_10SerializerQINtNtCs*_5alloc3vec3VechENtB?_15Pretty*
     .text._RNvXs1_NtCs*_10shoal_disk6writer*
     .text._RNvXs1_NtCs*_10shoal_host*
     .text._RNvXs1_NtCs*_12shoal_config7network*
     .text._RNvXs1_NtCs*_12shoal_config9kv_values*
-    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeNtNtCs*_9shoal_api2id*
+    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeNtNtNtCs*_9shoal_api4base*
+    .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeTNtNtNtCs*_9shoal_api*
     .text._RNvXs1_NtCs*_12shoal_ledger5tableINtB?_10TableRangeTmNtNtCs*_5alloc*
     .text._RNvXs1_NtCs*_12shoal_ledger7recordsNtB?_7RecordsNtNtB?_6module6Module4hash*
     .text._RNvXs1_NtCs*_13shoal_builtin4jobsNtB?_4JobsNtNtCs*_12shoal_ledger6module6Module4hash*
-    .text._RNvXs1_NtCs*_13shoal_builtin8servicesNtB?_8ServicesNtNtCs*_12shoal_ledger6module6Module4hash*
-    .text._RNvXs1_NtCs*_13shoal_ingress*
     .text._RNvXs1_NtCs*_18metrics_prometheus6metric*
     .text._RNvXs1_NtCs*_18metrics_prometheus8recorder*
     .text._RNvXs1_NtCs*_4http10extensionsNtNtCs*_10tower_http*
-    .text._RNvXs1_NtCs*_5tokio*
-    .text._RNvXs1_NtCs*_8shoal_kv5store*
-    .text._RNvXs1_NtCs*_9shoal_api13resource_text*
-    .text._RNvXs1_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
-    .text._RNvXs1_NtNtCs*_10shoal_http6server5slots*
+    .text._RNvXs1_NtCs*_8shoal_kv*
+    .text._RNvXs1_NtNtCs*_10shoal_http6server*
     .text._RNvXs1_NtNtCs*_11shoal_mesos*
     .text._RNvXs1_NtNtCs*_4core3num*
     .text._RNvXs1_NtNtCs*_4http*
     .text._RNvXs1_NtNtCs*_5hyper4body*
     .text._RNvXs1_NtNtCs*_5tokio4sync15batch_semaphore*
     .text._RNvXs1_NtNtCs*_5tokio4sync6notify*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtB??_4path*
+    .text._RNvXs1_NtNtCs*_9shoal_api8resource*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters3map12map_try_foldRNtNtNtCs*_12shoal_master*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtB??_4path7PathBufENCINvNtB?_3map12map_try_foldB??_B??_uB??_NCNvNtCs*_10shoal_node*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvNtB?_10filter_map*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowNtNtCs*_5alloc6string6StringENCINvNtB?_6filter15filter_try_foldB??_uB??_NCNvMNtCs*_12shoal_keeper*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNtNtNtB?_4iter8adapters7flatten15try_flatten_oneINtNtB?_6result6ResultNtNtCs*_3std2fs8DirEntryNtNtNtB??_2io5error5ErrorEuINtNtB?_12control_flow11ControlFlowu*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator3any5checkReNCNvNtCs*_10shoal_http*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvNvNtNtNtNtB?_4iter6traits8iterator8Iterator8position*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCINvXs0_NtNtNtCs*_5alloc*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNCNCNvMNtNtCs*_18shoal_serve_native2v110agent_list*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMNtCs*_12shoal_keeper*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_master*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMNtNtNtCs*_12shoal_master*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMNtNtNtCs*_18shoal_serve_native2v16status9deadlines*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtCs*_12shoal_quorum*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvMs_NtNtCs*_12shoal_master*
     .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtCs*_10shoal_host*
-    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtNtCs*_10shoal_node3dev6folder*
+    .text._RNvXs1_NtNtNtCs*_4core3ops8function5implsQNCNvNtCs*_16shoal_membership*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_3map3MapINtNtB?_7flatten7Flatten*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_5chain5ChainIB?_INtNtNtB?_7sources*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtNtNtCs*_5alloc*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters6filterINtB?_6FilterINtNtB?_7flatten7FlattenINtNtB?_3map*
     .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_10filter_map*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_6filter6FilterINtNtNtB?_5slice*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string6StringEINtNtB??_3vec*
-    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice4iter4IterTNtNtCs*_5alloc*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_11shoal_proxy*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_12shoal_routes*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtCs*_12shoal_ledger*
+    .text._RNvXs1_NtNtNtCs*_4core4iter8adapters7flattenINtB?_7FlatMapINtNtNtB?_5slice4iter4IterNtNtCs*_5alloc6string*
     .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio*
     .text._RNvXs1_NtNtNtCs*_5hyper5proto2h12ioINtB?_8BufferedNtNtNtCs*_7reqwest*
     .text._RNvXs1_NtNtNtCs*_5tokio3net3tcp6streamNtB?_9Tcp*
@@ -5547,27 +6236,23 @@ SECTIONS {
     .text._RNvXs1g_NtCs*_4core3fmtRDNtB?_5Debug*
     .text._RNvXs1g_NtCs*_4core3fmtRNtNtCs*_7reqwest8redirect*
     .text._RNvXs1g_NtCs*_4core3fmtReNtB?_5Debug*
-    .text._RNvXs1h_NtCs*_9shoal_api*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_12shoal_client*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_5alloc6string6StringNtB?_7Display3fmtCs*_10prometheus*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id10Generation*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id4Name*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id6Task*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Cluster*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api2id9Principal*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api5level*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api8resource*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtCs*_9shoal_api*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtB?_3net*
-    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_3std*
     .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_4http*
-    .text._RNvXs1i_NtCs*_4core3fmtRRNtNtCs*_12shoal_client*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id10Generation*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id6Task*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id9Cluster*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base2id9Principal*
+    .text._RNvXs1i_NtCs*_4core3fmtRNtNtNtCs*_9shoal_api4base5level*
     .text._RNvXs1i_NtCs*_4core3fmtRReNtB?_7Display*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_auth*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_disk*
-    .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_http*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_10shoal_node*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_12shoal_client*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_12shoal_config*
@@ -5578,17 +6263,20 @@ SECTIONS {
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_7reqwest*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_9shoal_api*
     .text._RNvXs1i_NtCs*_4core3fmtReNtB?_7Display3fmtCs*_9shoal_pki*
+    .text._RNvXs1j_NtNtCs*_9shoal_api*
     .text._RNvXs1n_NtCs*_12shoal_config*
     .text._RNvXs1o_NtCs*_4core3fmtRhNtB?_8LowerHex3fmtCs*_10shoal_auth*
     .text._RNvXs1s_NtNtCs*_10raft_proto*
     .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapINtNtB?_4sync*
-    .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api2id*
-    .text._RNvXs1u_NtCs*_9shoal_api*
-    .text._RNvXs1z_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtCs*_9shoal_api*
+    .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6StringB??_ENtNtCs*_4core3cmp9PartialEq2eqCs*_10shoal_node*
+    .text._RNvXs1t_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtB?_6string6Stringd*
+    .text._RNvXs1w_NtNtCs*_9shoal_api*
+    .text._RNvXs1z_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8BTreeMapNtNtNtCs*_9shoal_api*
     .text._RNvXs2J_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs2K_NtNtCs*_11shoal_mesos*
     .text._RNvXs2L_NtNtCs*_11shoal_mesos*
     .text._RNvXs2_Cs*_9quinn_udp*
+    .text._RNvXs2_NtCs*_10shoal_peer10connection*
     .text._RNvXs2_NtCs*_10shoal_peer5frame*
     .text._RNvXs2_NtCs*_10shoal_peer9transport*
     .text._RNvXs2_NtCs*_11shoal_proxy*
@@ -5596,46 +6284,50 @@ SECTIONS {
     .text._RNvXs2_NtCs*_12nu_ansi_term*
     .text._RNvXs2_NtCs*_12shoal_config*
     .text._RNvXs2_NtCs*_12shoal_ledger8outcomesNtB?_8OutcomesNtNtB?_6module6Module4hash*
-    .text._RNvXs2_NtCs*_12shoal_master6drainsNtB?_6DrainsNtNtCs*_12shoal_ledger6module6Module4hash*
+    .text._RNvXs2_NtCs*_13shoal_ingress5table*
     .text._RNvXs2_NtCs*_18metrics_prometheus*
     .text._RNvXs2_NtCs*_3url*
     .text._RNvXs2_NtCs*_7reqwest*
     .text._RNvXs2_NtCs*_8httpdate*
-    .text._RNvXs2_NtCs*_9shoal_api8resource*
+    .text._RNvXs2_NtCs*_9shoal_api*
     .text._RNvXs2_NtCs*_9siphasher*
-    .text._RNvXs2_NtNtCs*_10hyper_util2rt5tokioINtB?_7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp*
+    .text._RNvXs2_NtNtCs*_10shoal_http6server4paceINtB?_5PacedNtNtNtNtCs*_5tokio*
     .text._RNvXs2_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs2_NtNtCs*_12shoal_config*
+    .text._RNvXs2_NtNtCs*_12shoal_master6ledger6drainsNtB?_6DrainsNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs2_NtNtCs*_3std4hash*
     .text._RNvXs2_NtNtCs*_4core3num*
     .text._RNvXs2_NtNtCs*_4core3str5lossy*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_10shoal_site5fault*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_11shoal_proxy*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_13shoal_ingress*
-    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_5alloc*
-    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5agent*
-    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_9shoal_api5terms11ReservationINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_5alloc6string6StringINtB?_14SlicePartialEqB?_E17equal_same_lengthCs*_10shoal_node*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtCs*_5alloc6string6StringINtB?_14SlicePartialEqB?_E17equal_same_lengthCs*_11shoal_proxy*
     .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_12shoal_offers*
-    .text._RNvXs2_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXs2_NtNtCs*_5tokio4task*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_13shoal_network*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXs2_NtNtCs*_4core5slice3cmpNtNtNtCs*_9shoal_api8resource5terms11ReservationINtB?_14SlicePartialEqB?_E17equal_same_lengthB?_*
+    .text._RNvXs2_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs2_NtNtCs*_5tokio4task10task_localINtB?_15TaskLocalFutureINtNtCs*_4core4cell7RefCellNtNtNtCs*_10shoal_auth5audit7request7TrackedENCNvNtCs*_10shoal_node*
+    .text._RNvXs2_NtNtCs*_5tokio4task10task_localINtB?_15TaskLocalFutureINtNtCs*_5alloc4sync3ArcNtNtNtCs*_10shoal_http6server4pace4PaceENCINvNtB??_7offload5scopeINtNtCs*_4core3pin3PinINtNtB??_5boxed3BoxIB?_INtNtB??_4cell*
     .text._RNvXs2_NtNtNtCs*_10hyper_util*
-    .text._RNvXs2_NtNtNtCs*_5alloc11collections*
     .text._RNvXs2_NtNtNtCs*_5hyper*
     .text._RNvXs2_NtNtNtCs*_5tokio7process*
     .text._RNvXs2_NtNtNtCs*_6rustls6crypto4ring4quic*
     .text._RNvXs2_NtNtNtCs*_8poly*
     .text._RNvXs2h_NtNtCs*_11shoal_mesos5proto*
-    .text._RNvXs2v_NtCs*_9shoal_api*
-    .text._RNvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message5field*
-    .text._RNvXs38_NtNtCs*_11shoal_mesos4json9generatedNtNtNtNtB?_5proto2v19scheduler4CallNtB?_7Message7missing*
+    .text._RNvXs2x_NtNtCs*_9shoal_api*
+    .text._RNvXs38_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs39_NtNtCs*_11shoal_mesos*
     .text._RNvXs3_NtCs*_10shoal_peer*
     .text._RNvXs3_NtCs*_12hyper_rustls*
-    .text._RNvXs3_NtCs*_13shoal_ingress*
     .text._RNvXs3_NtCs*_13shoal_network*
     .text._RNvXs3_NtCs*_18metrics_prometheus*
     .text._RNvXs3_NtCs*_4core4bstr*
     .text._RNvXs3_NtCs*_7metrics*
     .text._RNvXs3_NtCs*_9once_cell*
+    .text._RNvXs3_NtNtCs*_10shoal_http6server4paceINtB?_5PacedNtNtNtNtCs*_5tokio3net3tcp*
+    .text._RNvXs3_NtNtCs*_10shoal_http6server4paceINtB?_5PacedNtNtNtNtCs*_5tokio3net4unix*
     .text._RNvXs3_NtNtCs*_16shoal_membership*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10prometheus*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_10shoal_host*
@@ -5643,150 +6335,158 @@ SECTIONS {
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18metrics_prometheus*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_18shoal_serve_native*
     .text._RNvXs3_NtNtCs*_4core4hash3sipINtB?_6HasherNtB?_11Sip13RoundsENtB?_6Hasher5writeCs*_7reqwest*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio3net3udp9UdpSocketENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio3net3udp9UdpSocketENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtCs*_3mio*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropB?_*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_peer*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp6stream9TcpStreamENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener11TcpListenerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3tcp8listener11TcpListenerENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3net3uds*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe6SenderENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe8ReceiverENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe6Sender*
+    .text._RNvXs3_NtNtCs*_5tokio2io12poll_eventedINtB?_11PollEventedNtNtNtNtCs*_3mio3sys4unix4pipe8Receiver*
     .text._RNvXs3_NtNtCs*_5tokio4sync15batch_semaphore*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_18shoal_master_shell*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverINtNtCs*_4http8response8ResponseNtNtCs*_10shoal_http*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_12shoal_master5input6AnswerENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_12shoal_master*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_17shoal_agent_shell7runtime6window4SeenENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtCs*_18shoal_master_shell*
+    .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiverNtNtNtNtCs*_17shoal_agent_shell7runtime3api6handle13AgentSnapshotENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtCs*_5tokio4sync7oneshotINtB?_8ReceiveruENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs3_NtNtNtCs*_4core3fmt3num*
     .text._RNvXs3_NtNtNtCs*_5hyper5proto*
-    .text._RNvXs3_NtNtNtCs*_5hyper6server4conn5http1INtB?_21UpgradeableConnectionINtNtNtCs*_10hyper_util2rt5tokio7TokioIoINtNtNtCs*_10shoal_http6server4pace5PacedNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamEEINtNtNtB?_7service4util9ServiceFnNCNCINvB??_8converseB??_NCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
     .text._RNvXs3_NtNtNtNtCs*_5tokio*
     .text._RNvXs3q_NtNtCs*_11shoal_mesos*
     .text._RNvXs4_NtCs*_12nu_ansi_term*
-    .text._RNvXs4_NtCs*_12shoal_ledger*
-    .text._RNvXs4_NtCs*_12shoal_master*
-    .text._RNvXs4_NtCs*_12shoal_offers*
-    .text._RNvXs4_NtCs*_4core6optionINtB?_6OptionNtNtNtCs*_12shoal_config*
-    .text._RNvXs4_NtCs*_9shoal_api4time*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtCs*_13shoal_builtin*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_13shoal_builtin*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableNtNtNtCs*_9shoal_api*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableTNtNtNtCs*_9shoal_api*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableTmINtNtCs*_5alloc*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableTyNtNtNtCs*_9shoal_api*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableTym*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5TableTyy*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5Tableh*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5Tablex*
+    .text._RNvXs4_NtCs*_12shoal_ledger5tableINtB?_5Tabley*
+    .text._RNvXs4_NtCs*_4core6option*
     .text._RNvXs4_NtNtCs*_11shoal_mesos*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber3fmt*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E14max_level_hint*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E17register_callsite*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredINtNtNtB?_5layer7layered7LayeredINtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB??_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB?_7targets7TargetsB??_EB??_EIB??_B??_E7enabled*
-    .text._RNvXs4_NtNtCs*_18tracing_subscriber6filter13layer_filtersINtB?_8FilteredNtNtNtNtCs*_10shoal_host*
+    .text._RNvXs4_NtNtCs*_12shoal_master*
+    .text._RNvXs4_NtNtCs*_12shoal_offers*
+    .text._RNvXs4_NtNtCs*_18tracing_subscriber*
     .text._RNvXs4_NtNtCs*_3std3net*
-    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderINtNtCs*_4core*
-    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderINtNtCs*_4core6result*
+    .text._RNvXs4_NtNtCs*_3std4sync4mpmcINtB?_6SenderNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs4_NtNtCs*_4core3net11socket_addrNtB?_10Socket*
-    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_4core6option*
-    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverINtNtCs*_5alloc*
-    .text._RNvXs4_NtNtCs*_5tokio4sync5watchINtB?_8ReceiverNtNtCs*_9shoal_api*
     .text._RNvXs4_NtNtCs*_5tokio4task*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_17shoal_controllers*
-    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtCs*_4core*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtCs*_9shoal_api*
-    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTTNtNtCs*_5alloc*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleTjINtNtCs*_4core*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs4_NtNtCs*_5tokio4util17idle_notified_setINtB?_15IdleNotifiedSetINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXs4_NtNtCs*_9shoal_api4base4time*
     .text._RNvXs4_NtNtNtCs*_10hyper_util6client*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6option6Optionm*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultNtNtCs*_15shoal_dataplane*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6Resultb*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultuNtNtCs*_5alloc*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultINtNtB??_6option6OptionINtNtCs*_5alloc*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtB?_4time*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_4core6result6ResultuNtNtNtCs*_3std*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecNtNtCs*_5bytes*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleINtNtCs*_5alloc3vec3VecTNtNtNtCs*_9shoal_api*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleNtNtCs*_5alloc*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_4core*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTNtNtCs*_12shoal_ledger*
-    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleb*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineINtNtB??_6alerts*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineINtNtB??_6images*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineINtNtNtB??_8networks*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineNtNtB??_10autoscaler*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineNtNtB??_13notifications*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_17shoal_controllers7machine7MachineNtNtB??_9snapshots*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTINtNtCs*_4core6result6Resultj*
+    .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleTmb*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandleu*
     .text._RNvXs4_NtNtNtCs*_5tokio7runtime4task4joinINtB?_10JoinHandley*
     .text._RNvXs4_NtNtNtCs*_6rustls*
     .text._RNvXs4_NtNtNtNtCs*_10hyper_util*
     .text._RNvXs5_NtCs*_10serde_json4readNtB?_9SliceReadNtB?_4Read9parse_str*
-    .text._RNvXs5_NtCs*_11shoal_agent*
-    .text._RNvXs5_NtCs*_13shoal_builtin4runsNtB?_4Runs*
+    .text._RNvXs5_NtCs*_13shoal_builtin*
     .text._RNvXs5_NtNtCs*_10shoal_node3dev*
     .text._RNvXs5_NtNtCs*_11shoal_mesos*
     .text._RNvXs5_NtNtCs*_4http*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_4sync*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainINtNtB?_5boxed*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_17shoal_controllers*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_5bytes*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtCs*_9shoal_api*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtCs*_9shoal_api*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_disk*
     .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainNtNtNtNtCs*_3std4sync4mpmc5waker5EntryENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTNtNtCs*_9shoal_api2id*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTNtNtCs*_9shoal_api5level*
-    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTTNtNtCs*_9shoal_api2id*
+    .text._RNvXs5_NtNtCs*_5alloc3vec5drainINtB?_5DrainTTNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RNvXs5_NtNtCs*_5tokio4util17idle_notified_setINtB?_9ListEntryINtNtNtNtB?_7runtime4task4join10JoinHandleuEENtNtB?_4wake4Wake11wake_by_refCs*_17shoal_agent_shell*
     .text._RNvXs5_NtNtNtCs*_5tokio2io4util8read_int*
     .text._RNvXs5_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs5r_NtNtCs*_11shoal_mesos*
     .text._RNvXs61_NtNtCs*_11shoal_mesos4json*
+    .text._RNvXs6_Cs*_8chacha*
+    .text._RNvXs6_NtCs*_13shoal_ingress*
     .text._RNvXs6_NtCs*_7reqwest8redirectNtB?_19TowerRedirectPolicyINtNtNtCs*_10tower_http15follow_redirect6policy6PolicyNtNtNtB?_10async_impl4body4BodyNtNtB?_5error5ErrorE10on_request*
     .text._RNvXs6_NtNtCs*_10serde_json*
+    .text._RNvXs6_NtNtCs*_17shoal_agent_shell7runtime12housekeeping*
     .text._RNvXs6_NtNtCs*_4core3fmt3numj*
     .text._RNvXs6_NtNtCs*_4core3net11socket_addrNtB?_12Socket*
     .text._RNvXs6_NtNtCs*_4core3net7ip_addr*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderINtNtCs*_5alloc*
     .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderNtNtNtCs*_4core3net*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtB??_4time*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_5bytes*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_14shoal_floating*
-    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtCs*_9shoal_api9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB??_4time*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtCs*_5bytes*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtNtNtCs*_9shoal_api8workload4site9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtNtNtCs*_9shoal_api8workload4site9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_14shoal_floating*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtNtNtCs*_9shoal_api8workload4site9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_16shoal_serve_core*
+    .text._RNvXs6_NtNtCs*_5tokio4sync9broadcastINtB?_6SenderTyINtNtCs*_4core6result6ResultuNtNtNtNtCs*_9shoal_api8workload4site9overrides7RefusalEEENtNtNtB??_3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync9broadcast4RecvNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopINtNtNtB?_4sync9broadcast4RecvTNtNtCs*_9shoal_api*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_5alloc3vec*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option6OptionINtNtCs*_5alloc4sync3ArcNtNtCs*_10shoal_site4view4ViewEEE14wait_for_innerNCNCNCNvMCs*_14shoal_floating*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option6OptionINtNtCs*_5alloc4sync3ArcNtNtCs*_10shoal_site7network*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option6OptionNtCs*_14shoal_floating*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverINtNtCs*_4core6option6OptionNtNtNtCs*_13shoal_network*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_17shoal_agent_shell7runtime6StatusE14wait_for_innerNCNCNvNtCs*_10shoal_node*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_17shoal_agent_shell7runtime6StatusE14wait_for_innerNCNCNvNtCs*_16shoal_serve_edge*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_17shoal_agent_shell7runtime6StatusE14wait_for_innerNCNCNvNtNtNtCs*_16shoal_serve_edge*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverbE14wait_for_innerNCNCNCNvMNtCs*_11shoal_proxy*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8ReceiverbE14wait_for_innerNCNCNvMs_NtCs*_10shoal_host*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvMs2_NtNtB?_4sync5watchINtB?_8Receiverb*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_4core6option*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc3vec*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync3ArcNtNtCs*_9shoal_pki5store10TrustStateEE0ENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync3ArcSNtNtCs*_9shoal_api*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync3ArcSNtNtNtCs*_9shoal_api*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtCs*_5alloc4sync4Weak*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implINtNtNtNtCs*_5alloc*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_10shoal_feed*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_10shoal_site*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_11shoal_chaos*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_11shoal_proxy*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_15shoal_telemetry*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_17shoal_agent_shell*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_18shoal_master_shell*
-    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtCs*_9shoal_api*
+    .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implNtNtNtCs*_9shoal_api*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implb*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCINvNtNtB?_4sync5watch12changed_implu*
     .text._RNvXs6_NtNtCs*_5tokio4task4coopINtB?_4CoopNCNCNvMs5_NtNtB?_4sync*
-    .text._RNvXs6_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connection*
+    .text._RNvXs6_NtNtNtCs*_5hyper5proto2h18dispatchINtB?_6ServerINtNtNtB?_7service4util9ServiceFnNCNCINvNtCs*_10shoal_http6server8converseNtNtNtNtCs*_5tokio3net3tcp6stream9TcpStreamNCNCINvB??_10connectionNCNvMNtCs*_10shoal_node*
     .text._RNvXs6_NtNtNtCs*_5tokio7runtime*
-    .text._RNvXs7_NtCs*_10serde_json*
+    .text._RNvXs7_NtCs*_11shoal_agent*
     .text._RNvXs7_NtCs*_12shoal_ledger6sorted*
-    .text._RNvXs7_NtCs*_12shoal_offers*
+    .text._RNvXs7_NtCs*_13shoal_builtin4runsNtB?_4RunsNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs7_NtCs*_3std*
     .text._RNvXs7_NtCs*_4core3fmtNtB?_9Arguments*
     .text._RNvXs7_NtCs*_4foca*
     .text._RNvXs7_NtNtCs*_10shoal_node8commands4tree*
     .text._RNvXs7_NtNtCs*_3std*
     .text._RNvXs7_NtNtCs*_4core3fmt5floatd*
-    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeNtNtCs*_9shoal_api2id*
-    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTNtNtCs*_9shoal_api2id*
+    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeNtNtNtCs*_9shoal_api4base2id*
+    .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTNtNtNtCs*_9shoal_api4base*
     .text._RNvXs8_NtCs*_12shoal_ledger6sortedINtB?_5RangeTmNtNtCs*_5alloc*
     .text._RNvXs8_NtNtCs*_10shoal_node*
     .text._RNvXs8_NtNtCs*_11shoal_mesos*
-    .text._RNvXs8_NtNtCs*_16shoal_serve_core*
-    .text._RNvXs8_NtNtCs*_17shoal_agent_shell*
-    .text._RNvXs8_NtNtCs*_3std2io5error*
+    .text._RNvXs8_NtNtCs*_12shoal_offers*
+    .text._RNvXs8_NtNtCs*_16shoal_serve_core5route*
     .text._RNvXs8_NtNtCs*_4core3fmt3numj*
     .text._RNvXs8_NtNtCs*_7reqwest*
     .text._RNvXs8_NtNtNtCs*_4core3fmt3num*
@@ -5794,60 +6494,85 @@ SECTIONS {
     .text._RNvXs8_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs9_NtNtCs*_11shoal_mesos*
     .text._RNvXs9_NtNtNtCs*_4core3fmt*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxINtNtB?_7oneshot*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_feed*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_10shoal_peer*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api6notice6NoticeNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_9shoal_api7session13MasterMessageNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_12shoal_client*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_11shoal_agent*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_11shoal_mesos*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_16shoal_membership*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_17shoal_agent_shell7runtime*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_gossip_shell6gossip7streams*
     .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_18shoal_master_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_9shoal_api8protocol6notice*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtCs*_9shoal_api8protocol7session*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs9_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2TxTNtNtNtCs*_9shoal_api*
     .text._RNvXsC_NtCs*_12tracing_core*
     .text._RNvXsC_NtCs*_9hashbrown*
     .text._RNvXsC_NtNtCs*_12clap_builder*
-    .text._RNvXsC_NtNtCs*_4core*
+    .text._RNvXsC_NtNtCs*_4core3fmt*
     .text._RNvXsE_NtCs*_5bytes*
-    .text._RNvXsE_NtCs*_9shoal_api*
     .text._RNvXsE_NtNtCs*_11shoal_mesos*
     .text._RNvXsE_NtNtCs*_4core*
     .text._RNvXsF_NtNtCs*_11shoal_mesos*
+    .text._RNvXsF_NtNtCs*_9shoal_api7cluster*
     .text._RNvXsF_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4KeysNtNtB?_6string*
+    .text._RNvXsF_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4KeysNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RNvXsG_NtNtCs*_11shoal_mesos*
+    .text._RNvXsG_NtNtCs*_9shoal_api*
     .text._RNvXsH_NtNtCs*_4http*
     .text._RNvXsH_NtNtNtCs*_12clap_builder*
     .text._RNvXsI_NtNtNtCs*_4core*
+    .text._RNvXsJ_NtNtCs*_16shoal_membership*
     .text._RNvXsJ_NtNtCs*_4http*
     .text._RNvXsK_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v18ResourceNtB?_7Message3put*
-    .text._RNvXsK_NtNtCs*_4core*
+    .text._RNvXsK_NtNtCs*_4core3fmt*
     .text._RNvXsL_NtNtCs*_11shoal_mesos*
-    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtB?_6string6StringNtNtCs*_9shoal_api*
-    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtCs*_9shoal_api*
+    .text._RNvXsM_NtNtCs*_9shoal_api*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtB?_6string6StringNtNtNtNtCs*_9shoal_api*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3mapINtB?_6ValuesNtNtNtCs*_9shoal_api*
     .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3setINtB?_10DifferenceNtNtB?_6string6StringENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_images*
-    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3setINtB?_10DifferenceNtNtCs*_9shoal_api*
-    .text._RNvXsR_NtCs*_9shoal_api2idNtB?_5Index*
+    .text._RNvXsM_NtNtNtCs*_5alloc11collections5btree3setINtB?_10DifferenceNtNtNtCs*_9shoal_api*
+    .text._RNvXsP_NtNtCs*_16shoal_membership*
+    .text._RNvXsT_NtNtCs*_9shoal_api*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfINtNtB?_4sync3ArceEINtNtCs*_4core*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfINtNtB?_4sync3ArceENtNtNtCs*_12shoal_master*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringINtNtB?_4sync*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtCs*_5bytes*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtNtCs*_12shoal_keeper*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtNtCs*_17shoal_controllers*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringNtNtNtCs*_4core3net*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringTNtNtCs*_3std*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6StringTNtNtCs*_4core*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtB?_6string6Stringy*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_11shoal_chaos*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id11Container*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id11Launch*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6NodeIdTNtNtNtCs*_5tokio*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyINtNtB?_4sync*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyNtNtB??_4time*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtNtCs*_13shoal_builtin*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfTNtNtCs*_9shoal_api2id6Raft*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtCs*_12shoal_master*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id6NodeIdTNtNtNtCs*_5tokio*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id7Offer*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtCs*_9shoal_api8workload3job*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfNtNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfTNtNtNtCs*_9shoal_api*
     .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfx*
-    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfy*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfyNtNtNtCs*_17shoal_controllers*
+    .text._RNvXsU_NtNtNtCs*_5alloc11collections5btree3mapINtB?_9ExtractIfyNtNtNtCs*_9shoal_api*
     .text._RNvXsV_NtCs*_5alloc*
+    .text._RNvXsV_NtNtNtCs*_5alloc*
     .text._RNvXsX_NtCs*_10prometheus*
-    .text._RNvXsX_NtCs*_13shoal_builtin*
     .text._RNvXsX_NtNtCs*_4core3fmt*
     .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_10shoal_http*
     .text._RNvXsX_NtNtCs*_4core3str4iterINtB?_5SplitcENtNtNtNtB?_4iter6traits8iterator8Iterator4nextCs*_12shoal_offers*
     .text._RNvXsY_NtCs*_5alloc*
     .text._RNvXsZ_NtCs*_5alloc*
     .text._RNvXs_NtCs*_10prometheus*
-    .text._RNvXs_NtCs*_10shoal_http*
+    .text._RNvXs_NtCs*_10shoal_http5replyNtB?_9Reply*
     .text._RNvXs_NtCs*_12hyper_rustls*
     .text._RNvXs_NtCs*_12rand_xoshiro*
     .text._RNvXs_NtCs*_12shoal_config10given_tags*
@@ -5857,38 +6582,40 @@ SECTIONS {
     .text._RNvXs_NtCs*_12shoal_config7network*
     .text._RNvXs_NtCs*_12shoal_config9isolation*
     .text._RNvXs_NtCs*_12shoal_config9kv_values*
-    .text._RNvXs_NtCs*_12shoal_ledger6sortedINtB?_4PartTNtNtCs*_9shoal_api*
     .text._RNvXs_NtCs*_12shoal_quorum*
     .text._RNvXs_NtCs*_13shoal_builtin*
     .text._RNvXs_NtCs*_16shoal_serve_core*
+    .text._RNvXs_NtCs*_17shoal_controllers13notifications*
     .text._RNvXs_NtCs*_5tower*
     .text._RNvXs_NtCs*_7reqwest*
-    .text._RNvXs_NtCs*_7socket*
     .text._RNvXs_NtCs*_8httpdate*
-    .text._RNvXs_NtCs*_9shoal_api5agent*
     .text._RNvXs_NtNtCs*_10hyper_util6common*
     .text._RNvXs_NtNtCs*_10hyper_util7service*
     .text._RNvXs_NtNtCs*_10shoal_auth5audit7requestNtB?_7Tracked*
     .text._RNvXs_NtNtCs*_10shoal_node3dev5flags*
     .text._RNvXs_NtNtCs*_11shoal_mesos4json*
     .text._RNvXs_NtNtCs*_12shoal_config8settings*
-    .text._RNvXs_NtNtCs*_13shoal_builtin8services5trash*
+    .text._RNvXs_NtNtCs*_13shoal_builtin8services8snapshotNtB?_8ServicesNtNtCs*_12shoal_ledger6module6Module4hash*
     .text._RNvXs_NtNtCs*_14http_body_util11combinators*
+    .text._RNvXs_NtNtCs*_16shoal_membership4wire*
     .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime5trash*
-    .text._RNvXs_NtNtCs*_17shoal_agent_shell7runtime6window*
+    .text._RNvXs_NtNtCs*_17shoal_controllers8networks*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredIB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredIB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
+    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredIB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvNtNtCs*_10shoal_host9telemetry3log5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber13event_enabled*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber14max_level_hint*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber17register_callsite*
-    .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber20on_register_dispatch*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber5event*
     .text._RNvXs_NtNtCs*_18tracing_subscriber5layer7layeredINtB?_7LayeredINtNtNtB?_6filter13layer_filters8FilteredNtNtNtNtCs*_10shoal_host9telemetry3log4tail6TellerNtB??_6WantedIB?_IB??_IB?_INtNtNtB?_3fmt9fmt_layer5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB??_6format13DefaultFieldsNtB??_6FormatNCNvB??_5start0EINtNtCs*_5alloc5boxed3BoxDINtB?_5LayerB??_ENtNtCs*_4core6marker4SyncNtB??_4SendEL_EB??_EINtNtB?_6reload5LayerNtNtB??_7targets7TargetsB??_EB??_EB??_EEB??_ENtNtCs*_12tracing_core10subscriber10Subscriber7enabled*
+    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedINtNtB?_6option6OptionNtNtCs*_3std4time*
     .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtCs*_16shoal_serve_core*
-    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtNtCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_4core3ops9try_traitINtB?_7WrappedNtNtCs*_7metrics*
     .text._RNvXs_NtNtCs*_4core3str7pattern*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNCNCNvMs_NtNtNtCs*_10hyper_util*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMs_NtNtCs*_18shoal_master_shell*
-    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCINvNtCs*_18shoal_master_shell*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNCNvMNtCs*_10shoal_node*
+    .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNvMNtCs*_15shoal_dataplane*
     .text._RNvXs_NtNtCs*_4core6future6futureINtNtB?_3pin3PinQNCNvNtCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_4ring*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtB?_4sync*
@@ -5896,7 +6623,9 @@ SECTIONS {
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtCs*_5tokio7runtime4task8NotifiedINtNtB?_4sync3ArcNtNtNtB??_9scheduler14current_thread6HandleEEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeINtNtNtNtCs*_5hyper5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_site*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_feed*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_site5lease*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_10shoal_site7machine*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_11shoal_agent*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_master*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_12shoal_quorum*
@@ -5906,128 +6635,149 @@ SECTIONS {
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtCs*_5bytes5bytes5BytesENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10raft_proto*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_10shoal_site*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_11shoal_agent2io*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_11shoal_agent5tasks*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtCs*_11shoal_lanes*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeNtNtNtNtCs*_5tokio*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTINtNtB?_4sync*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_10shoal_feed*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_12shoal_master5input7Requestu*
     .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_12shoal_quorum*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_16shoal_membership*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_9shoal_api4base2id*
+    .text._RNvXs_NtNtCs*_5alloc11collections9vec_dequeINtB?_8VecDequeTNtNtNtCs*_9shoal_api4base4time*
     .text._RNvXs_NtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_4core*
+    .text._RNvXs_NtNtCs*_5alloc3vec14spec_from_iterINtB?_3VecNtNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtB?_6string*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecNtNtCs*_8shoal_v16quorum*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTINtNtB?_4sync*
     .text._RNvXs_NtNtCs*_5alloc3vec16in_place_collectINtB?_3VecTRNtNtNtCs*_13shoal_builtin*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecINtNtB?_4sync3ArceEEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtB?_6string6StringENCNvXNtCs*_12shoal_config*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtB?_11collections5btree3set8IntoIterB??_EE9from_iterCs*_11shoal_proxy*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterB??_ENCNvXNtCs*_12shoal_config*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtCs*_12shoal_config*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterNtNtNtCs*_16shoal_membership*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNCNvMNtNtNtCs*_10shoal_host*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterReENCNvMsf_NtCs*_10prometheus*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5slice4iter4IterTRNtNtCs*_12shoal_client*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters5chain5ChainINtNtNtB??_5array4iter8IntoIterB??_Kj4_EINtNtB?_9into_iter*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtB?_6string6StringEINtB?_18SpecFromIterNestedB??_INtNtNtNtCs*_4core4iter8adapters6cloned*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10prometheus*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_11shoal_agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_10shoal_feed*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_config*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_keeper*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_network5lease*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_16shoal_membership*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_16shoal_serve_core*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_17shoal_controllers*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_13shoal_network*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_17shoal_controllers10prefetches*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_17shoal_controllers9transfers*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v16agents*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v16agents12Agent*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_8shoal_v17members*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5agent*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5offer5Offer*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5offer7OfferedEINtB?_18SpecFromIterNestedB??_INtNtNtNtB?_11collections*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api5terms*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtCs*_9shoal_api6member*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_10raft_proto*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_agent5tasks*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_11shoal_lanes*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_12shoal_keeper*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_16shoal_membership*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_3std*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_4core3net*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8protocol5offer5Offer*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8protocol5offer7OfferedEINtB?_18SpecFromIterNestedB??_INtNtNtNtB?_11collections*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtCs*_9shoal_api8resource*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecNtNtNtNtCs*_18shoal_serve_native2v16status*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTIB?_ReEIB?_mEEEINtB?_18Spec*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtB?_6string6StringB??_EEINtB?_18Spec*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_10shoal_feed*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtCs*_7metrics*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecTReNtNtNtCs*_4core*
     .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3Vecm*
-    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3Vecy*
+    .text._RNvXs_NtNtCs*_5alloc3vec21spec_from_iter_nestedINtB?_3VecyEINtB?_18SpecFromIterNestedyINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtB??_4take*
     .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper5proto2h16encode9ChunkSizeNtNtB?_5bytes5BytesERShENtNtB?_8buf_impl3Buf15chunks_vectoredCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5bytes3buf5chainINtB?_5ChainIB?_NtNtNtNtCs*_5hyper5proto2h16encode9ChunkSizeNtNtB?_5bytes5BytesERShENtNtB?_8buf_impl3Buf7advanceCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5hyper4body8incomingNtB?_8Incoming*
+    .text._RNvXs_NtNtCs*_5hyper4body*
     .text._RNvXs_NtNtCs*_5hyper6common3bufINtB?_7BufListINtNtNtNtB?_5proto2h16encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtB??_3buf8buf_impl3Buf7advanceCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5hyper6common4date*
     .text._RNvXs_NtNtCs*_5tokio4time5sleep*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutINtNtCs*_4core3pin3PinINtNtCs*_5alloc5boxed3BoxNCNvMNtCs*_10shoal_peer6dialerNtB??_4Dial4open0EEENtNtNtB?_6future6future6Future4pollCs*_10shoal_node*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCINvNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_17shoal_agent_shell*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMNtNtCs*_10shoal_node3dev*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNCNvMs0_NtNtCs*_18shoal_master_shell5drive7mailboxNtB??_7Mailbox3ask00ENtNtNtCs*_4core6future6future6Future4pollCs*_10shoal_node*
-    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtNtNtB?_3net*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtCs*_10shoal_peer*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtCs*_18shoal_gossip_shell*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtNtNtB?_3net3tcp6socket*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs3_NtCs*_10shoal_peer*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs5_NtNtB?_4sync*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs_NtCs*_17shoal_agent_shell*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMs_NtNtB?_4task*
+    .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvMsb_NtNtB?_4sync9broadcastINtB??_8ReceiverNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXs_NtNtCs*_5tokio4time7timeoutINtB?_7TimeoutNCNvNtCs*_10shoal_http*
-    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNCNvMNtCs*_11shoal_proxy*
-    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNvMNtCs*_18shoal_serve_native*
-    .text._RNvXs_NtNtCs*_5tokio6future10maybe_doneINtB?_9MaybeDoneNCNvNtCs*_11shoal_proxy*
     .text._RNvXs_NtNtCs*_5tokio7runtime7runtime*
     .text._RNvXs_NtNtCs*_5tower*
     .text._RNvXs_NtNtCs*_6base*
     .text._RNvXs_NtNtCs*_7reqwest10async_impl6client*
-    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerINtNtB?_7flavors*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_master*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_12shoal_offers*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtCs*_12shoal_ledger4hash6AppendENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_18shoal_master_shell*
     .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer13serialize_seq*
-    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer13serialize_str*
+    .text._RNvXs_NtNtCs*_8postcard3ser10serializerQINtB?_10SerializerNtNtNtB?_7flavors9alloc_vec8AllocVecENtNtCs*_10serde_core3ser10Serializer13serialize_strCs*_17shoal_agent_shell*
+    .text._RNvXs_NtNtCs*_9shoal_api7cluster5agentNtB?_8Host*
     .text._RNvXs_NtNtNtCs*_10shoal_host*
+    .text._RNvXs_NtNtNtCs*_17shoal_agent_shell7runtime13containerizer*
+    .text._RNvXs_NtNtNtCs*_17shoal_agent_shell7runtime3api*
     .text._RNvXs_NtNtNtCs*_18tracing_subscriber*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtB?_6filter*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_10filter_map9FilterMapINtNtNtB?_5slice*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtB?_7flatten*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters4takeINtB?_4TakeINtNtNtB?_7sources*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapIB?_IB?_INtNtB?_7flatten*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapIB?_INtNtB?_7flatten*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapIB??_INtNtCs*_12shoal_ledger*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapINtNtB?_10take_while*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapINtNtB?_4take*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapINtNtB?_6filter*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_10filter_map9FilterMapINtNtB?_7flatten*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_4take*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_6filter6FilterIB??_IB??_INtNtB?_7flatten*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtB?_6filter6FilterINtNtB?_10filter_map*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtB?_5slice*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters5chainINtB?_5ChainINtNtB?_6option*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_3map3MapINtNtNtNtCs*_5alloc*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_5chain*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtB?_7flatten7FlatMapINtNtNtNtCs*_5alloc*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvB??_7lasting*
-    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvNtCs*_12shoal_offers*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvB??_13non_revocable*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNCNvNtNtCs*_12shoal_offers*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtB?_5slice4iter4IterNtNtCs*_9shoal_api8resource8ResourceENCINvMs1_B??_NtB??_9Resources6filterNvMs0_B??_B??_12is_revocable*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtB?_6filter6FilterINtNtNtNtCs*_5alloc*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_3std*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6clonedINtB?_6ClonedINtNtNtNtCs*_5alloc11collections5btree3map6ValuesNtNtB??_6string6StringNtNtNtNtCs*_9shoal_api*
     .text._RNvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtB?_5chain*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtB?_6filter*
+    .text._RNvXs_NtNtNtCs*_4core4iter8adapters6copiedINtB?_6CopiedINtNtB?_7flatten7FlatMapINtNtB?_10take_while*
     .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitINtNtB?_6result*
-    .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitINtNtCs*_5alloc*
-    .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitTNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtNtCs*_4core5array4iter10iter_innerAINtNtNtB?_3mem12maybe_uninit11MaybeUninitTNtNtNtCs*_9shoal_api*
     .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterINtNtB?_4sync3ArceEB??_INtNtNtB?_3vec*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtB?_6string6StringB??_INtNtNtB?_3vec*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtB?_6string6StringNtNtB?_7set_val*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_4core*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterRNtNtCs*_9shoal_api*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_8restarts*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeINtNtCs*_17shoal_controllers7machine6OutputNtNtB??_8upgrades*
-    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeTNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_4core3net11socket_addr*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB??_5array*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val9SetValZSTINtNtNtNtCs*_4core4iter8adapters3map3MapINtNtNtB?_3vec9into_iter8IntoIterB??_ENCINvMse_NtB?_3setINtB??_8BTreeSetB??_E16from_sorted_iterB??_E0EENtNtNtB??_6traits8iterator8Iterator4nextCs*_12shoal_master*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections5btree17dedup_sorted_iterINtB?_15DedupSortedIterRNtNtNtCs*_9shoal_api*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeTNtNtCs*_12shoal_master*
+    .text._RNvXs_NtNtNtCs*_5alloc11collections9vec_deque11spec_extendINtB?_8VecDequeTNtNtNtCs*_9shoal_api*
     .text._RNvXs_NtNtNtCs*_5hyper5proto2h16encodeINtB?_10EncodedBufNtNtCs*_5bytes5bytes5BytesENtNtNtB??_3buf8buf_impl3Buf7advanceCs*_10shoal_node*
     .text._RNvXs_NtNtNtCs*_5tokio7runtime*
     .text._RNvXs_NtNtNtCs*_6rustls6crypto4ring5tls13NtB?_13Aes*
     .text._RNvXs_NvMs_NtNtCs*_5alloc*
+    .text._RNvXsa_NtCs*_12shoal_ledger4hash*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_NtNtNtCs*_12clap_builder*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_NtNtNtCs*_3std*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecIB?_hEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_4Role*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtCs*_9shoal_api2id11FrameworkIdNtB??_7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger6sorted4PartTNtNtNtCs*_9shoal_api7cluster*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map10ExtraValueNtNtB?_5value11HeaderValueEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtCs*_4core5clone5Clone5cloneCs*_7reqwest*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtCs*_3url*
@@ -6041,68 +6791,76 @@ SECTIONS {
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_auth*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_host*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_site5fault5FaultENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy8protocol*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_site5fault5FaultENtNtCs*_4core5clone5Clone5cloneCs*_11shoal_proxy*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy8protocol7Failure*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy8protocol8Selector*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_client9transport8EndpointENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_config*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_images*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_quorum*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std4path7PathBufENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std4path7PathBufENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_13shoal_ingress8outcomes*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_kv6access5Scope*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id4Role*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_11shoal_agent*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_16shoal_membership*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell8settings*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_12clap_builder6parser7matches11matched_arg10MatchedArgENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_11shoal_agent*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtCs*_4core5clone5Clone5cloneCs*_17shoal_agent_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_12clap_builder*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_6lettre*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string6StringNtNtCs*_12tracing_core*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtCs*_12shoal_offers*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdINtNtNtB?_11collections*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtB?_11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7AgentIdNtNtB?_6string*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Offer*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_12clap_builder*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdINtNtCs*_12shoal_ledger5table6HashedNtNtNtCs*_12shoal_offers*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtB?_11Framework*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB?_6string*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTReNtNtB?_6string*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id4Name*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtCs*_9shoal_api2id6Node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtNtCs*_9shoal_api4base2id11FrameworkIdNtB?_7Offer*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtNtCs*_9shoal_api4base2id4Name*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtNtCs*_9shoal_api4base2id6Node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTTNtNtNtCs*_9shoal_api4base4time*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTlNtCs*_20signal_hook_registry*
-    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string6StringEENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string6StringEENtNtCs*_4core5clone5Clone5cloneCs*_12shoal_master*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string6StringEENtNtCs*_4core5clone5Clone5cloneCs*_18shoal_master_shell*
+    .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VecTmNtNtB?_6string6StringEENtNtCs*_4core5clone5Clone5cloneCs*_18shoal_serve_native*
     .text._RNvXsa_NtCs*_5alloc3vecINtB?_3VechENtNtCs*_4core5clone5Clone5cloneCs*_10shoal_node*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E12downcast_raw*
     .text._RNvXsa_NtNtCs*_18tracing_subscriber3fmt9fmt_layerINtB?_5LayerNtNtNtB?_8registry7sharded8RegistryNtNtB?_6format13DefaultFieldsNtB??_6FormatNvNtNtCs*_3std2io5stdio6stderrEINtNtB?_5layer5LayerB??_E8on_event*
     .text._RNvXsa_NtNtCs*_4core3net*
     .text._RNvXsa_NtNtNtCs*_10hyper_util*
     .text._RNvXsa_NtNtNtCs*_5hyper5proto2h12ioINtB?_8WriteBufINtNtB?_6encode10EncodedBufNtNtCs*_5bytes5bytes5BytesEENtNtNtB??_3buf8buf_impl3Buf15chunks_vectoredCs*_10shoal_node*
+    .text._RNvXsb_NtCs*_3std2fs*
     .text._RNvXsb_NtCs*_4core3fmtNtB?_9Formatter*
     .text._RNvXsb_NtNtCs*_18tracing_subscriber*
-    .text._RNvXsb_NtNtNtCs*_3std3sys*
-    .text._RNvXsb_NtNtNtCs*_3std4sync*
+    .text._RNvXsb_NtNtNtCs*_3std*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxINtNtB?_7oneshot*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_feed*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_10shoal_peer*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_11shoal_agent*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_peer*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_gossip_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_5bytes5bytes5BytesNtNtB?_7bounded9SemaphoreENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtCs*_9shoal_api*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_11shoal_agent2io4port*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_16shoal_membership*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_17shoal_agent_shell*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_gossip_shell6gossip*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtCs*_9shoal_api*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtCs*_9shoal_api*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxNtNtNtNtCs*_17shoal_agent_shell*
+    .text._RNvXsb_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_2RxTNtNtNtCs*_9shoal_api*
     .text._RNvXsc_NtCs*_10prometheus9histogram*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherINtNtCs*_10prometheus*
     .text._RNvXsc_NtCs*_18metrics_prometheus6metricINtB?_11DescribableINtNtB?_6bundle6EitherNtNtCs*_10prometheus*
+    .text._RNvXsc_NtCs*_3std*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core6result6ResultNtNtNtB??_3net*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParserh*
     .text._RNvXsc_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParsermENtB?_14AnyValueParser15possible_values*
@@ -6120,76 +6878,74 @@ SECTIONS {
     .text._RNvXsc_NtNtCs*_12futures_util6future6futureINtB?_3MapINtNtNtB?_10try_future11into_future10IntoFutureINtNtNtNtNtCs*_5hyper*
     .text._RNvXsc_NtNtCs*_4http*
     .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtCs*_9shoal_api*
+    .text._RNvXsc_NtNtCs*_5tokio4sync9broadcastINtB?_8ReceiverTNtNtNtCs*_9shoal_api*
     .text._RNvXsc_NtNtNtCs*_3std*
-    .text._RNvXsc_NtNtNtNtCs*_10hyper_util*
     .text._RNvXsd_NtCs*_10prometheus*
-    .text._RNvXsd_NtCs*_12shoal_master*
     .text._RNvXsd_NtCs*_4core5tuple*
     .text._RNvXsd_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v113FrameworkInfoNtB?_7Message5field*
     .text._RNvXsd_NtNtCs*_11shoal_mesos4json9generatedNtNtNtB?_5proto2v113FrameworkInfoNtB?_7Message7missing*
     .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserFG_RL0_eEINtNtCs*_4core6result6ResultNtNtNtB??_3net*
     .text._RNvXsd_NtNtCs*_12clap_builder7builder12value_parserNvNtCs*_9shoal_cli5flags11quorum_size*
+    .text._RNvXsd_NtNtCs*_12shoal_master*
     .text._RNvXsd_NtNtNtCs*_4core3fmt*
     .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_5bytes*
-    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtCs*_9shoal_api*
     .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtNtCs*_16shoal_membership*
-    .text._RNvXsd_NtNtNtCs*_5tokio4sync4mpsc4chanINtB?_4ChanNtNtNtCs*_18shoal_master_shell*
     .text._RNvXse_NtCs*_12shoal_config*
+    .text._RNvXse_NtCs*_13shoal_volumes*
     .text._RNvXse_NtCs*_7reqwest*
-    .text._RNvXse_NtCs*_9shoal_api*
+    .text._RNvXse_NtNtCs*_12shoal_offers5state*
     .text._RNvXse_NtNtCs*_4core3fmt*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3VecNtNtNtCs*_12clap_builder*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3VecNtNtNtCs*_12clap_builder4util9any_value8AnyValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtB?_3VecTNtNtNtCs*_9shoal_api*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtNtB?_4sync*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterINtNtCs*_17shoal_controllers*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10prometheus*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_10shoal_host*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_config*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master4peer*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master5input*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_offers5query*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_ledger*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_12shoal_master*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_17shoal_controllers*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_4raft*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api2id*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_9shoal_api5agent*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtCs*_8shoal_kv*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_10raft_proto*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_11shoal_agent*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12clap_builder*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12shoal_master*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_16shoal_membership*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_18shoal_master_shell*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_12shoal_client*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_12shoal_master11replication*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_9shoal_api4base*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtCs*_9shoal_api7cluster*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterNtNtNtNtCs*_9shoal_api*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTINtNtB?_4sync3ArceENtNtCs*_12shoal_master*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtB?_6string6StringTNtNtCs*_3std*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_13shoal_network*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_16shoal_membership*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_3std*
     .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_7metrics*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id5Index*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id6Raft*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtCs*_9shoal_api4time*
-    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTRNtNtCs*_9shoal_api*
-    .text._RNvXse_NtNtCs*_5tokio*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_16shoal_membership*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id5Index*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id7Agent*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTNtNtNtCs*_9shoal_api4base4time*
+    .text._RNvXse_NtNtCs*_5alloc3vec9into_iterINtB?_8IntoIterTRNtNtNtCs*_9shoal_api*
+    .text._RNvXse_NtNtCs*_5tokio4sync*
     .text._RNvXse_NtNtCs*_7reqwest*
-    .text._RNvXse_NtNtNtCs*_10hyper_util*
     .text._RNvXse_NtNtNtCs*_4core3fmt3num*
     .text._RNvXsf_NtCs*_4core3fmtb*
     .text._RNvXsf_NtCs*_7reqwest*
-    .text._RNvXsf_NtCs*_9shoal_api6member*
     .text._RNvXsf_NtNtCs*_12clap_builder*
     .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvINtNtCs*_5alloc*
     .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvNtNtNtCs*_18shoal_gossip_shell*
     .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvNtNtNtCs*_4core*
-    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvTNtNtCs*_9shoal_api*
+    .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvTNtNtNtCs*_9shoal_api*
     .text._RNvXsf_NtNtCs*_5tokio4sync9broadcastINtB?_4RecvTyINtNtCs*_4core*
+    .text._RNvXsf_NtNtCs*_9shoal_api7cluster*
+    .text._RNvXsf_NtNtNtCs*_5alloc11collections5btree3setINtB?_8BTreeSetNtNtNtCs*_9shoal_api4base2id6Node*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTINtNtCs*_5alloc*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_4core3any6TypeIdINtNtCs*_5alloc5boxed3BoxDNtNtCs*_4http10extensions8AnyCloneNtNtB?_6marker4SyncNtB??_4SendEL_EEENtNtNtB?_3ops4drop4Drop4dropCs*_12shoal_client*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringB?_EENtNtNtCs*_4core*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_3vec*
-    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTNtNtCs*_5alloc6string6StringINtNtB?_4sync*
-    .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTTNtNtCs*_5alloc*
     .text._RNvXsg_NtCs*_9hashbrown3rawINtB?_8RawTableTjINtNtNtCs*_3std*
+    .text._RNvXsg_NtNtCs*_9shoal_api4base*
     .text._RNvXsh_Cs*_4slog*
     .text._RNvXsh_NtCs*_12shoal_config*
     .text._RNvXsh_NtCs*_12tracing_core*
@@ -6197,51 +6953,57 @@ SECTIONS {
     .text._RNvXsh_NtCs*_4http*
     .text._RNvXsh_NtNtCs*_12clap_builder*
     .text._RNvXsi_NtCs*_3std*
-    .text._RNvXsi_NtCs*_4foca*
     .text._RNvXsi_NtNtCs*_3std2io5stdioNtB?_10StdoutLockNtB?_5Write9write_all*
     .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultINtNtCs*_5alloc*
     .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverINtNtCs*_4core6result6ResultNtNtNtCs*_7reqwest*
-    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtCs*_10shoal_disk*
+    .text._RNvXsi_NtNtCs*_3std4sync4mpmcINtB?_8ReceiverNtNtNtNtCs*_17shoal_agent_shell*
     .text._RNvXsi_NtNtNtCs*_4core3fmt*
-    .text._RNvXsi_NtNtNtCs*_4core4iter8adapters7flattenINtB?_13FlattenCompatINtNtNtCs*_5alloc*
+    .text._RNvXsi_NtNtNtCs*_4core4iter*
+    .text._RNvXsj_NtCs*_10shoal_feed*
     .text._RNvXsj_NtCs*_12shoal_config*
     .text._RNvXsj_NtCs*_3std*
     .text._RNvXsj_NtNtNtCs*_10hyper_util*
     .text._RNvXsj_NtNtNtCs*_4core*
     .text._RNvXsk_NtCs*_12shoal_config*
     .text._RNvXsk_NtCs*_7metrics*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterINtNtB?_3set*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterINtNtB?_4sync*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_13shoal_volumes*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_images*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_10serde_json5value5ValueENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
     .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_12shoal_keeper*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringTNtNtCs*_12shoal_keeper*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id4RoleNtNtB?_7set_val*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdINtNtB?_4sync*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdNtNtB?_7set_val*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id6NodeIdNtNtCs*_16shoal_membership*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtB??_4time*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtB?_7set_val*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdNtNtCs*_12shoal_master*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7AgentIdm*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtB?_7set_val*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent4book*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeyNtNtCs*_11shoal_agent6follow*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api2id7TaskKeym*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtCs*_9shoal_api5agent*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtNtCs*_13shoal_builtin*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTINtNtCs*_4core*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTNtNtCs*_9shoal_api*
-    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4Itery*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtCs*_8shoal_v17traefik*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtNtCs*_12shoal_keeper*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model4task8EnvValueENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model6digest11ImageDigestENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtB?_6string6StringNtNtNtCs*_14shoal_workload5model9container6UlimitENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_10shoal_node*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id11Container*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id4RoleNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id6NodeIdINtNtB?_4sync*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_12shoal_master*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id6NodeIdNtNtNtCs*_16shoal_membership*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id6Raft*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtB??_4time*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id7AgentIdNtNtCs*_12shoal_master*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api8workload7service10Instance*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api8workload7service9Service*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterReNtNtB?_7set_val9SetValZSTENtNtNtNtCs*_4core4iter6traits8iterator8Iterator4nextCs*_12shoal_master*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterTNtNtNtCs*_9shoal_api4base*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4Itero*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IteryNtNtB?_7set_val*
+    .text._RNvXsk_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IteryTNtNtCs*_12shoal_master*
     .text._RNvXsl_NtCs*_12shoal_config*
     .text._RNvXsl_NtCs*_12tracing_core*
+    .text._RNvXsl_NtCs*_13shoal_builtin*
     .text._RNvXsl_NtNtCs*_12clap_builder*
     .text._RNvXsl_NtNtCs*_18tracing_subscriber*
     .text._RNvXsm_NtCs*_12shoal_config*
-    .text._RNvXsm_NtCs*_13shoal_builtin*
     .text._RNvXsm_NtCs*_8protobuf*
     .text._RNvXsm_NtNtCs*_4core*
-    .text._RNvXsm_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_16shoal_membership*
+    .text._RNvXsm_NtNtNtCs*_5alloc11collections5btree3mapINtB?_4IterNtNtNtCs*_9shoal_api*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function5FnMutuEp6OutputINtNtB??_6result6ResultuNtNtNtCs*_3std2io5error5ErrorENtNtB??_6marker4SyncNtB??_4SendEL_EENtNtB??_4drop4Drop4dropCs*_17shoal_agent_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtB?_5boxed3BoxDINtNtNtCs*_4core3ops8function6FnOnceuEp6OutputuNtNtB??_6marker4SendEL_EENtNtB??_4drop4Drop4dropCs*_17shoal_agent_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtCs*_12shoal_ledger*
@@ -6252,164 +7014,170 @@ SECTIONS {
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecINtNtNtCs*_4http6header3map6BucketNtNtB?_5value11HeaderValueEENtNtNtCs*_4core3ops4drop4Drop4dropCs*_7reqwest*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtB?_6string6StringENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10prometheus*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10prometheus*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_agent6record*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_10shoal_feed*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_11shoal_proxy*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_client9transport*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_config*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_keeper*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4lazy*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_ledger*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master4peer*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_12shoal_master5event*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_13shoal_ingress*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_membership*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_16shoal_serve_core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_18shoal_certificates*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_3std*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_5bytes*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_7metrics*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_kv5apply*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v15sites*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v15sites15Floating*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v16status*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_8shoal_v17members*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api10constraint15RoleConstraintsENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_11shoal_agent*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api4task12SharedFolderENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent8Host*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_14shoal_floating*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_serve_core*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api5offer*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api6member*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtCs*_9shoal_api7session10TaskReportENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_10raft_proto*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_11shoal_agent10checkpoint*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_11shoal_lanes*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_images*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_master11replication*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_master6ledger6events*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers9allocator4plan*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_12shoal_offers9allocator8minimums*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_13shoal_network*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_16shoal_membership*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_17shoal_agent_shell7metrics*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_gossip_shell*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell6notify5queue*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell6notify8channels*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_18shoal_master_shell6notify*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api4base2id7TaskKeyENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster11maintenance7MachineENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_10shoal_node*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_offers*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_14shoal_floating*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_16shoal_serve_core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster5agent9AttributeENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_serve_mesos*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api7cluster6member*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtCs*_9shoal_api8workload4task12SharedFolderENtNtNtCs*_4core3ops4drop4Drop4dropCs*_17shoal_agent_shell*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecNtNtNtNtCs*_12shoal_offers9allocator*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_12shoal_master*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEB?_EENtNtNtCs*_4core3ops4drop4Drop4dropCs*_18shoal_master_shell*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceENtNtNtCs*_5regex*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtB?_4sync3ArceEtEENtNtNtCs*_4core*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtB?_6string6StringTNtNtCs*_9shoal_api*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTINtNtCs*_4core*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_11shoal_mesos*
     .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_12shoal_quorum*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_16shoal_membership*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id11Framework*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id6Node*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7Agent*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api2id7TaskKeyy*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtCs*_9shoal_api3job8JobRunIdINtNtCs*_4core6option6OptionNtNtNtCs*_13shoal_builtin4jobs3row9OutputRowEEENtNtNtB??_3ops4drop4Drop4dropCs*_10shoal_node*
-    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTyNtNtCs*_12shoal_quorum*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_16shoal_membership*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id11Framework*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id11Launch*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7TaskKeym*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base2id7TaskKeyy*
+    .text._RNvXso_NtCs*_5alloc3vecINtB?_3VecTNtNtNtCs*_9shoal_api4base5level*
     .text._RNvXsp_NtNtCs*_3std*
     .text._RNvXsq_NtCs*_5alloc6string*
+    .text._RNvXsr_NtCs*_11shoal_proxy*
     .text._RNvXsr_NtCs*_4http*
     .text._RNvXsr_NtNtCs*_4http*
     .text._RNvXsr_NtNtNtCs*_5alloc*
     .text._RNvXss_NtCs*_8shoal_kv*
+    .text._RNvXst_NtCs*_11shoal_proxy*
     .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_host*
     .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_3std*
-    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api*
     .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_3std*
     .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core*
-    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtCs*_9shoal_api*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_9shoal_api*
+    .text._RNvXst_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtNtCs*_9shoal_api*
     .text._RNvXst_NtNtCs*_4core3str*
     .text._RNvXsu_Cs*_4itoay*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_10shoal_host*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_3std*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api2id*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api5level*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtCs*_9shoal_api6member*
     .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_3std*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core*
-    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtCs*_9shoal_api*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_4core3net*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRNtNtNtCs*_9shoal_api*
+    .text._RNvXsu_NtCs*_12tracing_core5fieldINtB?_12DisplayValueRRNtNtNtCs*_9shoal_api*
     .text._RNvXsu_NtNtCs*_11shoal_mesos*
     .text._RNvXsu_NtNtCs*_12clap_builder7builder12value_parserINtB?_20RangedI64ValueParserhENtB?_16TypedValueParser9parse_refCs*_10shoal_node*
     .text._RNvXsu_NtNtCs*_4core*
     .text._RNvXsu_NtNtCs*_4http*
+    .text._RNvXsu_NtNtNtCs*_5alloc*
     .text._RNvXsv_NtNtCs*_11shoal_mesos*
     .text._RNvXsv_NtNtCs*_4core3str7patternNtB?_11StrSearcherNtB?_8Searcher10next_match*
-    .text._RNvXsw_NtCs*_8shoal_kv*
-    .text._RNvXsy_NtCs*_9shoal_api5agent*
-    .text._RNvXsy_NtCs*_9shoal_api8resource*
+    .text._RNvXsy_NtCs*_9shoal_api*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterINtNtB?_4sync*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringINtNtB?_3vec*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_10prometheus*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtCs*_5bytes*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtCs*_11shoal_mesos*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtB?_6string6StringNtNtNtNtNtCs*_11shoal_mesos*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id4Role*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtCs*_9shoal_api2id7Task*
-    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtCs*_13shoal_builtin*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id4Role*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api4base2id7Task*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtCs*_9shoal_api8workload*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterNtNtNtNtNtCs*_13shoal_builtin*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReINtNtB?_3vec*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterReNtNtCs*_10prometheus*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTINtNtCs*_4core*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtB?_6string*
+    .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTNtNtNtCs*_9shoal_api*
     .text._RNvXsy_NtNtNtCs*_5alloc11collections5btree3mapINtB?_8IntoIterTTINtNtCs*_4core*
-    .text._RNvYINtNtCs*_12shoal_ledger5proto5ProtoNtNtCs*_12shoal_master*
+    .text._RNvXsz_NtNtCs*_4core3str*
+    .text._RNvYFEuINtNtNtCs*_4core*
+    .text._RNvYINtNtCs*_12shoal_ledger5proto5ProtoNtNtNtCs*_12shoal_master*
     .text._RNvYINtNtNtCs*_18tracing_subscriber*
     .text._RNvYINtNtNtCs*_6cipher*
     .text._RNvYNCNKNvNtCs*_12thread_local*
     .text._RNvYNCNKNvNtCs*_7metrics*
-    .text._RNvYNCNKNvNtNtCs*_18tracing_subscriber*
+    .text._RNvYNCNKNvNtCs*_9shoal_api*
     .text._RNvYNCNKNvNtNtCs*_5tokio*
     .text._RNvYNCNKNvNvMNtNtCs*_3std*
     .text._RNvYNCNKNvNvNtCs*_10shoal_http*
     .text._RNvYNCNKNvNvNtNtCs*_10shoal_auth*
     .text._RNvYNCNKNvNvNtNtCs*_10shoal_http*
     .text._RNvYNCNKNvNvXsa_NtNtCs*_18tracing_subscriber*
+    .text._RNvYNCNvMNtNtNtCs*_12shoal_offers*
     .text._RNvYNCNvNtCs*_10shoal_host*
     .text._RNvYNCNvNtCs*_9shoal_api*
     .text._RNvYNCNvNtNtCs*_12shoal_config*
+    .text._RNvYNCNvNtNtCs*_12shoal_master*
     .text._RNvYNCNvNtNtCs*_16shoal_edge_shell*
-    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native4ROOTs3_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native4ROOTs5_0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2l_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2q_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2r_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEs2w_0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEsd_0INtNtNtCs*_4core*
-    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEsu_0INtNtNtCs*_4core*
+    .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route6native6NATIVEsv_0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route7foreign11MESOS_EXACT0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_16shoal_serve_core5route7foreign5MESOS0INtNtNtCs*_4core*
     .text._RNvYNCNvNtNtCs*_18shoal_gossip_shell*
     .text._RNvYNCNvNtNtNtCs*_10shoal_host*
+    .text._RNvYNCNvNtNtNtCs*_18shoal_serve_native*
     .text._RNvYNCNvNtNtNtNtCs*_3std*
-    .text._RNvYNCNvNvMs_NtNtCs*_17shoal_agent_shell*
+    .text._RNvYNCNvNvMs_NtNtNtCs*_17shoal_agent_shell*
     .text._RNvYNCNvNvNtCs*_12shoal_client*
     .text._RNvYNCNvXNtCs*_12shoal_config*
+    .text._RNvYNtNtCs*_10shoal_feed4wire*
+    .text._RNvYNtNtCs*_10shoal_site4plan4PlanNtNtCs*_5prost7message7Message13encode_to_vecCs*_11shoal_agent*
     .text._RNvYNtNtCs*_11shoal_proxy8protocol6Routes*
     .text._RNvYNtNtCs*_11shoal_proxy8protocol8GreetingNtNtCs*_5prost7message7Message13encode_to_vecCs*_10shoal_node*
-    .text._RNvYNtNtCs*_11shoal_proxy8protocol8NetworksNtNtCs*_5prost7message7Message13encode_to_vecB?_*
-    .text._RNvYNtNtCs*_12shoal_client*
+    .text._RNvYNtNtCs*_11shoal_proxy8protocol8Networks*
+    .text._RNvYNtNtCs*_11shoal_proxy9listeners6Config*
     .text._RNvYNtNtCs*_12shoal_master6config*
-    .text._RNvYNtNtCs*_12shoal_master6format*
-    .text._RNvYNtNtCs*_12shoal_offers3row12Framework*
-    .text._RNvYNtNtCs*_12shoal_offers3row18Completed*
-    .text._RNvYNtNtCs*_12shoal_offers3row8Counters*
-    .text._RNvYNtNtCs*_12shoal_offers3row8Offer*
-    .text._RNvYNtNtCs*_14http_body_util*
-    .text._RNvYNtNtCs*_16rustls_pki_types*
-    .text._RNvYNtNtCs*_3std2fs4FileNtNtB?_2io5Write*
+    .text._RNvYNtNtCs*_3std2fs4FileNtNtB?_2io5Write9write_all*
+    .text._RNvYNtNtCs*_3std2fs4FileNtNtNtNtB?_2os*
+    .text._RNvYNtNtCs*_6rustls*
     .text._RNvYNtNtCs*_6webpki*
-    .text._RNvYNtNtNtCs*_16shoal_membership4talk4wire11Event*
+    .text._RNvYNtNtNtCs*_12shoal_master*
+    .text._RNvYNtNtNtCs*_12shoal_offers5model3row12Framework*
+    .text._RNvYNtNtNtCs*_12shoal_offers5model3row18Completed*
+    .text._RNvYNtNtNtCs*_12shoal_offers5model3row8Counters*
+    .text._RNvYNtNtNtCs*_12shoal_offers5model3row8Offer*
+    .text._RNvYNtNtNtCs*_13shoal_network*
+    .text._RNvYNtNtNtCs*_16shoal_membership4wire5proto*
     .text._RNvYNtNtNtCs*_18tracing_subscriber*
-    .text._RNvYNtNtNtCs*_3std2io5error*
-    .text._RNvYNtNtNtCs*_4core3num*
-    .text._RNvYNtNtNtCs*_5tokio*
     .text._RNvYNtNtNtCs*_6rustls6crypto*
-    .text._RNvYNtNtNtNtCs*_10hyper_util*
+    .text._RNvYNtNtNtNtCs*_5hyper*
     .text._RNvYNtNtNtNtCs*_5tokio*
-    .text._RNvYNtNtNtNtNtCs*_10hyper_util*
-    .text._RNvYNvNtNtCs*_10shoal_http*
     .text._RNvYRShNtNtNtCs*_5bytes3buf8buf_impl3Buf13copy_to_bytesCs*_10shoal_node*
     .text.__floattidf*
     .text.__popcountdi*
     .text.__pthread_atfork*
     .text.__udivti*
+    .text.__umodti*
     .text._mi_abandoned_collect*
     .text._mi_abandoned_reclaim_all*
     .text._mi_allocator_done*
@@ -6547,6 +7315,7 @@ SECTIONS {
     .text.mi_arena_try_alloc_at_id*
     .text.mi_arenas_try_purge*
     .text.mi_bitmap_is_claimedx_across*
+    .text.mi_collect*
     .text.mi_find_page*
     .text.mi_free*
     .text.mi_free_block_delayed_mt*
