@@ -61,6 +61,7 @@ pub mod port_forward;
 pub mod quorum;
 pub mod rebalance;
 pub mod recover;
+mod removal_warnings;
 pub mod reset;
 pub mod resource_flags;
 pub mod resources;

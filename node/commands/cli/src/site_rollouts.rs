@@ -348,7 +348,7 @@ pub(crate) fn remove(
         && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
     {
         let members = before.sites.into_iter().filter_map(|it| it.member);
-        crate::services::removal::warn(client, members.collect());
+        crate::removal_warnings::print(client, members.collect());
     }
     let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
     let mut line = format!("{name}: removal from its sites started\n");

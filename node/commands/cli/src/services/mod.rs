@@ -20,7 +20,7 @@ mod project;
 mod project_actions;
 mod project_plan;
 mod refresh;
-pub(crate) mod removal;
+mod removal;
 mod resume;
 pub mod scaling;
 mod stop_order;

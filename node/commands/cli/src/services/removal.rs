@@ -1,17 +1,13 @@
-//! Reports what `shoal stop` does to the data and the routes of a service.
+//! Reports what `shoal stop` does to the data of a service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_client::client::Client;
 use shoal_client::trash::{Fate, PREVIEW_PATH, Preview};
 use shoal_http::query::encode;
-use shoal_spec::apply::Apply;
-use shoal_v1::placement::PlanRequest;
 
-use super::fit;
 use crate::foreign::old_master::{has_volumes, lacks_route};
 
-const SHOWN_WARNINGS: usize = 5;
 const DELETED: &str = "warning: its volumes are deleted permanently, because the cluster is at format level 1; \
      the trash needs `shoal upgrade finalize`";
 
@@ -29,29 +25,6 @@ pub(super) fn notes(client: &Client, service: &str) -> Vec<String> {
         // The removal reports its own errors.
         Err(_) => Vec::new(),
     }
-}
-
-/// Prints the master's warnings about the removal of these services. The removal reports its own errors.
-pub(crate) fn warn(client: &Client, services: Vec<String>) {
-    let request = PlanRequest {
-        removed: services,
-        apply: Some(Apply {
-            force: true,
-            ..Apply::default()
-        }),
-        ..PlanRequest::default()
-    };
-    if let Ok(Some(plan)) = fit::ask(client, &request) {
-        crate::job_warnings::print(abridged(plan.warnings));
-    }
-}
-
-/// A definition with `sites` can have a warning for each of hundreds of sites.
-fn abridged(mut warnings: Vec<String>) -> Vec<String> {
-    let more = warnings.len().saturating_sub(SHOWN_WARNINGS);
-    warnings.truncate(SHOWN_WARNINGS);
-    warnings.extend((more > 0).then(|| format!("the same holds for {more} more")));
-    warnings
 }
 
 fn describe(service: &str, preview: &Preview) -> Vec<String> {
@@ -89,13 +62,6 @@ mod tests {
     use shoal_client::trash::PreviewVolume;
 
     use super::*;
-
-    #[test]
-    fn many_warnings_are_counted() {
-        let shown = |count| abridged(vec!["a".to_owned(); count]).join(",");
-        assert_eq!(shown(5), "a,a,a,a,a");
-        assert_eq!(shown(200), "a,a,a,a,a,the same holds for 195 more");
-    }
 
     #[test]
     fn the_trash_is_promised_only_where_it_exists() {
