@@ -62,8 +62,6 @@ struct Cursor {
     visited: usize,
     /// The position of the offer of each placed one.
     chosen: Vec<usize>,
-    /// The same for the instances that this plan has placed for the service's other definition.
-    siblings: Vec<usize>,
     avoided: BTreeSet<AgentId>,
     progress: Progress,
 }
@@ -177,13 +175,6 @@ impl Planner {
             let reads_agents =
                 filter.is_system || spec.site().is_some() || !cursor.avoided.is_empty();
             search.work += row.goal.instances as usize + usize::from(reads_agents) * open.len();
-            if row.goal.former.is_some() {
-                cursor.siblings = planned(open, row.number);
-                search.work += usize::from(!reads_agents) * open.len();
-            }
-        }
-        for at in &cursor.siblings {
-            filter.add_to_limits(open[*at].target.agent, open[*at].target.info);
         }
         for at in &cursor.chosen {
             open[*at].target.record(&mut filter);
@@ -233,15 +224,6 @@ impl Planner {
         }
         None
     }
-}
-
-/// The position of the offer of each instance of a service that a plan has placed so far.
-fn planned(open: &[Open<'_>], service: u64) -> Vec<usize> {
-    let tasks = open.iter().enumerate().flat_map(|(at, one)| {
-        let claims = one.placement.unbuilt.iter();
-        claims.map(move |(claim, _)| (at, claim.instance.service))
-    });
-    Vec::from_iter(tasks.filter(|it| it.1 == service).map(|it| it.0))
 }
 
 impl Backlog {

@@ -147,21 +147,6 @@ fn a_plan_does_not_depend_on_where_its_steps_end() {
 }
 
 #[test]
-fn both_definitions_of_an_update_share_the_limits_of_one_plan() {
-    let (mut services, fleet) = (Services::default(), Idle::new(5));
-    let mut spec = service(8, Some(Rule::Unique));
-    spec.trial.stops = vec![Share::Count(1)];
-    submit(&mut services, 0, spec.clone());
-    spec.config += 1;
-    submit(&mut services, 0, spec);
-    assert_eq!(Turn::all(&services, now().time).count(), 2);
-    let whole = place(&services, now().with(&fleet), &fleet.offers);
-    let tasks = Vec::from_iter(whole.placements.iter().map(|it| it.unbuilt.len()));
-    assert_eq!(tasks, [1; 5]);
-    assert_eq!(fleet.plan(&services, 1).0, whole);
-}
-
-#[test]
 fn only_a_change_or_an_earlier_turn_outdates_a_plan() {
     let mut services = Services::default();
     submit(&mut services, 0, service(3, None));
