@@ -83,6 +83,16 @@ impl<'a> Filter<'a> {
         }
     }
 
+    /// Records a task that counts for UNIQUE, MAX_PER and a system service's one task per agent, but not for balance.
+    pub(crate) fn add_to_limits(&mut self, agent: AgentId, info: &AgentInfo) {
+        if self.is_system {
+            self.occupied.insert(agent);
+        }
+        if !self.is_pinned {
+            self.spread.add_to_limits(info);
+        }
+    }
+
     /// What the task would take from the target.
     ///
     /// # Errors

@@ -15,7 +15,7 @@ use shoal_api::{AgentId, InstanceId, Instant, Resources, ServiceId, Timestamp};
 use super::preemption::HeldAgents;
 use super::stateful;
 use crate::limits::{PLACEMENT_WORK, PLACEMENTS_PER_OFFER, PLACEMENTS_PER_PLAN};
-use crate::placement::{Candidate, FixedPorts, Needs, Progress, Search, Target};
+use crate::placement::{Candidate, Filter, FixedPorts, Needs, Progress, Search, Target};
 use crate::plan::{Placement, Plan};
 use crate::services::launch::{Definition, Open, definitions_of};
 use crate::services::{Claim, Context, ServiceRow, Services};
@@ -62,8 +62,23 @@ struct Cursor {
     visited: usize,
     /// The position of the offer of each placed one.
     chosen: Vec<usize>,
+    /// The same for the instances that this plan has placed for the service's other definition.
+    siblings: Vec<usize>,
     avoided: BTreeSet<AgentId>,
     progress: Progress,
+}
+
+impl Cursor {
+    /// Adds what the plan has placed so far to a filter that knows only the ledger.
+    fn restore(&mut self, open: &[Open<'_>], filter: &mut Filter<'_>) {
+        for at in &self.siblings {
+            filter.add_to_limits(open[*at].target.agent, open[*at].target.info);
+        }
+        for at in &self.chosen {
+            open[*at].target.record(filter);
+        }
+        filter.progress = take(&mut self.progress);
+    }
 }
 
 impl Planner {
@@ -172,14 +187,14 @@ impl Planner {
             let offered = offered.filter(|it| !closed.contains(&it.target.agent));
             let targets = offered.map(|it| &it.target);
             cursor.avoided = services.avoided_agents((row, definition), &filter, targets, now);
-            let reads_agents =
-                filter.is_system || spec.site().is_some() || !cursor.avoided.is_empty();
+            cursor.siblings = siblings(open, row);
+            let reads_agents = filter.is_system
+                || spec.site().is_some()
+                || row.goal.former.is_some()
+                || !cursor.avoided.is_empty();
             search.work += row.goal.instances as usize + usize::from(reads_agents) * open.len();
         }
-        for at in &cursor.chosen {
-            open[*at].target.record(&mut filter);
-        }
-        filter.progress = take(&mut cursor.progress);
+        cursor.restore(open, &mut filter);
         let mut awaited = services.awaited_agents(row, spec, now);
         awaited.retain(|it| !cursor.avoided.contains(&it.agent));
         let first = cursor.visited;
@@ -224,6 +239,19 @@ impl Planner {
         }
         None
     }
+}
+
+/// The position of the offer of each instance that a plan has placed so far for a service with two definitions.
+pub(super) fn siblings(open: &[Open<'_>], row: &ServiceRow) -> Vec<usize> {
+    if row.goal.former.is_none() {
+        return Vec::new();
+    }
+    let tasks = open.iter().enumerate().flat_map(|(at, one)| {
+        let unbuilt = one.placement.unbuilt.iter().map(|it| &it.0);
+        let claims = unbuilt.chain(&one.placement.claims);
+        claims.map(move |claim| (at, claim.instance.service))
+    });
+    Vec::from_iter(tasks.filter(|it| it.1 == row.number).map(|it| it.0))
 }
 
 impl Backlog {

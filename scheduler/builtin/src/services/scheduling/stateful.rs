@@ -6,8 +6,9 @@ use shoal_api::operation::Change;
 use shoal_api::service::{ServiceKind, parse_uuid};
 use shoal_api::{AgentId, AgentInfo, InstanceId, Resources, ServiceId, ServiceSpec, host_ports};
 
+use super::planner::siblings;
 use crate::fleet::Fleet;
-use crate::placement::{Candidate, FixedPorts, Search};
+use crate::placement::{Candidate, Filter, FixedPorts, Search};
 use crate::plan::Plan;
 use crate::services::launch::{Definition, Open, launch};
 use crate::services::volumes::reservations::{NewHome, has_data, is_volume, label_of};
@@ -25,7 +26,7 @@ pub(crate) fn place(
     now: Context<'_>,
     (most, plan): (usize, &mut Plan<Claim>),
 ) -> usize {
-    let mut rules = services.filter(row, definition.spec, now);
+    let mut rules = filter(services, (row, definition.spec), open, now);
     let mut homes = waiting_homes(services, row, now.fleet);
     let offered = BTreeMap::from_iter(offered(&homes, open, definition.spec));
     // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
@@ -87,6 +88,20 @@ pub(crate) fn place(
         plan.unplaced += usize::from(!is_placed);
     }
     placed
+}
+
+/// The filter of a definition, including the instances that the plan has placed for the service's other definition.
+fn filter<'a>(
+    services: &Services,
+    (row, spec): (&ServiceRow, &'a ServiceSpec),
+    open: &[Open<'_>],
+    now: Context<'_>,
+) -> Filter<'a> {
+    let mut filter = services.filter(row, spec, now);
+    for at in siblings(open, row) {
+        filter.add_to_limits(open[at].target.agent, open[at].target.info);
+    }
+    filter
 }
 
 /// The vacant homes whose volumes still exist. An unregistered agent is assumed to return, because the homes on a

@@ -33,7 +33,7 @@ pub(super) fn with_sidecar(mut spec: ServiceSpec) -> ServiceSpec {
     spec
 }
 
-pub(super) fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
+pub(crate) fn with_volume(mut spec: ServiceSpec) -> ServiceSpec {
     spec.unreachable = Unreachable::Wait;
     spec.holding.role = Role::new("data").unwrap();
     spec.holding.volumes = vec![KeptVolume {

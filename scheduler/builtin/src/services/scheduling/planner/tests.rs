@@ -8,6 +8,7 @@ use shoal_api::{
 
 use super::*;
 use crate::Fleet;
+use crate::services::tests::sidecars::with_volume;
 use crate::services::tests::spec;
 use crate::services::{Moment, Others, ServiceChange, ServicesCommand, Wanted};
 
@@ -144,6 +145,40 @@ fn a_plan_does_not_depend_on_where_its_steps_end() {
     for budget in [1, 50, 300] {
         assert_eq!(fleet.plan(&services, budget).0, whole);
     }
+}
+
+#[test]
+fn both_definitions_of_an_update_share_the_limits_of_one_plan() {
+    let (mut services, fleet) = (Services::default(), Idle::new(5));
+    let mut spec = service(8, Some(Rule::Unique));
+    spec.trial.stops = vec![Share::Count(1)];
+    submit(&mut services, 0, spec.clone());
+    spec.config += 1;
+    submit(&mut services, 0, spec);
+    assert_eq!(Turn::all(&services, now().time).count(), 2);
+    let whole = place(&services, now().with(&fleet), &fleet.offers);
+    let tasks = Vec::from_iter(whole.placements.iter().map(|it| it.unbuilt.len()));
+    assert_eq!(tasks, [1; 5]);
+    assert_eq!(fleet.plan(&services, 1).0, whole);
+}
+
+#[test]
+fn both_definitions_share_the_limits_when_they_create_volumes() {
+    let (mut services, mut fleet) = (Services::default(), Idle::new(10));
+    let mut spec = with_volume(service(8, Some(Rule::Unique)));
+    for (info, offer) in fleet.infos.iter_mut().zip(&mut fleet.offers) {
+        info.resources = Resources::parse("cpus:4;disk:1000").unwrap();
+        (offer.resources, offer.role) = (info.resources.clone(), spec.holding.role.clone());
+    }
+    spec.trial.stops = vec![Share::Count(1)];
+    submit(&mut services, 0, spec.clone());
+    spec.config += 1;
+    submit(&mut services, 0, spec);
+    assert_eq!(Turn::all(&services, now().time).count(), 2);
+    let plan = place(&services, now().with(&fleet), &fleet.offers);
+    let mut hosts = Vec::from_iter(plan.placements.iter().map(|it| it.offer.number % 5));
+    hosts.sort_unstable();
+    assert_eq!(hosts, [0, 1, 2, 3, 4]);
 }
 
 #[test]
