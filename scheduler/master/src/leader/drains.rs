@@ -116,11 +116,15 @@ impl DrainSupervisor {
             let service = one.instance.service;
             let unplaced = self.unplaced.get(&one.instance);
             let offers = &state.offers;
-            let reason = if offers.agent(one.to).is_none() || offers.orders(one.to).is_some() {
+            let is_stalled = self.moves_left[&(service, left[&service])] + MOVE_STALL <= now;
+            let reason = if state.services.serving_replacement(one.instance).is_some() {
+                // The wait is bounded, because the instance may hold what another index needs to start.
+                is_stalled.then_some("its service did not regain its minimum healthy in time")?
+            } else if offers.agent(one.to).is_none() || offers.orders(one.to).is_some() {
                 "the target agent is no longer schedulable"
             } else if unplaced.is_some_and(|since| *since + PLACEMENT_PATIENCE <= now) {
                 "its replacement could not be placed on the target agent"
-            } else if self.moves_left[&(service, left[&service])] + MOVE_STALL <= now {
+            } else if is_stalled {
                 "no replacement became healthy in time"
             } else {
                 return None;

@@ -3,7 +3,7 @@
 use shoal_api::reservation::KeptVolume;
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
 use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Others, ServiceChange, Wanted};
+use shoal_builtin::services::{Others, Scale, ServiceChange, Wanted};
 use shoal_master::State;
 use shoal_master::drains::{DrainCommand, DrainOptions, Step, progress, rebalance};
 use shoal_offers::{AgentOrder, DrainState};
@@ -16,6 +16,8 @@ struct Fleet {
     agents: Vec<(AgentId, Conn)>,
     /// Whether launched tasks reach TASK_RUNNING.
     tasks_start: bool,
+    /// A task that does not reach it in any case.
+    hanging: Option<TaskKey>,
     /// The fewest healthy instances that `/web` has had since it was deployed.
     fewest: usize,
 }
@@ -44,6 +46,7 @@ impl Fleet {
             cluster,
             agents: Vec::new(),
             tasks_start: true,
+            hanging: None,
             fewest: usize::MAX,
         };
         racks.iter().for_each(|rack| fleet.join(rack));
@@ -136,6 +139,7 @@ impl Fleet {
             for (agent, conn) in self.agents.clone() {
                 let tasks = self.state().offers.tasks_of_agent(agent);
                 let updates = tasks.filter_map(|task| match task.row.state_seen() {
+                    TaskState::Staging if self.hanging.as_ref() == Some(task.key) => None,
                     TaskState::Staging if self.tasks_start => {
                         Some((task.key, 1, TaskState::Running))
                     }
@@ -326,6 +330,55 @@ fn undrain_works_while_migrating_and_while_stopping() {
     fleet.undrain(0);
     assert!(fleet.state().offers.orders(agent).is_none());
     assert!(fleet.state().drains.get(agent).is_none());
+}
+
+/// Drains one of two agents, while the replacement of the instance on the other does not start.
+fn with_migration_held_by_minimum() -> Fleet {
+    let mut fleet = Fleet::new(&["a", "b"]);
+    fleet.deploy("/web", web(2));
+    assert_eq!(fleet.healthy(), [1, 1]);
+    let other = fleet.state().services.instances_of(fleet.web());
+    let other = other.filter(|(_, row)| row.placed().unwrap().agent == fleet.agents[1].0);
+    let instances = other.map(|(id, _)| id).collect();
+    fleet.tasks_start = false;
+    let scale = Scale::Keep;
+    fleet.ask(Request::ChangeServices(ServicesCommand::Kill {
+        instances,
+        scale,
+    }));
+    fleet.run(3);
+    let tasks = fleet.state().offers.tasks();
+    let tasks = tasks.filter(|task| task.row.state_seen() == TaskState::Staging);
+    fleet.hanging = tasks.last().map(|task| task.key.clone());
+    fleet.tasks_start = true;
+    fleet.drain(0, 600, false);
+    fleet.run(5);
+    assert_eq!(fleet.healthy(), [1, 1]);
+    fleet.fewest = usize::MAX;
+    fleet
+}
+
+#[test]
+fn undrain_keeps_an_instance_that_the_minimum_needs() {
+    let mut fleet = with_migration_held_by_minimum();
+    fleet.undrain(0);
+    let agent = fleet.agents[1].0;
+    fleet.ask(Request::OrderAgent(AgentOrder::Deactivate { agent }));
+    fleet.run(30);
+    assert_eq!(fleet.healthy(), [1, 1]);
+    fleet.hanging = None;
+    fleet.run(5);
+    assert_eq!((fleet.healthy(), fleet.fewest), (vec![0, 2], 2));
+    assert_eq!(fleet.state().services.instances.moves().count(), 0);
+}
+
+#[test]
+fn a_move_that_waits_for_the_minimum_is_given_up() {
+    let mut fleet = with_migration_held_by_minimum();
+    fleet.undrain(0);
+    fleet.run(shoal_master::limits::MOVE_STALL.as_secs() + 5);
+    assert_eq!(fleet.healthy(), [1, 0]);
+    assert_eq!(fleet.state().services.instances.moves().count(), 0);
 }
 
 #[test]

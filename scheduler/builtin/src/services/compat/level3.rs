@@ -31,3 +31,8 @@ pub(crate) fn ignores_local_restarts(level: FormatLevel) -> bool {
 pub(crate) fn forgets_interruptions(level: FormatLevel) -> bool {
     level <= FormatLevel(3)
 }
+
+/// Whether cancelling a drain also cancels the migrations whose replacement is serving.
+pub(crate) fn cancels_served_migrations(level: FormatLevel) -> bool {
+    level <= FormatLevel(3)
+}

@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, InstanceId};
+use shoal_api::{AgentId, FormatLevel, InstanceId};
 
+use crate::services::compat::level3;
 use crate::services::{Consequence, Fate, InstanceEventKind, MigrationEvent, Services};
 
 /// The migration of an instance to a given agent.
@@ -26,6 +27,27 @@ impl Services {
         let placed = self.instances.placed(instance);
         let stays = placed.is_some_and(|placed| placed.fate == Fate::Stays);
         can_move && stays && self.instances.set_migration(instance, true, to)
+    }
+
+    /// The agent of another instance that serves the index of `instance` and is not migrating.
+    pub fn serving_replacement(&self, instance: InstanceId) -> Option<AgentId> {
+        let index = self.index_of(instance)?;
+        let mut all = self.instances.identified(instance.service);
+        all.find_map(|(id, row, identity)| {
+            let is_same_index = identity.is_some_and(|it| it.index == index && !it.is_migrating);
+            let placed = row.placed().filter(|it| it.serves())?;
+            (id != instance && is_same_index).then_some(placed.agent)
+        })
+    }
+
+    /// Turns a migration whose replacement is serving into a move to that agent, and returns whether it did.
+    /// Cancelling it would stop one of the two at once, although the service's minimum may need both.
+    pub fn continue_migration(&mut self, instance: InstanceId, level: FormatLevel) -> bool {
+        if level3::cancels_served_migrations(level) || !self.instances.is_migrating(instance) {
+            return false;
+        }
+        let to = self.serving_replacement(instance);
+        to.is_some() && self.instances.set_migration(instance, true, to)
     }
 
     /// Emits an event about the migration of a placed instance.

@@ -37,19 +37,27 @@ impl Applier<'_> {
                         .migration_target(*id)
                         .is_some()
                 });
-                self.cancel_migrations(reasons);
+                let touched = reasons.iter();
+                let touched = touched.filter_map(|(id, reason)| self.cancel_migration(*id, reason));
+                let touched = touched.collect();
+                self.settle_all(touched);
             }
         }
         Outcome::Offers(result.map(|()| shoal_offers::Outcome::Done))
     }
 
-    /// Reactivates an agent that has a migrating drain, at any stage. Kills that were sent still take effect.
+    /// Reactivates an agent that has a migrating drain, at any stage. Kills that were sent still take effect, and
+    /// migrations whose replacement is serving continue.
     pub(crate) fn cancel_drain(&mut self, agent: AgentId) -> Outcome {
         self.state.drains.rows.remove(&agent);
         let result = self.order_agent(AgentOrder::CancelDrain { agent });
-        let instances = instances_on(self.state, agent).into_iter();
-        let reasons = instances.map(|id| (id, "the drain was cancelled".to_owned()));
-        self.cancel_migrations(reasons.collect());
+        let (level, mut touched) = (self.state.level(), BTreeSet::new());
+        for id in instances_on(self.state, agent) {
+            if !self.state.services.continue_migration(id, level) {
+                touched.extend(self.cancel_migration(id, "the drain was cancelled"));
+            }
+        }
+        self.settle_all(touched);
         Outcome::Offers(result)
     }
 
@@ -199,16 +207,14 @@ impl Applier<'_> {
         self.settle_all(touched);
     }
 
-    fn cancel_migrations(&mut self, reasons: Vec<(InstanceId, String)>) {
-        let mut touched = BTreeSet::new();
-        for (id, reason) in reasons {
-            if self.state.services.instances.is_migrating(id) {
-                self.state.services.instances.cancel_migration(id);
-                self.report_migration(id, MigrationEvent::Cancelled, &reason);
-                touched.insert(id.service);
-            }
+    /// Returns the service to reconcile, if the instance was migrating.
+    fn cancel_migration(&mut self, id: InstanceId, reason: &str) -> Option<u64> {
+        if !self.state.services.instances.is_migrating(id) {
+            return None;
         }
-        self.settle_all(touched);
+        self.state.services.instances.cancel_migration(id);
+        self.report_migration(id, MigrationEvent::Cancelled, reason);
+        Some(id.service)
     }
 
     fn report_migration(&mut self, id: InstanceId, event: MigrationEvent, message: &str) {
