@@ -104,12 +104,7 @@ impl<'a> Assessor<'a> {
     ) -> Health {
         let services = &self.view.state.services;
         let is_suspended = services.is_suspended_locally(row);
-        let placed = services
-            .instances_of(row.number)
-            .filter_map(|(_, it)| it.placed());
-        let healthy = placed
-            .filter(|it| !is_suspended && it.serves() && !self.is_lost(row, it))
-            .count() as u32;
+        let healthy = if is_suspended { 0 } else { self.healthy(row) };
         let running = deployment.filter(|(number, it)| {
             matches!(it.done, Done::Not)
                 && it.paused.is_none()
@@ -152,6 +147,18 @@ impl<'a> Assessor<'a> {
             wanted,
             healthy,
         }
+    }
+
+    /// Counts the healthy instances. A shard counts once, so that its second instance cannot hide a shard that is down.
+    fn healthy(&self, row: &ServiceRow) -> u32 {
+        let services = &self.view.state.services;
+        let (has_shards, mut seen) = (row.goal.spec.has_dense_indexes(), BTreeSet::new());
+        let healthy = services.instances_of(row.number).filter(|(id, one)| {
+            one.placed()
+                .is_some_and(|it| it.serves() && !self.is_lost(row, it))
+                && (!has_shards || services.index_of(*id).is_none_or(|it| seen.insert(it)))
+        });
+        healthy.count() as u32
     }
 
     fn runs_on_standby(&self, id: &ServiceId, row: &ServiceRow) -> bool {
@@ -236,5 +243,65 @@ impl<'a> Assessor<'a> {
         // The instances of a dark site most likely still run.
         let is_dark = || self.site_of(row).is_some_and(Site::is_dark);
         placed.lost.is_some() || (away.contains(&placed.agent) && !is_dark())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use shoal_api::Origin;
+    use shoal_api::check::Findings;
+    use shoal_builtin::ServicesCommand;
+    use shoal_builtin::services::{Claim, Moment, Others, Seen, ServiceChange, Wanted};
+
+    use super::*;
+
+    /// The healthy count of two instances, of which one is pending, and the other runs beside its replacement.
+    fn healthy_during_a_migration(kill_first: &str) -> u32 {
+        let mut view = crate::machine::tests::view(1);
+        let keys = json!({ "command": "serve", "instances": 2, "kill_first": kill_first });
+        let keys = serde_json::from_value(keys).unwrap();
+        let (service, spec) = shoal_workload::compile::service("web", &keys).unwrap();
+        let command = ServicesCommand::Change {
+            changes: vec![ServiceChange {
+                service: service.clone(),
+                known: None,
+                wanted: Wanted::Spec(Box::new(spec)),
+            }],
+            groups: Vec::new(),
+            others: Others::Respect,
+        };
+        let now = Moment::new(Instant::ZERO, Timestamp::from_nanos(1));
+        let (services, out) = (&mut Arc::make_mut(&mut view.state).services, &mut vec![]);
+        services.apply(now.without_agents(), command, out).unwrap();
+        let row = services.service(&service).unwrap().clone();
+        for (number, origin) in [(0, Origin(1)), (1, Origin(1))] {
+            let (instance, _) = services.instances_of(row.number).last().unwrap();
+            let claim = Claim {
+                instance,
+                ports: Vec::new(),
+                home: None,
+            };
+            services.placed(&claim, AgentId { origin, number }, &"h".into(), now, out);
+            let seen = Seen {
+                reason: None,
+                task: &instance.task_id(&service).unwrap().as_str().into(),
+                state: TaskState::Running,
+                findings: Findings::default(),
+                message: &"".into(),
+                networks: &[],
+            };
+            assert!(services.observe(instance, &seen, now, out));
+            assert!(number > 0 || services.migrate(instance, None));
+            services.reconcile(row.number, now.without_agents(), out);
+        }
+        let health = Assessor::new(&view).health((&service, &row), None, || false);
+        health.healthy
+    }
+
+    #[test]
+    fn a_shard_with_two_instances_counts_once() {
+        assert_eq!(healthy_during_a_migration("youngest"), 2);
+        assert_eq!(healthy_during_a_migration("highest_index"), 1);
     }
 }
