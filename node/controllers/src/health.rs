@@ -275,7 +275,8 @@ mod tests {
         let (services, out) = (&mut Arc::make_mut(&mut view.state).services, &mut vec![]);
         services.apply(now.without_agents(), command, out).unwrap();
         let row = services.service(&service).unwrap().clone();
-        for (number, origin) in [(0, Origin(1)), (1, Origin(1))] {
+        let origin = Origin(1);
+        for number in 0..2 {
             let (instance, _) = services.instances_of(row.number).last().unwrap();
             let claim = Claim {
                 instance,
