@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use shoal_agent_shell::runtime::network::private;
 use shoal_agent_shell::runtime::{AgentHandle, AgentRuntime, RuntimeConfig, scope};
-use shoal_api::FormatLevel;
+use shoal_api::Feature;
 use shoal_client::secrets::SecretName;
 use shoal_config::node::NodeConfig;
 use shoal_dataplane::Supervisor;
@@ -76,8 +76,11 @@ pub fn start(
         tokio::spawn(report_secret_files(feed.clone(), directory));
     }
     // Masters of release 0.1.0 serve no routes.
-    let masters =
-        masters::watch_supporting(gossip.watch_members(), agent.info.node, FormatLevel(2));
+    let masters = masters::watch_supporting(
+        gossip.watch_members(),
+        agent.info.node,
+        Feature::PublishedPorts.level(),
+    );
     tokio::spawn(agent::run(settings, masters, stop.clone()));
     link
 }

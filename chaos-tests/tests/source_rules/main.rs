@@ -373,6 +373,26 @@ fn banned_words_do_not_occur() {
 }
 
 #[test]
+fn only_features_name_format_levels() {
+    let mut found = Vec::new();
+    for (path, text) in texts(&["rs"]) {
+        if path.ends_with("base/feature.rs") || path.ends_with("base/level.rs") {
+            continue;
+        }
+        for ((number, line), is_test) in text.lines().enumerate().zip(test_lines(&path, &text)) {
+            let is_literal = ["FormatLevel(", "Protocol("].iter().any(|it| {
+                let mut arguments = line.split(it).skip(1);
+                arguments.any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()))
+            });
+            if !is_test && (is_literal || line.contains("LEVEL: FormatLevel")) {
+                found.push(format!("{}:{}", path.display(), number + 1));
+            }
+        }
+    }
+    none("a variant of `Feature` names each format level", found);
+}
+
+#[test]
 fn every_file_says_what_lives_in_it() {
     let silent = texts(&["rs"])
         .into_iter()

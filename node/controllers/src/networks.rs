@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use shoal_api::{FormatLevel, NodeId, Prng, Timestamp};
+use shoal_api::{Feature, NodeId, Prng, Timestamp};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::networks::{CLUSTER, Lease, Pool, address_of, scope_of};
 use shoal_master::{Request, State};
@@ -18,10 +18,6 @@ use shoal_site::network::{DEFAULT_RANGES, Subnet, Tunnel};
 pub use self::controller::{Agents, Networks, Usage};
 use crate::limits::{NETWORK_LINGER, SUBNET_REUSE, VIRTUAL_ADDRESSES};
 
-/// The first format level with private networks.
-pub const LEVEL: FormatLevel = FormatLevel(3);
-/// The first format level at which every master keeps a scope in any of the default ranges.
-const CHOICE_LEVEL: FormatLevel = FormatLevel(4);
 /// The prefix length of an agent's subnet.
 const PREFIX: u32 = 24;
 const SUBNET_SIZE: u32 = 1 << (32 - PREFIX);
@@ -156,7 +152,7 @@ fn allocate(
         let node = row.info.node;
         if let Some(wanted) = scopes.get_mut(&scope_of(&row.info))
             && state.offers.agent_of(node) == Some(agent)
-            && FormatLevel::of_agent(&row.info.version) >= LEVEL
+            && row.info.supports(Feature::PrivateNetworks)
             && !agents.is_evicted(&state.records, node)
         {
             let mut tasks = state.private_tasks(agent).peekable();
@@ -173,7 +169,7 @@ fn allocate(
             .flat_map(|it| &it.leases)
             .map(|it| it.node.into());
         wanted.reserved = holders.filter(|it| reserved.contains(it)).collect();
-        let may_choose = state.level() >= CHOICE_LEVEL
+        let may_choose = state.level().supports(Feature::NetworkRanges)
             && old.is_none_or(|it| it.leases.is_empty())
             && Range::configured(&state.records, &scope).is_none();
         let range = match may_choose {

@@ -7,14 +7,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::Serialize;
-use shoal_api::{FormatLevel, HostPort, InstanceId, Instant, ServiceId, Timestamp};
+use shoal_api::{Feature, HostPort, InstanceId, Instant, ServiceId, Timestamp};
 use shoal_kv::{Acl, Caller, Kind, Kv, Mode, Operation, Permission, Transaction, Write, path};
 use shoal_master::{Answer, Refused, Request, State, View};
 
 use crate::{Controller, Inputs, Round, limits};
 
-/// The first level with a coordination store.
-const LEVEL: FormatLevel = FormatLevel(2);
 /// The port that is a member's `serviceEndpoint`, if it is announced. Otherwise the first by name is.
 const PRIMARY_PORT: &str = "http";
 
@@ -84,7 +82,7 @@ impl Controller for Serversets {
             kv,
             ..
         } = &*view.state;
-        (view.state.level() >= LEVEL).then(|| match self.is_in_use {
+        (view.state.level().supports(Feature::CoordinationStore)).then(|| match self.is_in_use {
             true => Inputs::default().module(services).module(offers).module(kv),
             false => Inputs::default().tables(services.definitions_hash()),
         })

@@ -70,6 +70,7 @@ pub use workload::volume::{named, nfs, trash};
 pub use workload::{container, extension, job, lane, network, run, service, site, task};
 
 pub use agent::{AgentInfo, Attribute, AttributeValue, FaultDomain, HostPort, Room};
+pub use base::feature::Feature;
 pub use bug::{Bug, Bugs};
 pub use framework::{Capability, FrameworkInfo};
 pub use id::{

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shoal_api::Feature;
 
 use crate::{
     Audience, Caller, Change, Done, Error, Kind, Kv, Mode, Node, NodeEvent, Operation, Permission,
@@ -107,7 +108,7 @@ impl Editor<'_> {
         let parent = path::parent(&operation.path).ok_or(Error::BadArguments)?;
         // ZooKeeper rejects a NUL before it looks at the ACL or the parent, and other invalid characters afterwards.
         require(
-            self.level < 4 || !operation.path.contains('\0'),
+            !level2::supports(self.level, Feature::Rules4) || !operation.path.contains('\0'),
             Error::BadArguments,
         )?;
         let acl = (!operation.inherits_acl)

@@ -6,7 +6,8 @@ use shoal_api::call::ReconcileTask;
 use shoal_api::executor::Words;
 use shoal_api::session::{FileError, FilePiece, FileRead, Tunnel};
 use shoal_api::{
-    AgentId, FormatLevel, FrameworkId, Incarnation, Index, Principal, RaftId, RequestId, StreamId,
+    AgentId, Feature, FormatLevel, FrameworkId, Incarnation, Index, Principal, RaftId, RequestId,
+    StreamId,
 };
 use shoal_ledger::{ModuleNumber, StateHash};
 use shoal_offers::allocator::Explanation;
@@ -124,7 +125,9 @@ impl LedgerMessage {
             | LedgerMessage::ToExecutor { .. }
             | LedgerMessage::ToFramework { .. }
             | LedgerMessage::OpenTunnel { .. } => FormatLevel::FIRST,
-            LedgerMessage::KvTouch { .. } | LedgerMessage::KvTouched { .. } => FormatLevel(2),
+            LedgerMessage::KvTouch { .. } | LedgerMessage::KvTouched { .. } => {
+                Feature::CoordinationStore.level()
+            }
         }
     }
 }

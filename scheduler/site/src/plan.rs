@@ -7,12 +7,9 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use shoal_api::site::Node;
 use shoal_api::site_volumes::{VolumeGeneration, VolumeGroup};
-use shoal_api::{FormatLevel, Index, NodeId};
+use shoal_api::{Index, NodeId};
 
 use crate::network::Task;
-
-/// The first level whose agents receive their plan as differences.
-pub const FEED_LEVEL: FormatLevel = FormatLevel(4);
 
 /// The members, services and jobs of one site.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -3,6 +3,8 @@
 //! The doc comments of the fields are written for users: they become the JSON Schema and the reference page. A key
 //! that is absent keeps its `Default` here, and [`crate::compile`] applies the documented default.
 
+use shoal_api::Feature;
+
 use std::collections::BTreeMap;
 
 /// The format level of each key and value that release 0.3.0 lacks. A master of an older release cannot decode a
@@ -10,41 +12,41 @@ use std::collections::BTreeMap;
 ///
 /// A path starts at a service, a job, a lane or a sidecar. It passes through lists, `*` stands for any name, and
 /// `=WORD` at its end stands for one value. It also covers the keys below it.
-pub const KEY_LEVELS: &[(&str, u16)] = &[
-    ("digests", 4),
-    ("dns", 4),
-    ("groups", 4),
-    ("health.update_failures", 4),
-    ("image.confined", 4),
-    ("image.docker_rules", 4),
-    ("image.inspected", 4),
-    ("image.keep_volumes", 4),
-    ("image.non_root", 4),
-    ("image.pin", 4),
-    ("image.platform", 4),
-    ("init_process", 4),
-    ("kill_first=highest_index", 4),
-    ("no_new_privileges", 4),
-    ("pid", 4),
-    ("pids_limit", 4),
-    ("ports.*.http", 4),
-    ("ports.*.issuer", 4),
-    ("post_start", 4),
-    ("private_network.numbered_aliases", 4),
-    ("project", 4),
-    ("restart.per_index", 4),
-    ("snapshots.failover", 4),
-    ("tmpfs.noexec", 4),
-    ("update.max_error_rate", 4),
-    ("volumes.anonymous", 4),
-    ("volumes.bundle", 4),
-    ("volumes.external", 4),
-    ("volumes.file.owner", 4),
-    ("volumes.files.*.owner", 4),
-    ("volumes.files_owner", 4),
-    ("volumes.nfs", 4),
-    ("volumes.nfs_options", 4),
-    ("wait_for_start", 4),
+pub const KEY_LEVELS: &[(&str, Feature)] = &[
+    ("digests", Feature::DockerRules),
+    ("dns", Feature::DockerRules),
+    ("groups", Feature::DockerRules),
+    ("health.update_failures", Feature::UpdateProbes),
+    ("image.confined", Feature::DockerRules),
+    ("image.docker_rules", Feature::DockerRules),
+    ("image.inspected", Feature::DockerRules),
+    ("image.keep_volumes", Feature::DockerRules),
+    ("image.non_root", Feature::DockerRules),
+    ("image.pin", Feature::DockerRules),
+    ("image.platform", Feature::DockerRules),
+    ("init_process", Feature::DockerRules),
+    ("kill_first=highest_index", Feature::Shards),
+    ("no_new_privileges", Feature::DockerRules),
+    ("pid", Feature::DockerRules),
+    ("pids_limit", Feature::DockerRules),
+    ("ports.*.http", Feature::RouteOptions),
+    ("ports.*.issuer", Feature::Issuers),
+    ("post_start", Feature::DockerRules),
+    ("private_network.numbered_aliases", Feature::DockerRules),
+    ("project", Feature::DockerRules),
+    ("restart.per_index", Feature::Shards),
+    ("snapshots.failover", Feature::VolumeGenerations),
+    ("tmpfs.noexec", Feature::DockerRules),
+    ("update.max_error_rate", Feature::RouteOptions),
+    ("volumes.anonymous", Feature::DockerRules),
+    ("volumes.bundle", Feature::Bundles),
+    ("volumes.external", Feature::DockerRules),
+    ("volumes.file.owner", Feature::DockerRules),
+    ("volumes.files.*.owner", Feature::DockerRules),
+    ("volumes.files_owner", Feature::DockerRules),
+    ("volumes.nfs", Feature::Nfs),
+    ("volumes.nfs_options", Feature::Nfs),
+    ("wait_for_start", Feature::DependencyOrder),
 ];
 
 /// Declares a table whose keys are optional, are omitted when absent, and are the only ones that it accepts.

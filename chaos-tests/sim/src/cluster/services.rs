@@ -111,7 +111,7 @@ impl Workload {
                 .find(|(id, _)| !is_member(id.as_str()))?;
             return Some(change(id, Some(row), Wanted::Nothing));
         }
-        let combines = level >= FormatLevel(3);
+        let combines = level.supports(shoal_api::Feature::Batches);
         let mut all = self.services.iter().filter(|(_, spec)| {
             let is_cache = spec.is_resident() && spec.kind == ServiceKind::Everywhere;
             combines || !(is_cache || spec.named_volumes().next().is_some())

@@ -1,7 +1,7 @@
 //! The arguments of [`crate::Agent::new`].
 
 use shoal_api::local::Calendar;
-use shoal_api::{AgentInfo, Bugs, FormatLevel, Generation};
+use shoal_api::{AgentInfo, Bugs, Feature, Generation};
 
 use crate::checkpoint::{BootId, Record};
 
@@ -51,12 +51,12 @@ impl Config {
     /// Whether overrides and lease votes must stay out of the log. Until its upgrade is confirmed, an agent reports its
     /// previous version, which may be unable to read them.
     pub(crate) fn may_be_downgraded(&self) -> bool {
-        FormatLevel::of_agent(&self.info.version) < FormatLevel(3)
+        !self.info.supports(Feature::Overrides)
     }
 
     /// Whether the reported version can read the records of volume generations.
     pub(crate) fn knows_generations(&self) -> bool {
-        FormatLevel::of_agent(&self.info.version) >= shoal_api::site_volumes::LEVEL
+        self.info.supports(Feature::VolumeGenerations)
     }
 
     pub(crate) fn for_site(&self) -> shoal_site::Config {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use shoal_api::network::{Outside, Transport};
-use shoal_api::{AgentInfo, FormatLevel, ServiceSpec};
+use shoal_api::{AgentInfo, Feature, ServiceSpec};
 use shoal_ingress::config::{Config, Route};
 use shoal_ledger::records::{Record, Records};
 use shoal_master::State;
@@ -16,9 +16,6 @@ use crate::conflict::Agent;
 use crate::exposure::{Selection, exposures};
 use crate::protocol::Selector;
 use grants::{NamedIssuer, WildcardGrant};
-
-/// The first level with an ingress.
-pub const LEVEL: FormatLevel = FormatLevel(3);
 
 /// The only table on a `Purpose::Ingress` connection. Empty for no ingress.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -123,7 +120,7 @@ impl Settings {
     fn among(&self, mut agents: Vec<&AgentInfo>) -> impl Fn(&AgentInfo) -> bool + use<> {
         let selection = Selection::of(self.on.iter().map(|it| &it.words));
         let selects = selection.filter();
-        agents.retain(|it| FormatLevel::of_agent(&it.version) >= LEVEL && selects(it));
+        agents.retain(|it| it.supports(Feature::Ingress) && selects(it));
         let nodes: BTreeSet<_> = agents.iter().map(|it| it.node).collect();
         move |agent| nodes.contains(&agent.node)
     }

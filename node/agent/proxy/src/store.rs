@@ -10,14 +10,11 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::PathBuf;
 
 use prost::Message;
-use shoal_api::FormatLevel;
+use shoal_api::{Feature, FormatLevel};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use crate::protocol::{Networks, Routes};
-
-/// The first level whose agents read the unsynced file.
-const LEVEL: FormatLevel = FormatLevel(4);
 
 /// A table that an agent needs when it starts without a master.
 pub(crate) trait Stored: Message + Default + Clone + PartialEq + 'static {
@@ -117,7 +114,7 @@ impl<T: Stored> Store<T> {
         let (bytes, durable) = (table.encode_to_vec(), table.durable_part());
         if let Some((synced, base)) = &self.synced
             && *synced == durable
-            && level >= LEVEL
+            && level.supports(Feature::UnsyncedRoutes)
         {
             let header = [checksum(*base, &bytes), bytes.len() as u32].map(u32::to_le_bytes);
             let content = [header.as_flattened(), &bytes[..]].concat();

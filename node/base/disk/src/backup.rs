@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
-use shoal_api::{ClusterId, FormatLevel, Incarnation, Index, Term, Timestamp};
+use shoal_api::{ClusterId, Feature, FormatLevel, Incarnation, Index, Term, Timestamp};
 use shoal_quorum::Membership;
 use thiserror::Error;
 
@@ -21,10 +21,10 @@ use crate::frames::{self, FrameError, Frames};
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalbk1";
 /// The newest format that this version reads.
-const FORMAT: FormatLevel = LAST_LEVEL_AS_FORMAT;
+///
 /// Up to this level, a backup's format is the level of its ledger. Later backups have format 1, because the framing has
 /// never changed: older command lines can then check and keep them. The chunks hold the level, which guards a restore.
-const LAST_LEVEL_AS_FORMAT: FormatLevel = FormatLevel(3);
+const FORMAT: FormatLevel = Feature::StableBackupFormat.last_level_without();
 /// Bytes before the first frame.
 const HEAD: u64 = 12;
 
@@ -104,7 +104,7 @@ impl BackupBytes {
         let header = postcard::to_allocvec(header).expect("a header can be encoded");
         let mut out = BytesMut::with_capacity(32 + header.len());
         out.put_slice(MAGIC);
-        let format = match self.level <= LAST_LEVEL_AS_FORMAT {
+        let format = match self.level <= FORMAT {
             true => self.level,
             false => FormatLevel::FIRST,
         };

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use shoal_api::{ClusterId, FormatLevel, Incarnation, Timestamp};
+use shoal_api::{ClusterId, Feature, Incarnation, Timestamp};
 use shoal_client::client::Client;
 use shoal_client::target::Target;
 use shoal_disk::{DataDirectory, recover};
@@ -87,7 +87,7 @@ pub fn contents(state: &State) -> String {
 
 /// The step that a restored ledger below format level 3 needs, as a line; otherwise nothing.
 pub fn finalize_note(state: &State) -> String {
-    if state.level() >= FormatLevel(3) {
+    if state.level().supports(Feature::RestoreRecovery) {
         return String::new();
     }
     format!(

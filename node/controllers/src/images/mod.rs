@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{AgentId, FormatLevel, Instant, Timestamp};
+use shoal_api::{AgentId, Feature, Instant, Timestamp};
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, State, View};
 
@@ -22,9 +22,6 @@ use crate::limits::{
     IMAGE_COPIES, IMAGE_DELIVERIES, IMAGE_HOLDER_GRACE, IMAGE_PRESUMED, IMAGE_RETRY, IMAGE_TICK,
 };
 use crate::{Controller, Inputs, Round};
-
-/// The first level with loaded images.
-pub const LEVEL: FormatLevel = FormatLevel(3);
 
 /// The pulls that this master has requested before a task needs them.
 pub trait Pulls: std::fmt::Debug {
@@ -99,7 +96,7 @@ impl<P: Pulls> Controller for Images<P> {
                 .value((images, self.pulls.running()))
                 .module(&view.state.offers),
         };
-        (view.state.level() >= LEVEL).then_some(inputs)
+        (view.state.level().supports(Feature::LoadedImages)).then_some(inputs)
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {

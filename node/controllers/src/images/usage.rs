@@ -3,10 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_master::State;
 
-use super::LEVEL;
 use super::record::{Need, id_in, ids_of};
 use crate::rollouts::record::Rollout;
 
@@ -58,7 +57,7 @@ pub fn candidates(state: &State) -> Vec<AgentId> {
     let all = state
         .offers
         .agents()
-        .filter(|(_, it)| it.is_connected() && FormatLevel::of_agent(&it.info.version) >= LEVEL);
+        .filter(|(_, it)| it.is_connected() && it.info.supports(Feature::LoadedImages));
     let mut all = Vec::from_iter(all);
     all.sort_by_key(|(_, it)| {
         (

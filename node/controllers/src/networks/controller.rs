@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{NodeId, Timestamp};
+use shoal_api::{Feature, NodeId, Timestamp};
 use shoal_ledger::records::Records;
 use shoal_master::networks::Pool;
 use shoal_master::{Answer, Request, State, View};
 use shoal_site::network::Subnet;
 
-use super::{LEVEL, Range, allocate, kill_misaddressed};
+use super::{Range, allocate, kill_misaddressed};
 use crate::grace::Grace;
 use crate::limits::{NETWORK_LINGER, NETWORK_PAUSE, SUBNET_REUSE};
 use crate::{Controller, Inputs, Round};
@@ -79,7 +79,8 @@ impl<A: Agents> Controller for Networks<A> {
                 .module(services)
                 .module(offers),
         };
-        (view.state.level() >= LEVEL).then(|| inputs.tables(jobs.demands_hash()))
+        (view.state.level().supports(Feature::PrivateNetworks))
+            .then(|| inputs.tables(jobs.demands_hash()))
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {

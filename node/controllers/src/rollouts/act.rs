@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shoal_api::job::JobName;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, FormatLevel, Image, ServiceId, ServiceRefusal, Timestamp};
+use shoal_api::{AgentId, Feature, FormatLevel, Image, ServiceId, ServiceRefusal, Timestamp};
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 use shoal_builtin::limits::RUNNING_DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted};
@@ -111,7 +111,7 @@ pub(super) fn awaits_dependency(state: &State, app: &CompiledService, site: &str
         .filter(|path| !app.id.as_str().starts_with(&format!("{path}/")))
         .filter(|path| !(starts.contains(path) && has_started(path)))
         .filter_map(|path| state.records.get::<super::record::Rollout>(path));
-    state.level() >= FormatLevel(3) && all.any(|it| it.is_due_at(site))
+    state.level().supports(Feature::SiteSettings) && all.any(|it| it.is_due_at(site))
 }
 
 pub(super) fn write_service(view: &View, app: CompiledService, ports: &impl PortCheck) -> Next {

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::{AgentId, FormatLevel, Instant, ServiceId, Timestamp};
+use shoal_api::{AgentId, Feature, Instant, ServiceId, Timestamp};
 use shoal_builtin::services::transfers::Subject;
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, State, View};
@@ -25,9 +25,6 @@ use self::schedule::Schedule;
 use crate::grace::Grace;
 use crate::limits::{SNAPSHOT_DELAY, SNAPSHOT_HOLDER_AWAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE};
 use crate::{Controller, Inputs, Round, volumes};
-
-/// The first level with moves and snapshots.
-pub const LEVEL: FormatLevel = FormatLevel(3);
 
 /// What [`Snapshots`] asks of the shell.
 #[derive(Debug)]
@@ -112,7 +109,8 @@ impl Controller for Snapshots {
             false => Inputs::default().tables(services.definitions_hash()),
         };
         // During the hold after a restore, the ledger may name a superseded copy of a volume.
-        (view.state.level() >= LEVEL && services.hold().is_none()).then_some(inputs)
+        (view.state.level().supports(Feature::VolumeCopies) && services.hold().is_none())
+            .then_some(inputs)
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {

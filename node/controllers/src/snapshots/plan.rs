@@ -2,13 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::site_volumes::{self, Rank};
+use shoal_api::site_volumes::Rank;
 use shoal_api::trash::OwnedVolume;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_builtin::services::transfers::Subject;
 use shoal_master::State;
 
-use super::LEVEL;
 use super::record::{Part, SnapshotRecord};
 use super::retention::kept;
 use crate::limits::VOLUME_SNAPSHOTS;
@@ -52,7 +51,7 @@ impl Plan {
         if volumes.is_empty() {
             return Err("the volumes do not exist yet".to_owned());
         }
-        let position = (state.level() >= site_volumes::LEVEL).then(|| {
+        let position = (state.level().supports(Feature::VolumeGenerations)).then(|| {
             let generations = group.iter().filter_map(|it| state.volume_generation(it));
             let rank = generations.map(|it| it.rank()).max().unwrap_or_default();
             let related = all
@@ -117,7 +116,7 @@ fn choose_holder(
         *id != source
             && row.has_room()
             && row.info.site() == own.site()
-            && FormatLevel::of_agent(&row.info.version) >= LEVEL
+            && row.info.supports(Feature::VolumeCopies)
     });
     let best = others.max_by_key(|(id, row)| {
         // Spreads the snapshots of different agents over equal candidates.

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use shoal_api::{FormatLevel, Timestamp};
+use shoal_api::Timestamp;
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Request, View};
 
@@ -19,9 +19,6 @@ use self::fleet::{Node, Phase, Role};
 use self::record::{NodeRecord, Turn, Upgrade};
 use crate::limits::{UPGRADE_ANSWER, UPGRADE_TICK};
 use crate::{Controller, Inputs, Round, windows};
-
-/// The first level with these records.
-pub const LEVEL: FormatLevel = FormatLevel(3);
 
 /// A committed decision.
 #[derive(Debug)]

@@ -179,10 +179,7 @@ pub struct NodeRecord {
     pub reached: u64,
 }
 
-impl Report {
-    /// The first level at which the ledger stores `package_version` and `link`.
-    pub const PACKAGE_LEVEL: shoal_api::FormatLevel = shoal_api::FormatLevel(4);
-}
+impl Report {}
 
 impl Record for NodeRecord {
     const KIND: u32 = 44;

@@ -209,7 +209,7 @@ fn a_node_reverts_only_to_a_binary_that_reads_its_data() {
             ..Local::default()
         };
         assert_eq!(
-            local.may_revert(level.map(FormatLevel)),
+            local.may_revert(level.map(shoal_api::FormatLevel)),
             expected,
             "{local:?}"
         );

@@ -10,15 +10,12 @@ mod tests;
 
 pub use merge::{chronos_update, marathon_update};
 use shoal_api::lane::LaneSpec;
-use shoal_api::{FormatLevel, Timestamp};
+use shoal_api::{Feature, FormatLevel, Timestamp};
 use shoal_workload::compile::{self, CompiledJob, CompiledService};
 use shoal_workload::{KeyError, Workload};
 
 use crate::model::{Job, Lane, Service, keys_above};
 use crate::read::MultiSite;
-
-/// The first level that stores workloads.
-const LEVEL: FormatLevel = FormatLevel(3);
 
 fn needs_level() -> Vec<KeyError> {
     let message = "it uses keys, or a combination of keys, that need format level 3; upgrade all masters, then run \
@@ -59,7 +56,7 @@ pub fn service(
 ) -> Result<CompiledService, Vec<KeyError>> {
     let (id, mut spec) = compile::service(name, service)?;
     check_keys(service, level)?;
-    if level < LEVEL {
+    if !level.supports(Feature::Workloads) {
         spec = level2::service(name, service).ok_or_else(needs_level)?;
     }
     Ok(CompiledService { id, spec })
@@ -77,7 +74,7 @@ pub fn job(
 ) -> Result<CompiledJob, Vec<KeyError>> {
     let mut compiled = compile::job(name, job, now)?;
     check_keys(job, level)?;
-    if level < LEVEL {
+    if !level.supports(Feature::Workloads) {
         compiled.spec = level2::job(compiled.name.as_str(), job, now)
             .ok_or_else(needs_level)?
             .spec;

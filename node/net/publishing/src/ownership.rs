@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_master::State;
 use shoal_master::hostnames::{self, HostnameRecord};
 
@@ -43,7 +43,7 @@ pub fn check(
             }
         }
     }
-    match unowned.is_empty() || state.level() < hostnames::LEVEL {
+    match unowned.is_empty() || !state.level().supports(Feature::HostnameOwners) {
         true => Ok(()),
         false => check_room(state, unowned.into_values()),
     }

@@ -10,8 +10,8 @@ use shoal_api::operation::{Change, Flawed, Operation, Step};
 use shoal_api::service::DeploymentId;
 use shoal_api::task::Demand;
 use shoal_api::{
-    FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role, ServiceId,
-    ServiceSpec, TaskId, TaskSpec, Weight, host_ports,
+    Feature, FrameworkId, FrameworkInfo, Principal, Reservation, Resource, Resources, Role,
+    ServiceId, ServiceSpec, TaskId, TaskSpec, Weight, host_ports,
 };
 use shoal_auth::audit::request::deny;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Policy, Sight, user_of};
@@ -278,7 +278,7 @@ fn host_port(caller: &Caller, state: &State, port: u16) -> Result<(), Denied> {
         agents.any(|(_, row)| host_ports::includes(&row.info.resources, name, port))
     };
     caller.may_publish(port, None).or_else(|denied| {
-        let is_guarded = state.level() >= host_ports::LEVEL && is_in(host_ports::NAME);
+        let is_guarded = state.level().supports(Feature::HostPorts) && is_in(host_ports::NAME);
         let is_open = !is_guarded && (host_ports::is_dynamic(port) || is_in("ports"));
         is_open.then_some(()).ok_or(denied)
     })

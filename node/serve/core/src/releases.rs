@@ -1,7 +1,7 @@
 //! The releases of a service: their authors, and the one that a plain rollback restores.
 
 use shoal_api::service::Deployed;
-use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::{Feature, FormatLevel, ServiceId, ServiceSpec};
 use shoal_auth::authorize::Caller;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Attribution, Revision};
@@ -19,7 +19,9 @@ pub async fn attribute(
     started: &[Deployed],
 ) {
     let principal = caller.principal.as_ref();
-    if let Some(author) = principal.filter(|_| level >= FormatLevel(4) && !started.is_empty()) {
+    if let Some(author) =
+        principal.filter(|_| level.supports(Feature::ReleaseAuthors) && !started.is_empty())
+    {
         let command = ServicesCommand::from(Attribution {
             author: author.to_string(),
             versions: started.iter().map(|it| it.version.as_nanos()).collect(),

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use prost::Message;
+use shoal_api::Feature;
 use shoal_http::reply;
 use shoal_kv::limits::ACL_ENTRIES;
 use shoal_kv::{Acl, Action, Caller, Error, Kind, Kv, Operation, Transaction, Write, path};
@@ -13,8 +14,8 @@ use shoal_v1::kv::KvAcl;
 use shoal_v1::kv_access::{KvAclChange, KvAclChanged, KvAclDifference, KvAclEdit};
 use tokio::time::{Instant, sleep};
 
+use crate::limits;
 use crate::store::{Served, invalid, refusal, unanswered};
-use crate::{limits, users};
 
 pub(crate) fn stored(entry: &KvAcl) -> Acl {
     Acl {
@@ -165,8 +166,8 @@ pub(crate) async fn change(
     shoal_auth::audit::request::name_object(&change.path);
     let has_sasl = validate(&change.edit)?.iter().any(|it| it.scheme == "sasl");
     let state = records::read(master).await.map_err(unanswered)?;
-    if has_sasl && state.level() < users::LEVEL {
-        return Err(unanswered(Refused::NeedsLevel(users::LEVEL)));
+    if has_sasl && !state.level().supports(Feature::SaslUsers) {
+        return Err(unanswered(Refused::NeedsLevel(Feature::SaslUsers.level())));
     }
     let room = shoal_serve_core::listing::room(api).await?;
     let (kv, own) = (state.kv.clone(), change.clone());

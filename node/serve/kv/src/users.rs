@@ -5,7 +5,7 @@
 
 use http::StatusCode;
 use prost::Message;
-use shoal_api::FormatLevel;
+use shoal_api::Feature;
 use shoal_auth::authorize::Caller;
 use shoal_auth::grant::TokenRole;
 use shoal_host::clock;
@@ -23,9 +23,6 @@ use shoal_zookeeper::sasl;
 
 use crate::limits::{SASL_NAME_BYTES, SASL_USERS, ZOOKEEPER_CREDENTIAL_BYTES};
 use crate::store::{Served, invalid, unanswered};
-
-/// The format level that has SASL users and their ACL scheme.
-pub(crate) const LEVEL: FormatLevel = FormatLevel(3);
 
 /// The record's name is the user's.
 #[derive(Clone, PartialEq, Message)]
@@ -156,9 +153,9 @@ impl<'a> Users<'a> {
             .await
             .map_err(unanswered)?
             .level()
-            < LEVEL
+            < Feature::SaslUsers.level()
         {
-            return Err(unanswered(Refused::NeedsLevel(LEVEL)));
+            return Err(unanswered(Refused::NeedsLevel(Feature::SaslUsers.level())));
         }
         let created = records::update(self.master, |records, writes| {
             if Authority::of(records).is_ok_and(|authority| !authority.accepts(self.key)) {

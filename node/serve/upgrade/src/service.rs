@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message as _;
-use shoal_api::NodeId;
+use shoal_api::{Feature, NodeId};
 use shoal_controllers::upgrades::fleet::Node;
 use shoal_controllers::upgrades::record::{NodeRecord, Order, Report, Upgrade};
-use shoal_controllers::upgrades::{Effect, LEVEL, Upgrades};
+use shoal_controllers::upgrades::{Effect, Upgrades};
 use shoal_host::clock;
 use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
@@ -164,7 +164,7 @@ impl Service {
                     break;
                 };
                 if Order::of(&view.state, node, clock::calendar()) != order
-                    || (pending.is_some() && view.state.level() >= Report::PACKAGE_LEVEL)
+                    || (pending.is_some() && view.state.level().supports(Feature::PackageReports))
                 {
                     break;
                 }
@@ -183,16 +183,19 @@ impl Service {
         pending: &mut Option<Report>,
     ) -> io::Result<Order> {
         let mut state = read(&self.master).await.map_err(io::Error::other)?;
-        let due = pending.take_if(|_| state.level() >= Report::PACKAGE_LEVEL);
+        let due = pending.take_if(|_| state.level().supports(Feature::PackageReports));
         if let Some(mut report) = report.or(due) {
-            if state.level() < Report::PACKAGE_LEVEL {
+            if !state.level().supports(Feature::PackageReports) {
                 *pending = (!report.link.is_empty()).then(|| report.clone());
                 report.package_version.clear();
                 report.link.clear();
             }
             let is_known =
                 state.offers.agent_of(node).is_some() || state.charter.master_on(node).is_some();
-            if !is_known || state.level() < LEVEL || report.encoded_len() > UPGRADE_MESSAGE_BYTES {
+            if !is_known
+                || !state.level().supports(Feature::BinaryUpgrades)
+                || report.encoded_len() > UPGRADE_MESSAGE_BYTES
+            {
                 return Err(io::Error::other("the report cannot be stored"));
             }
             let stored = update(&self.master, |records, writes| {

@@ -1,6 +1,7 @@
 //! Ids, clocks, format levels and other primitives.
 
 pub mod bug;
+pub mod feature;
 pub mod id;
 pub mod level;
 pub(crate) mod list;

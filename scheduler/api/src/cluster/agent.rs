@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::feature::Feature;
 use crate::base::id::{AgentId, Name, NodeId};
+use crate::base::level::FormatLevel;
 use crate::resource::{Amount, Range, Resources};
 
 /// An advertised address. An IPv6 host has no brackets.
@@ -124,6 +126,11 @@ pub struct AgentInfo {
 }
 
 impl AgentInfo {
+    /// Whether the release that the agent reports has a feature.
+    pub fn supports(&self, feature: Feature) -> bool {
+        FormatLevel::of_agent(&self.version).supports(feature)
+    }
+
     /// Its fault domain, if one is configured.
     pub fn domain(&self) -> Option<&FaultDomain> {
         self.attributes.iter().find_map(|own| match &own.value {

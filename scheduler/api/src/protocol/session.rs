@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::base::feature::Feature;
 use crate::base::id::{AgentId, ClusterId, Epoch, Fence, Generation, TaskKey};
 use crate::base::level::Protocol;
 use crate::cluster::agent::{AgentInfo, HostPort, Room};
@@ -109,10 +110,12 @@ impl AgentMessage {
     /// The oldest protocol that has this message. An agent sends nothing newer than its session's protocol.
     pub fn protocol(&self) -> Protocol {
         match self {
-            AgentMessage::Update(update) if update.source.pid().is_some() => Protocol(2),
-            AgentMessage::Override(_)
-            | AgentMessage::Updates(_)
-            | AgentMessage::Room(Room::ShuttingDown) => Protocol(3),
+            AgentMessage::Update(update) if update.source.pid().is_some() => {
+                Feature::ExecutorPids.protocol()
+            }
+            AgentMessage::Override(_) => Feature::Overrides.protocol(),
+            AgentMessage::Updates(_) => Feature::UpdateBatches.protocol(),
+            AgentMessage::Room(Room::ShuttingDown) => Feature::ShutdownNotice.protocol(),
             AgentMessage::Hello(_)
             | AgentMessage::Update(_)
             | AgentMessage::Pong
@@ -122,8 +125,9 @@ impl AgentMessage {
             | AgentMessage::Room(_)
             | AgentMessage::Lends { .. }
             | AgentMessage::Words(_) => Protocol::FIRST,
-            AgentMessage::VolumeTrashed(_) => Protocol(2),
-            AgentMessage::SitePlanHeld(_) | AgentMessage::Generations(_) => Protocol(4),
+            AgentMessage::VolumeTrashed(_) => Feature::Trash.protocol(),
+            AgentMessage::SitePlanHeld(_) => Feature::Feed.protocol(),
+            AgentMessage::Generations(_) => Feature::VolumeGenerations.protocol(),
         }
     }
 }
@@ -293,10 +297,11 @@ impl MasterMessage {
             | MasterMessage::KillAloud { .. }
             | MasterMessage::Words(_)
             | MasterMessage::OpenTunnel(_) => Protocol::FIRST,
-            MasterMessage::TrashVolume { .. } | MasterMessage::SitePlan { .. } => Protocol(2),
-            MasterMessage::SitePlanUpdate { .. }
-            | MasterMessage::TrashDiverged { .. }
-            | MasterMessage::Dependencies { .. } => Protocol(4),
+            MasterMessage::TrashVolume { .. } => Feature::Trash.protocol(),
+            MasterMessage::SitePlan { .. } => Feature::Sites.protocol(),
+            MasterMessage::SitePlanUpdate { .. } => Feature::Feed.protocol(),
+            MasterMessage::TrashDiverged { .. } => Feature::VolumeGenerations.protocol(),
+            MasterMessage::Dependencies { .. } => Feature::DependencyOrder.protocol(),
         }
     }
 }

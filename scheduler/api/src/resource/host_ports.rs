@@ -2,12 +2,10 @@
 //!
 //! Dynamic ports, and those of Mesos frameworks, come from `ports`. An agent has no port in both resources.
 
-use crate::{FormatLevel, Range, Resource, Resources, Value};
+use crate::{Range, Resource, Resources, Value};
 
 /// The name of the resource.
 pub const NAME: &str = "host_ports";
-/// The level from which the built-in schedulers use it.
-pub const LEVEL: FormatLevel = FormatLevel(4);
 /// The default of the resource `ports`. Source: Mesos.
 pub const DYNAMIC: Range = Range {
     begin: 31_000,

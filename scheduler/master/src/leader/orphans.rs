@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use shoal_api::operation::Change;
-use shoal_api::{FormatLevel, Incarnation, InstanceId, StreamId, TaskKey, Timestamp};
+use shoal_api::{Feature, Incarnation, InstanceId, StreamId, TaskKey, Timestamp};
 use shoal_builtin::jobs::local::PinOrder;
 use shoal_builtin::services::{Fate, Moment};
 use shoal_offers::{OffersCommand, Standing, TaskRef};
@@ -100,7 +100,7 @@ pub(super) fn free_ownerless_reservations(replica: &mut Replica) {
     let (state, services) = (&replica.state, &replica.state.services);
     if !services.recovery.was_restored()
         || services.hold().is_some()
-        || state.level() < FormatLevel(3)
+        || !state.level().supports(Feature::RestoreRecovery)
     {
         return;
     }

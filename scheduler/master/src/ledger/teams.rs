@@ -2,16 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::FormatLevel;
 use shoal_kv::{Share, Write, path};
 use shoal_ledger::records::{Record, Records};
 
 pub use shoal_kv::limits::SHARE_DEPTH;
-
-/// The first level at which every master enforces teams.
-pub const LEVEL: FormatLevel = FormatLevel(3);
-/// The first level with NFS volumes.
-pub const NFS_LEVEL: FormatLevel = FormatLevel(4);
 
 /// The limits of a team. The name of the record is its prefix, such as `/shop`.
 #[derive(Clone, PartialEq, Eq, prost::Message)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{Generation, Instant, RaftId};
+use shoal_api::{Feature, Generation, Instant, RaftId};
 use shoal_kv::limits::{SESSION_RATE, TOUCH_WAIT};
 use shoal_kv::{Action, Applied, Change, Error, Outcome, Rate};
 
@@ -98,7 +98,9 @@ impl Master {
     /// Puts the limits into a command, because apply reads no configuration.
     pub(super) fn submit_kv(&mut self, waiter: Waiter, mut action: Action, is_internal: bool) {
         // A master of level 2 would ignore the newer fields, and its state would diverge.
-        let level = Some(u32::from(self.replica.state.level().0)).filter(|level| *level >= 3);
+        let level = Some(self.replica.state.level())
+            .filter(|it| it.supports(Feature::SaslUsers))
+            .map(|it| u32::from(it.0));
         match &mut action {
             Action::Write(write) => {
                 write.level = level.unwrap_or_default();

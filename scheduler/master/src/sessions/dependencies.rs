@@ -9,15 +9,12 @@ use shoal_api::dependencies::{Dependencies, Edge};
 use shoal_api::limits::AGENT_DEPENDENCIES;
 use shoal_api::session::MasterMessage;
 use shoal_api::task::Assignment;
-use shoal_api::{AgentId, Epoch, FormatLevel, Instant};
+use shoal_api::{AgentId, Epoch, Feature, Instant};
 use shoal_ledger::StateHash;
 
 use super::{SessionManager, current_fence, session_epoch};
 use crate::limits::DEPENDENCY_INTERVAL;
 use crate::replication::Replica;
-
-/// Below this level an agent may return to a binary that cannot read the record.
-const LEVEL: FormatLevel = FormatLevel(4);
 
 /// Detects changes of any service's dependencies.
 #[derive(Debug, Default)]
@@ -32,7 +29,7 @@ impl SessionManager {
     pub(crate) fn watch_dependencies(&mut self, replica: &mut Replica) {
         let (services, watch) = (&replica.state.services, &mut self.dependencies);
         let definitions = Some(services.definitions_hash());
-        if replica.state.level() < LEVEL
+        if !replica.state.level().supports(Feature::DependencyOrder)
             || replica.now < watch.next
             || watch.definitions == definitions
         {
@@ -88,9 +85,11 @@ impl SessionManager {
         let Some((row, (conn, session))) = state.offers.agent(agent).zip(session) else {
             return;
         };
-        if state.level() < LEVEL
-            || FormatLevel::of_agent(&row.info.version) < LEVEL
-            || !self.protocols.allows(conn, LEVEL.protocol())
+        if !state.level().supports(Feature::DependencyOrder)
+            || !row.info.supports(Feature::DependencyOrder)
+            || !self
+                .protocols
+                .allows(conn, Feature::DependencyOrder.protocol())
         {
             return;
         }

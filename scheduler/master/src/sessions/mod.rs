@@ -20,7 +20,9 @@ use std::time::Duration;
 
 use shoal_api::ring::Ring;
 use shoal_api::session::{AgentMessage, Hello, MasterMessage, SessionRefusal};
-use shoal_api::{AgentId, Bug, Epoch, Fence, FormatLevel, Room, Source, StatusUpdate, TaskKey};
+use shoal_api::{
+    AgentId, Bug, Epoch, Feature, Fence, FormatLevel, Room, Source, StatusUpdate, TaskKey,
+};
 use shoal_offers::{Desired, OffersCommand, Presence, Refusal};
 
 use self::connections::{Connections, Due, KnownTasks, Phase};
@@ -417,7 +419,7 @@ fn refusal_until_finalized(state: &State, hello: &Hello) -> Option<SessionRefusa
         state.origin(),
     );
     let level = FormatLevel::of_agent(&hello.info.version);
-    waits.then_some(match level >= FormatLevel(3) {
+    waits.then_some(match level.supports(Feature::RestoreRecovery) {
         true => SessionRefusal::NotFinalized,
         false => SessionRefusal::Unavailable,
     })

@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use prost::Message;
 use shoal_api::session::MasterMessage;
-use shoal_api::{Fence, FormatLevel, Index, Instant};
+use shoal_api::{Feature, Fence, FormatLevel, Index, Instant};
 use shoal_feed::{Publisher, Table, Version};
 use shoal_ledger::StateHash;
-use shoal_site::plan::{FEED_LEVEL, Plan};
+use shoal_site::plan::Plan;
 
 use super::{SessionManager, current_fence, session_epoch};
 use crate::input::Conn;
@@ -84,7 +84,7 @@ impl SentPlans {
         Some(MasterMessage::SitePlanUpdate { fence, update })
     }
 
-    /// The whole plan for an agent below [`FEED_LEVEL`], if it has changed.
+    /// The whole plan for an agent without [`Feature::Feed`], if it has changed.
     fn whole(&mut self, site: &str, conn: Conn, fence: Fence) -> Option<MasterMessage> {
         let table = self.sites[site].publisher.table();
         self.asked.remove(&conn);
@@ -116,8 +116,8 @@ impl SentPlans {
         let members = Vec::from_iter(sessions.connections.open().filter_map(|(agent, conn)| {
             let row = replica.state.offers.agent(agent)?;
             let site = row.info.site().filter(|_| supports_sites(row))?;
-            let subscribes = FormatLevel::of_agent(&row.info.version) >= FEED_LEVEL
-                && sessions.protocols.allows(conn, FEED_LEVEL.protocol());
+            let subscribes = row.info.supports(Feature::Feed)
+                && sessions.protocols.allows(conn, Feature::Feed.protocol());
             Some((
                 site,
                 conn,

@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use prost::Message as _;
 use shoal_api::overrides::Override;
-use shoal_api::site_volumes::{GenerationReport, LEVEL};
-use shoal_api::{AgentId, ServiceId};
+use shoal_api::site_volumes::GenerationReport;
+use shoal_api::{AgentId, Feature, ServiceId};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::transfers::Subject;
 use shoal_ledger::Proto;
@@ -32,7 +32,8 @@ pub(crate) fn override_reported(replica: &mut Replica, agent: AgentId, bytes: &[
 pub(crate) fn generations_reported(replica: &mut Replica, agent: AgentId, bytes: Bytes) {
     let state = &replica.state;
     let site_of = |agent| state.offers.agent(agent)?.info.site();
-    let Some(site) = site_of(agent).filter(|_| state.level() >= LEVEL) else {
+    let Some(site) = site_of(agent).filter(|_| state.level().supports(Feature::VolumeGenerations))
+    else {
         return;
     };
     let mut report = GenerationReport::decode(bytes).unwrap_or_default();

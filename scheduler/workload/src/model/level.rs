@@ -7,9 +7,7 @@ use super::KEY_LEVELS;
 
 /// The entries of [`KEY_LEVELS`] above `level` that occur in the keys of a service, a job or a lane.
 pub fn keys_above(level: FormatLevel, keys: &Value) -> Vec<(&'static str, FormatLevel)> {
-    let all = KEY_LEVELS
-        .iter()
-        .map(|(path, own)| (*path, FormatLevel(*own)));
+    let all = KEY_LEVELS.iter().map(|(path, own)| (*path, own.level()));
     all.filter(|(path, own)| {
         *own > level && (has(keys, path) || has(keys, &format!("sidecars.*.{path}")))
     })

@@ -168,7 +168,7 @@ impl Cluster {
         if let Some(own) = &mut self.controllers
             && own.rng.chance(50)
             && own.operator.features.has(Feature::Volumes)
-            && self.newest.1.level() >= FormatLevel(3)
+            && self.newest.1.level().supports(shoal_api::Feature::Rules3)
             && let Some(command) =
                 next_command(&mut own.rng, &self.newest.1, own.operator.phase, restores)
         {

@@ -1,8 +1,8 @@
 //! The operator, whose requests are those that the API would send to its master.
 
 use serde_json::json;
+use shoal_api::Prng;
 use shoal_api::task::Demand;
-use shoal_api::{FormatLevel, Prng};
 use shoal_builtin::Services;
 use shoal_builtin::services::Wanted;
 use shoal_controllers::restarts;
@@ -58,8 +58,8 @@ impl Operator {
         }
         if let Some(services) = self.setting_secret.take() {
             let mut transaction = Keys::change(records, |keys| keys.secret += 1);
-            let replaced =
-                (state.level() >= FormatLevel(3)).then(|| u64::from(Keys::of(records).secret));
+            let replaced = (state.level().supports(shoal_api::Feature::SecretFallback))
+                .then(|| u64::from(Keys::of(records).secret));
             restarts::request(
                 &services,
                 records,
@@ -87,7 +87,7 @@ impl Operator {
 
     /// Sets or removes an update window that no run reaches. After the faults it stays removed.
     fn toggle_window(&mut self, state: &State) -> Option<Transaction> {
-        if self.sites == 0 || state.level() < FormatLevel(3) {
+        if self.sites == 0 || !state.level().supports(shoal_api::Feature::SiteSettings) {
             return None;
         }
         let site = any(&mut self.rng, ["shop-0", "shop-1"]);
@@ -116,7 +116,7 @@ impl Operator {
             "command": self.script(), "instances": 2, "cpus": 0.01, "memory": "32MiB",
             "ports": { "http": { "publish": WEB_PORT, "hostnames": ["web.test"] } },
         });
-        if state.level() >= shoal_api::FormatLevel(4) && self.defined % 3 == 2 {
+        if state.level().supports(shoal_api::Feature::UpdateProbes) && self.defined % 3 == 2 {
             service["update"] = json!({ "max_error_rate": "5%", "watch": "10s" });
         }
         let service = serde_json::from_value(service).expect("it is a service");

@@ -5,10 +5,10 @@
 use std::collections::BTreeMap;
 
 use shoal_api::{AgentInfo, Instant, NodeId, Prng, Timestamp};
+use shoal_controllers::upgrades::Upgrades;
 use shoal_controllers::upgrades::fleet::{Node, Role};
 use shoal_controllers::upgrades::local::{Local, Verdict};
 use shoal_controllers::upgrades::record::{Binary, NodeRecord, Order, Release, Upgrade};
-use shoal_controllers::upgrades::{LEVEL, Upgrades};
 use shoal_ledger::records::Transaction;
 use shoal_master::{Request, State, View};
 
@@ -134,7 +134,11 @@ impl Cluster {
 
     fn upgrades_binaries(&self) -> bool {
         let mut own = self.controllers.iter();
-        self.newest.1.level() >= LEVEL && own.any(|it| it.operator.features.has(Feature::Binaries))
+        self.newest
+            .1
+            .level()
+            .supports(shoal_api::Feature::BinaryUpgrades)
+            && own.any(|it| it.operator.features.has(Feature::Binaries))
     }
 
     /// The nodes in the ledger, with the host of each agent.

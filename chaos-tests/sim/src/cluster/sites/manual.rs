@@ -1,7 +1,6 @@
 //! An operator starts runs of a site's job at its agents, between the scheduled times.
 
 use shoal_agent::{Input, Manual};
-use shoal_api::FormatLevel;
 
 use super::{FIRST, Phase};
 use crate::cluster::{Cluster, MASTERS};
@@ -26,7 +25,11 @@ impl Cluster {
         let round = 3 * site.period.as_secs();
         if seconds % round != OFFSET
             || site.picture.has_wrong_clocks
-            || self.newest.1.level() < FormatLevel(3)
+            || !self
+                .newest
+                .1
+                .level()
+                .supports(shoal_api::Feature::Overrides)
         {
             return;
         }

@@ -3,7 +3,7 @@
 use shoal_agent::End;
 use shoal_api::job::Switch;
 use shoal_api::task::Exit;
-use shoal_api::{FormatLevel, Prng, ServiceSpec, TaskState};
+use shoal_api::{Prng, ServiceSpec, TaskState};
 use shoal_builtin::jobs::JobsCommand;
 use shoal_builtin::services::{InstanceRow, Wanted};
 use shoal_lanes::LaneRecord;
@@ -64,7 +64,7 @@ impl Site {
         let mut spec = ServiceSpec::clone(&row.spec);
         if rng.chance(500) {
             spec.config += 1;
-            if self.toggles_sidecars && state.level() >= FormatLevel(3) {
+            if self.toggles_sidecars && state.level().supports(shoal_api::Feature::Supervision) {
                 spec = toggle_sidecar(spec);
             }
         } else {
@@ -131,7 +131,8 @@ impl Cluster {
             let is_missing = |one: &&Service| state.services.service(&one.id).is_none();
             for service in site.services.iter().filter(is_missing) {
                 let mut spec = service.spec.clone();
-                if site.toggles_sidecars && state.level() >= FormatLevel(3) {
+                if site.toggles_sidecars && state.level().supports(shoal_api::Feature::Supervision)
+                {
                     spec = toggle_sidecar(spec);
                 }
                 let wanted = service.shape.wanted(spec);

@@ -15,7 +15,7 @@ use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::Transaction;
 use shoal_master::hostnames::HostnameRecord;
-use shoal_master::teams::{self, TeamRecord};
+use shoal_master::teams::TeamRecord;
 use shoal_master::{Ask, Input, Request, State, is_built_in, services_framework};
 use shoal_offers::QuotaChange;
 
@@ -147,7 +147,8 @@ impl Cluster {
         Some(match rng.below(30) {
             _ if whole.phase != Phase::Operating => return None,
             2 if features.has(Feature::Secrets) && may_run(features, state) => {
-                let is_placed = state.level() >= FormatLevel(3) && rng.chance(600);
+                let is_placed =
+                    state.level().supports(shoal_api::Feature::Containers) && rng.chance(600);
                 let demands = if is_placed { placement() } else { Vec::new() };
                 Request::CreateRunWith(Box::new(self.operator.spec()), vec![secret()], demands)
             }
@@ -172,7 +173,9 @@ impl Cluster {
                 let (service, _) = state.services.services().nth(rng.below(4) as usize)?;
                 Request::ChangeServices(ServicesCommand::EndDelay(service.clone()))
             }
-            14 if features.has(Feature::Store) && state.level() >= teams::LEVEL => {
+            14 if features.has(Feature::Store)
+                && state.level().supports(shoal_api::Feature::Teams) =>
+            {
                 records.put(TEAM, &team(state));
                 // Releases a host name, which the next deployment of its service claims again.
                 if state.records.get::<HostnameRecord>("web.test").is_some() {

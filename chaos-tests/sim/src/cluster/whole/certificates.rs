@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use shoal_api::FormatLevel;
 use shoal_controllers::Inputs;
 use shoal_controllers::certificates::{
     Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder, Origin,
@@ -70,7 +69,7 @@ impl Authority for Ingress {
                 || instances.all(|(_, it)| it.placed().is_some())
         });
         self.names = services.map(|(id, _)| id.to_string()).collect();
-        let issuers: &[&str] = match state.level() >= FormatLevel(4) {
+        let issuers: &[&str] = match state.level().supports(shoal_api::Feature::Issuers) {
             true => &["", "named"],
             false => &[""],
         };
@@ -145,7 +144,7 @@ impl Cluster {
         let (whole, state) = (self.whole.as_ref()?, &self.newest.1);
         let is_due = whole.phase == Phase::Operating
             && whole.features.has(Feature::Secrets)
-            && state.level() >= FormatLevel(3)
+            && state.level().supports(shoal_api::Feature::Ingress)
             && state.records.get::<Enabled>("").is_none();
         let mut writes = Transaction::new(&state.records);
         writes.put("", &Enabled {});

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use shoal_api::job::{CatchUp, Delivery, Failure, JobName, JobSpec, Switch, Trigger};
-use shoal_api::{AgentId, Amount, FormatLevel, Instant, Prng, Resources, Timestamp};
+use shoal_api::{AgentId, Amount, Instant, Prng, Resources, Timestamp};
 use shoal_builtin::JobsCommand;
 use shoal_builtin::jobs::{JobRow, JobWrite, Past, WriteMode};
 use shoal_builtin::limits::CLOCK_AHEAD;
@@ -93,7 +93,11 @@ impl Cluster {
             && jump.ahead < CLOCK_AHEAD
             && !jobs.jobs().any(|(_, row)| row.is_ahead_of(now));
         // Schedules resume only from level 3.
-        let is_active = self.newest.1.level() >= FormatLevel(3)
+        let is_active = self
+            .newest
+            .1
+            .level()
+            .supports(shoal_api::Feature::ClockRewind)
             && (awaits_leader || (jump.at..jump.at + JUMP).contains(&self.queue.now()));
         if std::mem::replace(&mut jump.is_active, is_active) != is_active {
             let ahead = jump.ahead.as_nanos() as i64 * i64::from(is_active);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use shoal_api::job::{Delivery, JobName, Trigger};
 use shoal_api::supervision::Rule;
 use shoal_api::task::Uri;
-use shoal_api::{Amount, FormatLevel, Prng, Resources, ServiceId, Timestamp};
+use shoal_api::{Amount, Prng, Resources, ServiceId, Timestamp};
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::jobs::{JobWrite, Past, WriteMode};
 use shoal_builtin::services::{Others, ServiceChange, Services, Wanted};
@@ -26,12 +26,12 @@ impl Cluster {
         let (whole, state, time) = (self.whole.as_mut()?, &self.newest.1, self.queue.now());
         if whole.phase != Phase::Operating
             || !whole.features.has(Feature::Services)
-            || state.level() < FormatLevel(3)
+            || !state.level().supports(shoal_api::Feature::Prefetch)
         {
             return None;
         }
         let (rng, now) = (&mut whole.rng, self.hosts.calendar(DESK, time));
-        if state.level() >= FormatLevel(4) && rng.chance(100) {
+        if state.level().supports(shoal_api::Feature::DependencyOrder) && rng.chance(100) {
             return Some(chain(rng, &state.services));
         }
         let (id, job) = (

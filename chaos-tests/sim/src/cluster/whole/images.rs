@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
-use shoal_api::{AgentId, Bugs, FormatLevel, ServiceId};
+use shoal_api::{AgentId, Bugs, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_controllers::images::record::ImageRecord;
 use shoal_controllers::images::{Effect, Images, Pulls, Report, candidates, users};
@@ -94,7 +94,10 @@ impl Cluster {
     pub(super) fn operate_images(&mut self) -> Option<Request> {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         let is_active = whole.phase == Phase::Operating && whole.features.has(Feature::Services);
-        if !is_active || state.level() < FormatLevel(4) || !whole.rng.chance(120) {
+        if !is_active
+            || !state.level().supports(shoal_api::Feature::Bundles)
+            || !whole.rng.chance(120)
+        {
             return None;
         }
         let name = any(&mut whole.rng, [SERVICE, SERVICE, "/unused", "tool:1"]);

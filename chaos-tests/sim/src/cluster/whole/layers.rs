@@ -3,7 +3,7 @@
 use shoal_api::container::Setting;
 use shoal_api::named::mounts_mut;
 use shoal_api::task::Demand;
-use shoal_api::{Amount, FormatLevel, Resources, ServiceId};
+use shoal_api::{Amount, Resources, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_master::Request;
 
@@ -19,7 +19,7 @@ impl Cluster {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         if whole.phase != Phase::Operating
             || !whole.features.has(Feature::Services)
-            || state.level() < FormatLevel(4)
+            || !state.level().supports(shoal_api::Feature::DockerRules)
         {
             return None;
         }

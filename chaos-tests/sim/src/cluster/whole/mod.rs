@@ -107,7 +107,7 @@ fn is_of_stranger(state: &State, task: &TaskRef<'_>) -> bool {
 
 /// Whether a one-off run may be created. Below level 3, a restore can start it twice.
 fn may_run(features: &Features, state: &State) -> bool {
-    !features.has(Feature::Restores) || state.level() >= FormatLevel(3)
+    !features.has(Feature::Restores) || state.level().supports(shoal_api::Feature::RestoreRecovery)
 }
 
 impl Whole {
@@ -355,7 +355,9 @@ impl Cluster {
             .whole
             .as_mut()
             .filter(|it| it.features.has(Feature::Moves));
-        let Some(whole) = whole.filter(|_| self.newest.1.level() >= FormatLevel(3)) else {
+        let Some(whole) =
+            whole.filter(|_| self.newest.1.level().supports(shoal_api::Feature::Rules3))
+        else {
             return;
         };
         let number = whole.rng.below(self.agents.len() as u64 + 3) as usize;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use shoal_api::policy::{Attempts, Finished};
 use shoal_api::supervision::Rule;
 use shoal_api::task::Demand;
-use shoal_api::{Amount, FormatLevel, Resources, ServiceId, ServiceSpec};
+use shoal_api::{Amount, Resources, ServiceId, ServiceSpec};
 use shoal_builtin::services::Wanted;
 use shoal_master::Request;
 
@@ -20,7 +20,7 @@ impl Cluster {
         let (whole, state) = (self.whole.as_mut()?, &self.newest.1);
         if whole.phase != Phase::Operating
             || !whole.features.has(Feature::Services)
-            || state.level() < FormatLevel(4)
+            || !state.level().supports(shoal_api::Feature::Shards)
         {
             return None;
         }

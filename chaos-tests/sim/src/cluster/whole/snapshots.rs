@@ -7,7 +7,7 @@ use shoal_api::{AgentId, ServiceId};
 use shoal_builtin::services::Wanted;
 use shoal_controllers::snapshots::inventory::{self, HeldSnapshot, Inventory};
 use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
-use shoal_controllers::snapshots::{Effect, LEVEL, Plan, Report, Snapshots};
+use shoal_controllers::snapshots::{Effect, Plan, Report, Snapshots};
 use shoal_master::{Answer, Request};
 
 use super::{Feature, Phase};
@@ -81,7 +81,7 @@ impl Cluster {
             ServiceId::new(SERVICE).ok()?,
         );
         let is_active = whole.phase == Phase::Operating && whole.features.has(Feature::Volumes);
-        if !is_active || state.level() < LEVEL {
+        if !is_active || !state.level().supports(shoal_api::Feature::VolumeCopies) {
             return None;
         }
         if state.services.service(&id).is_some() {

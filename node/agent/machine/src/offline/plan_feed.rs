@@ -5,10 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message as _;
 use shoal_api::session::AgentMessage;
-use shoal_api::{Fence, FormatLevel, TaskState};
+use shoal_api::{Feature, Fence, TaskState};
 use shoal_feed::{Table, Update, Version};
 use shoal_site::Plan;
-use shoal_site::plan::FEED_LEVEL;
 
 use crate::checkpoint::StoredState;
 use crate::config::Config;
@@ -54,7 +53,7 @@ impl PlanFeed {
     pub fn subscribe(&mut self, config: &Config, io: &mut Io, connection: ConnectionId) {
         self.stored = None;
         let info = &config.info;
-        if info.site().is_some() && FormatLevel::of_agent(&info.version) >= FEED_LEVEL {
+        if info.site().is_some() && info.supports(Feature::Feed) {
             ask_for_plan(io, connection, self.table.version());
         }
     }

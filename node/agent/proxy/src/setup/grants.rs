@@ -2,14 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::{ServiceId, ServiceSpec};
 use shoal_auth::prefix::Prefix;
 
 use super::{Acme, Settings};
 use crate::exposure::{Location, exposures};
 
-/// The first level with issuers and wildcards.
-pub const LEVEL: FormatLevel = FormatLevel(4);
 /// The issuer name of the private CA. It needs no grant.
 pub const PRIVATE: &str = "private";
 

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
+use shoal_api::Feature;
 use shoal_site::network::{Peer, Table, Task, Tunnel};
 
 use super::*;
@@ -54,7 +55,9 @@ fn load<T: Stored>(file: &Path) -> T {
 
 fn save<T: Stored>(file: &Path, table: T) {
     let (mut store, _) = Store::open(file.to_owned());
-    store.save(table.clone(), LEVEL).unwrap();
+    store
+        .save(table.clone(), Feature::UnsyncedRoutes.level())
+        .unwrap();
     assert!(load::<T>(file) == table);
 }
 
@@ -82,7 +85,12 @@ fn a_shorter_table_overwrites_a_longer_one_in_the_same_file() {
     let (mut store, _) = Store::open(file.clone());
     store.overwrites = true;
     let lengths = [1, 50, 2].map(|tasks| {
-        store.save(networks(tasks, Some(5000), 1), LEVEL).unwrap();
+        store
+            .save(
+                networks(tasks, Some(5000), 1),
+                Feature::UnsyncedRoutes.level(),
+            )
+            .unwrap();
         assert_eq!(load::<Networks>(&file), networks(tasks, Some(5000), 1));
         fs::metadata(store.recent()).map_or(0, |it| it.len())
     });

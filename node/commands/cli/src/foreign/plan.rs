@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value, json};
 use shoal_api::service::ServiceKind;
-use shoal_api::{FormatLevel, ServiceId};
+use shoal_api::{Feature, FormatLevel, ServiceId};
 use shoal_client::client::{Client, of_marathon};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -26,7 +26,7 @@ use crate::placement::effect;
 use crate::response::{found, parse};
 
 /// The newest format level of a master that cannot plan native definitions.
-pub const LEGACY: FormatLevel = FormatLevel(2);
+pub const LEGACY: FormatLevel = Feature::Workloads.last_level_without();
 
 /// Adds an app, a pod or a group to the rows and to the request for a trial placement.
 pub fn gather(

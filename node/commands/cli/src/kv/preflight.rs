@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use shoal_api::Feature;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::bounds::Bounds;
@@ -126,13 +127,14 @@ impl Findings {
     }
 
     fn check_level(&mut self, level: u32, nodes: &[KvNode]) {
-        if level < 2 {
+        let supports = |feature: Feature| level >= feature.level().0.into();
+        if !supports(Feature::CoordinationStore) {
             self.add(
                 path::ROOT,
                 format!("the store needs format level 2; {UPGRADE}"),
             );
         }
-        for node in nodes.iter().filter(|_| level < 3) {
+        for node in nodes.iter().filter(|_| !supports(Feature::SaslUsers)) {
             let mut add = |what| {
                 self.add(
                     &node.path,

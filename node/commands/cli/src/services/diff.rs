@@ -156,7 +156,9 @@ fn version_rows(
     let (old, new, mut rows) = (old?, new?, Vec::new());
     let is_native = form == OutputForm::Table && old.complete && new.complete;
     let is_stored_at = |it, level| store::service("a", it, level).is_ok();
-    let is_lossy = |it| is_stored_at(it, FormatLevel::NEWEST) && !is_stored_at(it, FormatLevel(2));
+    let is_lossy = |it| {
+        is_stored_at(it, FormatLevel::NEWEST) && !is_stored_at(it, crate::foreign::plan::LEGACY)
+    };
     if let (Some(before), Some(after)) = (&old.native, &new.native)
         && (is_native || before.is_pod() != after.is_pod() || is_lossy(before) || is_lossy(after))
     {

@@ -13,8 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use prost::Message;
-use shoal_api::site_volumes::LEVEL;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_builtin::services::transfers::{Subject, set_snapshotted};
 use shoal_ledger::Proto;
 use shoal_ledger::records::{Record, Transaction};
@@ -65,7 +64,8 @@ pub struct Reconciled {
 /// Whether masters record the inventory of an agent.
 pub fn is_reported_by(state: &State, agent: AgentId) -> bool {
     let row = state.offers.agent(agent);
-    state.level() >= LEVEL && row.is_some_and(|it| FormatLevel::of_agent(&it.info.version) >= LEVEL)
+    state.level().supports(Feature::VolumeGenerations)
+        && row.is_some_and(|it| it.info.supports(Feature::VolumeGenerations))
 }
 
 /// The site of a subject's agent, or that of its services if the agent is gone.

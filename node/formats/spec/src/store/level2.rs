@@ -3,11 +3,11 @@
 //! A workload has that form if reading its Marathon or Chronos rendering gives the same tasks and policies as compiling
 //! it. A new key therefore needs no rule here: the rendering omits it, and the results differ.
 
-use shoal_api::Timestamp;
 use shoal_api::isolation::Mount;
 use shoal_api::job::JobSpec;
 use shoal_api::service::ServiceSpec;
 use shoal_api::task::Demand;
+use shoal_api::{Feature, Timestamp};
 use shoal_chronos::Dialect;
 use shoal_marathon::App;
 use shoal_workload::compile::{self, mount_point};
@@ -17,7 +17,8 @@ use crate::model::{Job, Service};
 pub(crate) fn service(name: &str, service: &Service) -> Option<ServiceSpec> {
     // Only the definition holds these keys, so the comparison below would miss them.
     if service.snapshots.is_some()
-        || !crate::model::keys_above(super::LEVEL, &serde_json::json!(service)).is_empty()
+        || !crate::model::keys_above(Feature::Workloads.level(), &serde_json::json!(service))
+            .is_empty()
         || service.ports_with_publish_options().next().is_some()
         || service.tls_secrets().next().is_some()
     {

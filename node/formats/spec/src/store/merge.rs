@@ -9,12 +9,12 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 use shoal_api::job::JobSpec;
 use shoal_api::service::{ServiceId, ServiceSpec};
-use shoal_api::{FormatLevel, Timestamp};
+use shoal_api::{Feature, FormatLevel, Timestamp};
 use shoal_chronos::Dialect;
 use shoal_marathon::{App, Problem};
 use shoal_workload::KeyError;
 
-use super::{LEVEL, level2};
+use super::level2;
 use crate::export::{self, Exported};
 use crate::model::{Job, Service, keys_above};
 
@@ -81,10 +81,10 @@ pub fn chronos_update(
 
 /// A level that the ledger has reached, because it stores this workload.
 fn level_of(stored: &impl Serialize) -> FormatLevel {
-    let keys = keys_above(LEVEL, &json!(stored));
+    let keys = keys_above(Feature::Workloads.level(), &json!(stored));
     keys.into_iter()
         .map(|(_, level)| level)
-        .fold(LEVEL, Ord::max)
+        .fold(Feature::Workloads.level(), Ord::max)
 }
 
 fn merge<T: Serialize + DeserializeOwned>(

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_chronos::Dialect;
 use shoal_workload::Workload;
 use shoal_workload::compile::VALIDATED_AT;
@@ -204,7 +204,7 @@ fn a_key_of_level_4_is_refused_until_the_upgrade_is_finalized() {
         "sidecars.b.image = { name = 'a', confined = true }",
     ] {
         let own: Service = toml::from_str(&format!("image = 'a'\n{keys}")).unwrap();
-        let errors = KeyError::join(&service("a", &own, LEVEL).unwrap_err());
+        let errors = KeyError::join(&service("a", &own, Feature::Workloads.level()).unwrap_err());
         assert!(errors.contains("needs format level 4"), "{errors}");
         assert!(service("a", &own, FormatLevel(4)).is_ok());
     }
@@ -215,7 +215,7 @@ fn a_key_of_level_4_is_refused_until_the_upgrade_is_finalized() {
 fn level_2_and_the_foreign_apis_get_the_released_definitions() {
     for line in include_str!("level2.jsonl").lines() {
         let (workload, released): (Workload, Value) = serde_json::from_str(line).unwrap();
-        let levels = [FormatLevel(2), LEVEL];
+        let levels = [FormatLevel(2), Feature::Workloads.level()];
         if let Workload::Service(own) = &workload {
             let [old, mut new] = levels.map(|level| service("a", own, level).unwrap().spec);
             assert_eq!(old.definition, released.to_string());
@@ -323,8 +323,17 @@ fn newer_keys_of_a_job_need_level_3_and_survive_an_update_through_chronos() {
         assert_eq!(store("old", FormatLevel(2)), Err(needs_level()), "{key}");
         let given = shoal_chronos::render("a", &with("new"));
         let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
-        chronos_update(&store("old", LEVEL).unwrap().spec, &mut sent, VALIDATED_AT).unwrap();
-        assert_eq!(Ok(sent), store("new", LEVEL).map(Into::into), "{key}");
+        chronos_update(
+            &store("old", Feature::Workloads.level()).unwrap().spec,
+            &mut sent,
+            VALIDATED_AT,
+        )
+        .unwrap();
+        assert_eq!(
+            Ok(sent),
+            store("new", Feature::Workloads.level()).map(Into::into),
+            "{key}"
+        );
     }
 }
 
@@ -430,7 +439,11 @@ fn a_named_volume_belongs_to_its_group_and_site() {
         ("db", "data", "site = 's1'\nstandby = 1", None),
         ("db", "data", "unreachable.replace_after = '1m'", None),
     ] {
-        let app = service(name, &toml::from_str(&text(source, rest)).unwrap(), LEVEL);
+        let app = service(
+            name,
+            &toml::from_str(&text(source, rest)).unwrap(),
+            Feature::Workloads.level(),
+        );
         let found = app
             .as_ref()
             .ok()
@@ -438,7 +451,15 @@ fn a_named_volume_belongs_to_its_group_and_site() {
         assert_eq!(found.map(|it| &*it.name), expected, "{name} {source}");
     }
     let own = toml::from_str(&text("data", "")).unwrap();
-    let error = KeyError::join(&job("shop_backup", &own, LEVEL, VALIDATED_AT).unwrap_err());
+    let error = KeyError::join(
+        &job(
+            "shop_backup",
+            &own,
+            Feature::Workloads.level(),
+            VALIDATED_AT,
+        )
+        .unwrap_err(),
+    );
     assert!(error.contains(r#"write "shop/data" or "/data""#), "{error}");
 }
 
@@ -518,7 +539,7 @@ fn a_named_volume_survives_another_position_in_a_chronos_job() {
         );
         toml::from_str::<Job>(&text).unwrap()
     });
-    let old = job("a", &old, LEVEL, VALIDATED_AT).unwrap();
+    let old = job("a", &old, Feature::Workloads.level(), VALIDATED_AT).unwrap();
     let given = shoal_chronos::render("a", &new);
     let mut sent = shoal_chronos::read(&given, Dialect::Three, VALIDATED_AT).unwrap();
     chronos_update(&old.spec, &mut sent, VALIDATED_AT).unwrap();

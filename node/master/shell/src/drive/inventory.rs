@@ -4,8 +4,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shoal_api::NodeId;
-use shoal_api::site_volumes::LEVEL;
+use shoal_api::{Feature, NodeId};
 use shoal_controllers::limits::{INVENTORY_ANSWER, INVENTORY_LINGER, INVENTORY_TICK};
 use shoal_controllers::snapshots::inventory::{Inventory, Prompt, Reconciled, reconcile};
 use shoal_host::telemetry::metrics::{catalogue, counter};
@@ -28,14 +27,22 @@ pub(super) async fn receive(mut connection: Connection, master: Mailbox) {
 
 async fn serve(connection: &mut Connection, master: &Mailbox) -> Result<(), Failure> {
     let (node, mut inventory) = (connection.peer.node, Inventory::default());
-    if read(master).await?.level() < LEVEL {
+    if !read(master)
+        .await?
+        .level()
+        .supports(Feature::VolumeGenerations)
+    {
         connection
             .send(&Prompt {
                 is_deferred: true,
                 ..Prompt::default()
             })
             .await?;
-        while read(master).await?.level() < LEVEL {
+        while !read(master)
+            .await?
+            .level()
+            .supports(Feature::VolumeGenerations)
+        {
             if timeout(INVENTORY_ANSWER, connection.reader.next())
                 .await
                 .is_ok()

@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::io;
 
 use bytes::Bytes;
-use shoal_api::{HostPort, Protocol};
+use shoal_api::{Feature, HostPort};
 use shoal_feed::client::{Input, LinkId};
 use shoal_feed::{FeedRequest, FeedResponse, Table, Update};
 use tokio::sync::watch;
@@ -16,9 +16,6 @@ use tokio::time::timeout;
 
 use super::follower::Context;
 use crate::connection::Connection;
-
-/// The first protocol with the feed.
-const FEED: Protocol = Protocol(4);
 
 /// One connection to a master without the feed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,7 +28,7 @@ pub struct LegacyStream {
 
 /// Whether the negotiated protocol lacks the feed.
 pub fn is_legacy(connection: &Connection) -> bool {
-    connection.peer.protocol < FEED
+    !connection.peer.protocol.supports(Feature::Feed)
 }
 
 /// Runs until any of the connections ends.

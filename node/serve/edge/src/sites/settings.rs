@@ -4,11 +4,12 @@ use std::net::Ipv4Addr;
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
+use shoal_api::Feature;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
 use shoal_master::Refused;
-use shoal_master::site_settings::{self, LEVEL, Window};
+use shoal_master::site_settings::{self, Window};
 use shoal_master_shell::records;
 use shoal_serve_core::page;
 use shoal_serve_core::state::Api;
@@ -41,8 +42,10 @@ pub(super) async fn set(
     let change: SiteSettings = serde_json::from_slice(&bytes)
         .map_err(|why| invalid(format!("invalid settings: {why}")))?;
     let state = ledger(api, false).await?.state;
-    if state.level() < LEVEL {
-        return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+    if !state.level().supports(Feature::SiteSettings) {
+        return Err(Box::new(refusal(&Refused::NeedsLevel(
+            Feature::SiteSettings.level(),
+        ))));
     }
     let site = state.sites().remove(name).ok_or_else(|| unknown(name))?;
     let hosts: Vec<&str> = site

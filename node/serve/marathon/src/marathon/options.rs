@@ -1,8 +1,8 @@
 //! Query parameters that Shoal adds to the routes that change services. `shoal apply` uses them.
 
 use http::{HeaderValue, StatusCode};
-use shoal_api::FormatLevel;
 use shoal_api::service::Deployed;
+use shoal_api::{Feature, FormatLevel};
 use shoal_builtin::Services;
 use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
 use shoal_http::query::query;
@@ -53,8 +53,15 @@ impl Call<'_> {
     pub(super) async fn may_notify(&self, changes: &[ServiceChange]) -> Result<(), Box<Reply>> {
         let mut specs = changes.iter().filter_map(|change| change.wanted.spec());
         let has_settings = specs.any(|spec| Subscription::of(spec).is_some());
-        if has_settings && self.view().await?.state.level() == FormatLevel::FIRST {
-            let why = Refused::NeedsLevel(FormatLevel(2)).to_string();
+        if has_settings
+            && !self
+                .view()
+                .await?
+                .state
+                .level()
+                .supports(Feature::Notifications)
+        {
+            let why = Refused::NeedsLevel(Feature::Notifications.level()).to_string();
             return Err(Box::new(told(StatusCode::CONFLICT, &why)));
         }
         Ok(())

@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use shoal_agent::image::Digest;
 use shoal_api::trash::OwnedVolume;
-use shoal_api::{AgentId, FormatLevel, HostPort, NodeId, site_volumes};
+use shoal_api::{AgentId, Feature, HostPort, NodeId};
 use shoal_client::copy::{
     self, CopyError, Failure, Fence, Order, PATH, Pass, Progress, Pull, Snapshot, Source, Target,
     Uplink,
@@ -323,8 +323,7 @@ impl Copier {
 /// How other agents reach an agent, if it knows the orders of level 4.
 fn direct_address(state: &State, agent: AgentId) -> Option<(NodeId, HostPort)> {
     let info = &state.offers.agent(agent)?.info;
-    (FormatLevel::of_agent(&info.version) >= site_volumes::LEVEL)
-        .then(|| (info.node, info.http.clone()))
+    (info.supports(Feature::VolumeGenerations)).then(|| (info.node, info.http.clone()))
 }
 
 fn uplink(state: &State, agent: AgentId) -> Option<Uplink> {

@@ -4,8 +4,8 @@ use std::net::Ipv4Addr;
 
 use http::StatusCode;
 use shoal_api::job::JobName;
-use shoal_api::{HostPort, ServiceId};
-use shoal_controllers::networks::{LEVEL, Range};
+use shoal_api::{Feature, HostPort, ServiceId};
+use shoal_controllers::networks::Range;
 use shoal_http::reply;
 use shoal_ledger::records::Transaction;
 use shoal_master::networks::{CLUSTER, Pool, scope_of};
@@ -70,8 +70,10 @@ impl Call<'_> {
         let problem =
             |status, error: String, hint: &str| Box::new(reply::problem(status, error, "", hint));
         let (change, state) = (self.json::<NetworkRange>()?, self.view().await?.state);
-        if state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if !state.level().supports(Feature::PrivateNetworks) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::PrivateNetworks.level(),
+            ))));
         }
         let invalid = |why: &str| {
             problem(

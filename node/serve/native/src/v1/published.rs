@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-use shoal_api::{AgentInfo, FormatLevel, HostPort, NodeId};
+use shoal_api::{AgentInfo, Feature, FormatLevel, HostPort, NodeId};
 use shoal_auth::authorize::Sight;
 use shoal_master::{State, site_settings};
 use shoal_proxy::exposure::Selection;
@@ -92,10 +92,10 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
             let failure =
                 failures.find(|it| it.port == encoded && it.service == port.service);
             let error = match FormatLevel::of_agent(&agent.version) {
-                FormatLevel::FIRST => {
+                level if !level.supports(Feature::PublishedPorts) => {
                     Some("its release cannot publish ports; upgrade it".to_owned())
                 }
-                FormatLevel(2) if listener.is_some() => Some("its release cannot publish UDP, `publish_address` or `proxy_protocol`; upgrade it".to_owned()),
+                level if listener.is_some() && !level.supports(Feature::PublishOptions) => Some("its release cannot publish UDP, `publish_address` or `proxy_protocol`; upgrade it".to_owned()),
                 _ => failure.map(|failure| failure.error.clone()),
             };
             if let Some(error) = error {

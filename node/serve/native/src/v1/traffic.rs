@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use http_body_util::Empty;
-use shoal_api::{AgentId, FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
 use shoal_client::copy::Order;
 use shoal_controllers::limits::ERROR_RATE_REQUESTS;
 use shoal_master::State;
@@ -81,7 +81,7 @@ impl IngressAgents {
                 continue;
             }
             found.total += 1;
-            if FormatLevel::of_agent(&info.version) < FormatLevel(4) {
+            if !info.supports(Feature::RouteOptions) {
                 found.old += 1;
             } else if !row.is_connected() {
                 found.disconnected += 1;

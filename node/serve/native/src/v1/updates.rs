@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use shoal_api::{AgentId, FormatLevel, HostPort, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, Feature, HostPort, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::services::{Path, ServiceRow};
 use shoal_client::copy::Order;
 use shoal_controllers::updates::{Attempt, Effect, Finding, Probe, Sample, Updates};
@@ -167,7 +167,7 @@ fn entrances(state: &State, endpoint: &Endpoint) -> Vec<AgentId> {
     let all = state.offers.agents().filter(|(_, row)| {
         let info = &*row.info;
         row.is_connected()
-            && FormatLevel::of_agent(&info.version) >= FormatLevel(4)
+            && info.supports(Feature::UpdateProbes)
             && endpoint
                 .site
                 .as_ref()

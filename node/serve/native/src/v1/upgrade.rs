@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use shoal_api::member::{Member, MemberStatus};
-use shoal_api::{FormatLevel, NodeId, host_ports};
+use shoal_api::{Feature, FormatLevel, NodeId, host_ports};
 use shoal_builtin::placement::FixedPorts;
 use shoal_gossip_shell::tags;
 use shoal_http::reply::{self, Reply};
@@ -123,12 +123,12 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
 pub(super) fn backup_warning(level: FormatLevel) -> Option<String> {
     let text = "after finalizing, `shoal backup` of Shoal 0.3 exits with 1 and saves nothing; upgrade the \
                 command line on every machine that takes backups";
-    (level <= FormatLevel(3)).then(|| text.to_owned())
+    (!level.supports(Feature::StableBackupFormat)).then(|| text.to_owned())
 }
 
 /// Names the definitions that wait for a host port which only the next level offers. No port grant was checked for them.
 fn pending_host_ports(state: &State) -> Vec<String> {
-    if state.level() >= host_ports::LEVEL {
+    if state.level().supports(Feature::HostPorts) {
         return Vec::new();
     }
     let mut wanted = Vec::new();

@@ -6,7 +6,7 @@ use std::io;
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use shoal_controllers::upgrades::LEVEL;
+use shoal_api::Feature;
 use shoal_controllers::upgrades::fleet::{Node, Phase, Role, phases};
 use shoal_controllers::upgrades::record::{Binary, Release, Upgrade, compare_versions};
 use shoal_host::{clock, entropy};
@@ -68,8 +68,10 @@ impl Call<'_> {
         let claims = validate(&request, keys(self.api)?).map_err(invalid)?;
         shoal_auth::audit::request::name_object(&claims[0].version);
         let view = self.ask_for_view(Request::Read).await?;
-        if view.state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if !view.state.level().supports(Feature::BinaryUpgrades) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::BinaryUpgrades.level(),
+            ))));
         }
         let nodes = Node::all(&view, clock::calendar());
         check_fleet(&request, &claims[0].version, &nodes)?;
@@ -326,10 +328,7 @@ fn describe_node(
         version: report.map(|it| it.running.version.clone()),
         digest: report.map(|it| it.running.digest.clone()),
         command_path: report
-            .filter(|it| {
-                level >= shoal_controllers::upgrades::record::Report::PACKAGE_LEVEL
-                    && it.package_version.is_empty()
-            })
+            .filter(|it| level.supports(Feature::PackageReports) && it.package_version.is_empty())
             .and_then(|it| match it.link.is_empty() {
                 true => (state == "upgraded" && it.answered.is_some())
                     .then(|| NodeUpgrade::UNREPORTED_PATH.to_owned()),

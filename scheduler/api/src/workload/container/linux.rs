@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::feature::Feature;
 use crate::base::level::FormatLevel;
 use crate::workload::container::isolation::SystemCalls;
 use crate::workload::service::ServiceSpec;
@@ -80,22 +81,23 @@ impl Demand {
             Demand::Terminal(_)
             | Demand::Ipc(_)
             | Demand::SeccompProfile(_)
-            | Demand::Lifecycle(_)
-            | Demand::Site(_)
-            | Demand::SiteTask(_)
-            | Demand::Lane(_)
-            | Demand::LaneTask(_) => FormatLevel(2),
+            | Demand::Lifecycle(_) => Feature::TaskOptions.level(),
+            Demand::Site(_) | Demand::SiteTask(_) | Demand::Lane(_) | Demand::LaneTask(_) => {
+                Feature::Sites.level()
+            }
             Demand::Container(all) => all
                 .iter()
                 .map(|it| it.required_level())
-                .fold(FormatLevel(3), Ord::max),
+                .fold(Feature::Containers.level(), Ord::max),
             Demand::Role(_)
             | Demand::Constraints(_)
             | Demand::NamedVolumes(_)
             | Demand::PrivateNetworks(_)
-            | Demand::Fallback(_) => FormatLevel(3),
+            | Demand::Fallback(_) => Feature::Containers.level(),
             Demand::Supervision(rule) => rule.required_level(),
-            Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => FormatLevel(2),
+            Demand::Secrets(all) if all.iter().any(Secret::needs_level_2) => {
+                Feature::Secrets.level()
+            }
             Demand::HealthCheck(_)
             | Demand::Check(_)
             | Demand::CompletionTime(_)
@@ -135,7 +137,7 @@ impl ServiceSpec {
         let is_one_unit = self.is_pod()
             && (self.site().is_some() || containers().any(|it| *it == Demand::NoNetwork));
         let least = if is_one_unit {
-            FormatLevel(3)
+            Feature::Containers.level()
         } else {
             self.volume_level()
         };

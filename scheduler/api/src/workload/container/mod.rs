@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::FormatLevel;
+use crate::base::feature::Feature;
 use crate::workload::container::image::BundleMount;
 use crate::workload::container::isolation::CapabilitySet;
 use crate::workload::container::layer::KeptLayer;
@@ -129,7 +130,7 @@ impl Setting {
             | Setting::Access(_)
             | Setting::File(_)
             | Setting::ImageEnvironment
-            | Setting::ImageUser(_) => FormatLevel(3),
+            | Setting::ImageUser(_) => Feature::Containers.level(),
             Setting::DockerRules
             | Setting::AnonymousVolumes
             | Setting::Confined
@@ -140,18 +141,18 @@ impl Setting {
             | Setting::PidsLimit(_)
             | Setting::HostPid
             | Setting::PodPid
-            | Setting::Bundle(_)
             | Setting::FileOwner(..)
             | Setting::NameServer(_)
             | Setting::DnsSearch(_)
             | Setting::DnsOption(_)
             | Setting::OwnNames
             | Setting::NoExec(_)
-            | Setting::Nfs(_)
             | Setting::HiddenVariables(_)
             | Setting::PostStart(_)
             | Setting::KeptLayer(_)
-            | Setting::Platform(_) => FormatLevel(4),
+            | Setting::Platform(_) => Feature::DockerRules.level(),
+            Setting::Bundle(_) => Feature::Bundles.level(),
+            Setting::Nfs(_) => Feature::Nfs.level(),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::base::feature::Feature;
 use crate::base::id::Role;
 use crate::base::level::FormatLevel;
 use crate::resource::Amount;
@@ -51,7 +52,7 @@ impl ServiceSpec {
         let has_relative =
             |demand: &Demand| matches!(demand, Demand::Mounts(all) if all.iter().any(is_relative));
         match self.is_resident() && self.demands.iter().any(has_relative) {
-            true => FormatLevel(2),
+            true => Feature::TaskOptions.level(),
             false => FormatLevel::FIRST,
         }
     }

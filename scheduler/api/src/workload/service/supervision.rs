@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::FormatLevel;
+use crate::base::feature::Feature;
 use crate::workload::container::Settings;
 use crate::workload::service::policy::Finished;
 use crate::workload::service::{Backoff, ServiceSpec};
@@ -50,10 +51,10 @@ impl Rule {
             | Rule::StopSidecarsLast
             | Rule::Oneshot
             | Rule::StaysFinished
-            | Rule::Exclusive => FormatLevel(3),
-            Rule::Ordered(_) | Rule::StartsOnApply | Rule::HighestIndex | Rule::PerIndex => {
-                FormatLevel(4)
-            }
+            | Rule::Exclusive => Feature::Supervision.level(),
+            Rule::Ordered(_) => Feature::DependencyOrder.level(),
+            Rule::StartsOnApply => Feature::DockerRules.level(),
+            Rule::HighestIndex | Rule::PerIndex => Feature::Shards.level(),
         }
     }
 }

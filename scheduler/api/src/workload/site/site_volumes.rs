@@ -4,10 +4,7 @@ use std::sync::Arc;
 
 use crate::workload::site::Node;
 use crate::workload::volume::trash::OwnedVolume;
-use crate::{FormatLevel, NodeId, named};
-
-/// The first level with generations of volumes.
-pub const LEVEL: FormatLevel = FormatLevel(4);
+use crate::{NodeId, named};
 
 /// Orders the generations of a volume. A volume that has never moved has the default.
 pub type Rank = (u64, u64, u64);

@@ -7,7 +7,7 @@
 //! The agents of a local job or a site job keep their own position in the schedule. They resume with a new pin.
 
 use shoal_api::job::{Switch, Trigger};
-use shoal_api::{AgentId, FormatLevel, Timestamp};
+use shoal_api::{AgentId, Feature, Timestamp};
 use shoal_calendar::cursor::Cursor;
 use shoal_ledger::Proto;
 
@@ -116,7 +116,7 @@ impl Jobs {
     /// since it ended the lost period of a restore.
     pub(crate) fn record_gap(&mut self, job: u64, due: Timestamp, found: &Due, now: Moment) {
         let end = found.last().map_or(now.wall, |last| last.max(now.wall));
-        let is_late = later(due, CLOCK_JUMP) < end && now.level >= FormatLevel(3);
+        let is_late = later(due, CLOCK_JUMP) < end && now.level.supports(Feature::ClockRewind);
         let Some((_, row)) = self.numbered(job).filter(|_| is_late) else {
             return;
         };

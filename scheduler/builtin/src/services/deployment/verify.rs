@@ -4,7 +4,7 @@
 //! the *baseline*: the paths that reach the old instances. A new instance's watch time starts only when all of those
 //! reach it too. The `updates` controller probes the paths and decides about failures.
 
-use shoal_api::{FormatLevel, InstanceId, ServiceId};
+use shoal_api::{Feature, InstanceId, ServiceId};
 use shoal_ledger::{Proto, Table};
 
 use super::rollback::is_release;
@@ -142,7 +142,7 @@ impl Services {
         let only_restarts = former.is_some_and(|it| it.spec.definition == spec.definition);
         if spec.ports.is_empty()
             || (only_restarts && spec.has_volumes())
-            || !agents.any(|it| FormatLevel::of_agent(&it.version) >= FormatLevel(4))
+            || !agents.any(|it| it.supports(Feature::UpdateProbes))
         {
             return;
         }

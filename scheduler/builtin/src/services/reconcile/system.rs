@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, FormatLevel, InstanceId, ServiceSpec};
+use shoal_api::{AgentId, Feature, FormatLevel, InstanceId, ServiceSpec};
 
 use super::rolling::{Generation, Member, Progress};
 use crate::fleet::Fleet;
@@ -47,7 +47,7 @@ pub(super) fn can_start(
 ) -> bool {
     let (info, level) = (fleet.agent(agent), spec.task_level());
     // Release 0.2 ignores the agent's version here, so its definitions must too.
-    if level > FormatLevel(2)
+    if level.supports(Feature::Rules3)
         && info.is_some_and(|info| FormatLevel::of_agent(&info.version) < level)
     {
         return false;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use shoal_api::call::FrameworkUpdate;
 use shoal_api::constraint::OfferConstraints;
 use shoal_api::{
-    AgentId, AgentInfo, Capability, FormatLevel, InstanceId, Resources, TaskKey, host_ports,
+    AgentId, AgentInfo, Capability, Feature, FormatLevel, InstanceId, Resources, TaskKey,
+    host_ports,
 };
 use shoal_builtin::services::{Consequence, Context, NamedVolumes};
 use shoal_builtin::{Fleet, Services};
@@ -77,7 +78,7 @@ impl Fleet for Agents<'_> {
     }
 
     fn has_host_ports(&self) -> bool {
-        self.level >= host_ports::LEVEL
+        self.level.supports(Feature::HostPorts)
     }
 
     fn is_stopping(&self, id: AgentId, service: u64) -> bool {

@@ -3,10 +3,10 @@
 //! Every variant is listed, so a new one does not compile until it has a level. A released variant
 //! that carries a new nested variant needs an arm with a guard.
 
-use shoal_api::FormatLevel;
 use shoal_api::job::{JobSpec, Step, Trigger};
 use shoal_api::service::Verdict;
 use shoal_api::task::Demand;
+use shoal_api::{Feature, FormatLevel};
 use shoal_builtin::jobs::arguments;
 use shoal_builtin::services::ServiceChange;
 use shoal_builtin::{JobsCommand, RunsCommand, ServicesCommand};
@@ -22,7 +22,7 @@ impl LedgerCommand {
     pub fn required_level(&self) -> FormatLevel {
         match self {
             LedgerCommand::Offers(command) => of_offers(command),
-            LedgerCommand::Placed(_) => FormatLevel(3),
+            LedgerCommand::Placed(_) => Feature::DirectPlacement.level(),
             LedgerCommand::Runs(command) => of_runs(command),
             LedgerCommand::Services(command) => of_services(command),
             LedgerCommand::Jobs(command) => of_jobs(command),
@@ -30,13 +30,15 @@ impl LedgerCommand {
             LedgerCommand::Batch(steps) => steps
                 .iter()
                 .map(batch::Step::required_level)
-                .fold(FormatLevel(3), Ord::max),
+                .fold(Feature::Batches.level(), Ord::max),
             LedgerCommand::LevelRaised(level) => *level,
-            LedgerCommand::Drains(DrainCommand::Start(_, it)) if it.move_volumes => FormatLevel(3),
-            LedgerCommand::Drains(_)
-            | LedgerCommand::Kv(_)
-            | LedgerCommand::Records(_)
-            | LedgerCommand::PinsWanted(_) => FormatLevel(2),
+            LedgerCommand::Drains(DrainCommand::Start(_, it)) if it.move_volumes => {
+                Feature::VolumeCopies.level()
+            }
+            LedgerCommand::Drains(_) => Feature::Drains.level(),
+            LedgerCommand::Kv(_) => Feature::CoordinationStore.level(),
+            LedgerCommand::Records(_) => Feature::Records.level(),
+            LedgerCommand::PinsWanted(_) => Feature::Sites.level(),
         }
     }
 }
@@ -47,7 +49,7 @@ impl batch::Step {
         match self {
             Self::Services(command) => of_services(command),
             Self::Jobs(command) => of_jobs(command),
-            Self::Records(_) => FormatLevel(2),
+            Self::Records(_) => Feature::Records.level(),
         }
     }
 }
@@ -56,16 +58,16 @@ fn of_offers(command: &OffersCommand) -> FormatLevel {
     match command {
         OffersCommand::AgentOrdered(
             AgentOrder::FinishDrain { .. } | AgentOrder::CancelDrain { .. },
-        ) => FormatLevel(2),
+        ) => Feature::Drains.level(),
         OffersCommand::TaskStatus { updates, .. }
             if updates.iter().any(|update| update.source.pid().is_some()) =>
         {
-            FormatLevel(2)
+            Feature::ExecutorPids.level()
         }
         OffersCommand::Room {
             room: shoal_api::Room::ShuttingDown,
             ..
-        } => FormatLevel(3),
+        } => Feature::ShutdownNotice.level(),
         OffersCommand::SessionOpened { .. }
         | OffersCommand::SessionClosed { .. }
         | OffersCommand::LeaseEnded { .. }
@@ -100,8 +102,8 @@ fn of_offers(command: &OffersCommand) -> FormatLevel {
 fn of_runs(command: &RunsCommand) -> FormatLevel {
     match command {
         RunsCommand::Create(..) | RunsCommand::Kill(..) => FormatLevel::FIRST,
-        RunsCommand::CreateWithSecrets(..) => FormatLevel(2),
-        RunsCommand::CreateWithDemands(..) => FormatLevel(3),
+        RunsCommand::CreateWithSecrets(..) => Feature::Secrets.level(),
+        RunsCommand::CreateWithDemands(..) => Feature::Containers.level(),
     }
 }
 
@@ -115,21 +117,22 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
             !spec.holding.disk_selectors().is_empty() || spec.task_level() > FormatLevel::FIRST
         })
     };
-    let has_level_4_tasks = |change: &ServiceChange| {
-        (change.wanted.spec()).is_some_and(|it| {
-            it.task_level() == FormatLevel(4) || it.demands.iter().any(Demand::is_for_masters)
-        })
-    };
+    if let ServicesCommand::Change { changes, .. } = command
+        && let Some(level) = changes.iter().filter_map(of_tasks).max()
+    {
+        return level;
+    }
+    if let ServicesCommand::ChangeIndexes { change, .. } = command
+        && let Some(level) = of_tasks(change)
+    {
+        return level;
+    }
     match command {
-        ServicesCommand::Change { changes, .. } if changes.iter().any(has_level_4_tasks) => {
-            FormatLevel(4)
+        ServicesCommand::Change { changes, .. } if changes.iter().any(is_guarded) => {
+            Feature::GuardedUpdates.level()
         }
-        ServicesCommand::ChangeIndexes { change, .. } if has_level_4_tasks(change) => {
-            FormatLevel(4)
-        }
-        ServicesCommand::Change { changes, .. } if changes.iter().any(is_guarded) => FormatLevel(2),
         ServicesCommand::Change { changes, .. } if changes.iter().any(has_new_fields) => {
-            FormatLevel(2)
+            Feature::TaskOptions.level()
         }
         ServicesCommand::Change { .. }
         | ServicesCommand::Cancel { .. }
@@ -140,16 +143,30 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         | ServicesCommand::Tick
         | ServicesCommand::Measured(..)
         | ServicesCommand::MakeRoom(..) => FormatLevel::FIRST,
-        ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => FormatLevel(2),
-        ServicesCommand::Prefetched(_) => FormatLevel(3),
-        ServicesCommand::Transfer(_)
-        | ServicesCommand::RemoveVolume(_)
-        | ServicesCommand::Override(_) => FormatLevel(3),
-        ServicesCommand::Attribute(_)
-        | ServicesCommand::Verified(_)
-        | ServicesCommand::AdoptGenerations(_) => FormatLevel(4),
-        ServicesCommand::VolumeTrashed { .. } | ServicesCommand::SetDark(_) => FormatLevel(2),
+        ServicesCommand::SyncAgents(..) | ServicesCommand::ChangeIndexes { .. } => {
+            Feature::IndexedUpdates.level()
+        }
+        ServicesCommand::Prefetched(_) => Feature::Prefetch.level(),
+        ServicesCommand::Transfer(_) | ServicesCommand::RemoveVolume(_) => {
+            Feature::VolumeCopies.level()
+        }
+        ServicesCommand::Override(_) => Feature::Overrides.level(),
+        ServicesCommand::Attribute(_) => Feature::ReleaseAuthors.level(),
+        ServicesCommand::Verified(_) => Feature::UpdateProbes.level(),
+        ServicesCommand::AdoptGenerations(_) => Feature::VolumeGenerations.level(),
+        ServicesCommand::VolumeTrashed { .. } => Feature::Trash.level(),
+        ServicesCommand::SetDark(_) => Feature::Sites.level(),
     }
+}
+
+/// The level of a definition's tasks, from the first level whose masters check it.
+fn of_tasks(change: &ServiceChange) -> Option<FormatLevel> {
+    let spec = change.wanted.spec()?;
+    let for_masters = spec.demands.iter().filter(|it| it.is_for_masters());
+    let level = for_masters
+        .map(Demand::required_level)
+        .fold(spec.task_level(), Ord::max);
+    level.supports(Feature::Rules4).then_some(level)
 }
 
 fn of_jobs(command: &JobsCommand) -> FormatLevel {
@@ -158,16 +175,16 @@ fn of_jobs(command: &JobsCommand) -> FormatLevel {
         Trigger::Parents(_) => false,
     };
     match command {
-        JobsCommand::Rewind(_) => FormatLevel(3),
+        JobsCommand::Rewind(_) => Feature::ClockRewind.level(),
         JobsCommand::Write(write) => {
             let levels = write.demands.iter().map(Demand::required_level);
-            levels.fold(FormatLevel(2), FormatLevel::max)
+            levels.fold(Feature::JobOptions.level(), FormatLevel::max)
         }
-        JobsCommand::Set { spec, .. } if starts_in_gap(spec) => FormatLevel(2),
+        JobsCommand::Set { spec, .. } if starts_in_gap(spec) => Feature::JobOptions.level(),
         JobsCommand::Start {
             arguments: Some(stored),
             ..
-        } if arguments::needs_level_2(stored) => FormatLevel(2),
+        } if arguments::needs_level_2(stored) => Feature::JobOptions.level(),
         JobsCommand::Set { .. }
         | JobsCommand::Remove(..)
         | JobsCommand::Fire { .. }
@@ -192,6 +209,6 @@ fn of_charter(command: &CharterCommand) -> FormatLevel {
         | CharterCommand::MasterRemoved(..)
         | CharterCommand::RingSet(..)
         | CharterCommand::LifeBegan { .. } => FormatLevel::FIRST,
-        CharterCommand::RegionSet(..) => FormatLevel(2),
+        CharterCommand::RegionSet(..) => Feature::Regions.level(),
     }
 }

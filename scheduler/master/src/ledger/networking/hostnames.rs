@@ -4,16 +4,13 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_builtin::Services;
 use shoal_builtin::services::{DeploymentEvent, Done};
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_workload::Decoded;
 
 use crate::ledger::state::State;
-
-/// The first level at which host names have owners.
-pub const LEVEL: FormatLevel = FormatLevel(4);
 
 /// The owner of a host name or wildcard, which is the name of the record, in lower case.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -77,7 +74,7 @@ pub fn claim<'a>(
 impl State {
     /// Claims the names of a new deployment. A former definition lacks a record if a release raced with it.
     pub(crate) fn claim_hostnames(&mut self, story: &DeploymentEvent) {
-        if self.level() >= LEVEL {
+        if self.level().supports(Feature::HostnameOwners) {
             let former = story
                 .before
                 .iter()
@@ -89,7 +86,7 @@ impl State {
 
     /// Claims the names that are in use when the level rises.
     pub(crate) fn claim_all_hostnames(&mut self) {
-        if self.level() >= LEVEL {
+        if self.level().supports(Feature::HostnameOwners) {
             claim(&mut self.records, definitions(&self.services));
         }
     }

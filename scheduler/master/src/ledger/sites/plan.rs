@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use shoal_api::ring::Ring;
-use shoal_api::{FormatLevel, ServiceId};
+use shoal_api::{Feature, ServiceId};
 use shoal_builtin::services::ServiceRow;
 use shoal_offers::AgentRow;
 use shoal_site::plan::{Job, Listener, Member, Plan, Published, Selector, Service};
@@ -121,7 +121,7 @@ impl State {
 }
 
 pub(crate) fn supports_sites(agent: &AgentRow) -> bool {
-    FormatLevel::of_agent(&agent.info.version) > FormatLevel::FIRST
+    agent.info.supports(Feature::Sites)
 }
 
 fn service(

@@ -1,13 +1,10 @@
 //! Stores the settings of each site as a record with the site's name.
 
-use shoal_api::{FormatLevel, Timestamp};
+use shoal_api::Timestamp;
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_site::Settings;
 
 pub use shoal_calendar::window::Window;
-
-/// The first level at which every master applies the settings.
-pub const LEVEL: FormatLevel = FormatLevel(3);
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 struct SiteRecord {

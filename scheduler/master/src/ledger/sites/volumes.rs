@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::site_volumes::{LEVEL, PlannedVolume, VolumeGeneration, VolumeGroup, VolumeMove};
-use shoal_api::{AgentId, FormatLevel, Resources, ServiceSpec, TaskState, Timestamp};
+use shoal_api::site_volumes::{PlannedVolume, VolumeGeneration, VolumeGroup, VolumeMove};
+use shoal_api::{AgentId, Feature, Resources, ServiceSpec, TaskState, Timestamp};
 use shoal_builtin::services::ServiceRow;
 use shoal_builtin::services::transfers::{Subject, Transfer};
 use shoal_offers::{AgentRow, Presence};
@@ -20,7 +20,7 @@ fn policy(spec: &ServiceSpec) -> Option<Snapshots> {
 }
 
 fn is_upgraded(agent: &AgentRow) -> bool {
-    FormatLevel::of_agent(&agent.info.version) >= LEVEL
+    agent.info.supports(Feature::VolumeGenerations)
 }
 
 /// By when an agent has reported its generations in its current session.
@@ -52,7 +52,7 @@ impl State {
                 .offers
                 .agents()
                 .filter(|(_, it)| it.info.site().as_ref() == Some(&site));
-            self.level() >= LEVEL
+            self.level().supports(Feature::VolumeGenerations)
                 && self.is_of_site(subject, &site)
                 && members.all(|(_, it)| is_upgraded(it))
         })
@@ -76,7 +76,8 @@ impl State {
 
     /// Whether the ledger's format level and all members of a site support volume generations.
     pub(crate) fn delegates_volumes(&self, site: &Site<'_>) -> bool {
-        self.level() >= LEVEL && site.members.iter().all(|(_, it)| is_upgraded(it))
+        self.level().supports(Feature::VolumeGenerations)
+            && site.members.iter().all(|(_, it)| is_upgraded(it))
     }
 
     /// A named volume of a service, if a standby can take over all its volumes: no other instance uses them.
@@ -101,7 +102,8 @@ impl State {
                 .site_task()
                 .filter(|it| it.is_standby)
                 .and_then(|it| self.services.service(&it.service));
-            self.level() >= LEVEL && row.is_some_and(|it| users.contains(&it.number))
+            self.level().supports(Feature::VolumeGenerations)
+                && row.is_some_and(|it| users.contains(&it.number))
         });
         Resources::from_list(standbys.flat_map(|it| it.resources.iter().cloned()))
             .unwrap_or_default()
@@ -125,8 +127,8 @@ impl State {
                 && !row.failure.as_ref().is_some_and(|it| is_conclusive(it.at))
                 && !placed.any(|it| it.agent == last.to() && it.state == TaskState::Running)
         };
-        let is_current =
-            self.level() >= LEVEL && self.services.volumes.agent_of(subject) == Some(last.to());
+        let is_current = self.level().supports(Feature::VolumeGenerations)
+            && self.services.volumes.agent_of(subject) == Some(last.to());
         (is_current
             && self
                 .users_of(&last.subjects().collect())
@@ -138,7 +140,11 @@ impl State {
     /// The volumes of a site's services.
     pub(crate) fn plan_volumes(&self, site: &Site<'_>) -> Vec<VolumeGroup> {
         let mut groups = BTreeSet::<BTreeSet<Subject>>::new();
-        for (_, row) in site.services.iter().filter(|_| self.level() >= LEVEL) {
+        for (_, row) in site
+            .services
+            .iter()
+            .filter(|_| self.level().supports(Feature::VolumeGenerations))
+        {
             let homes = self
                 .services
                 .homes_of(row.number)

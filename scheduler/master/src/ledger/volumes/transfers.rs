@@ -8,7 +8,7 @@ use shoal_api::operation::Change;
 use shoal_api::service::ServiceKind;
 use shoal_api::trash::OwnedVolume;
 use shoal_api::{
-    AgentId, AgentInfo, FormatLevel, InstanceId, Resource, ServiceRefusal, TaskKey, Terms,
+    AgentId, AgentInfo, Feature, InstanceId, Resource, ServiceRefusal, TaskKey, Terms,
 };
 use shoal_builtin::limits::{SUPERSEDED_COPIES, TRANSFERS};
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs};
@@ -158,7 +158,7 @@ impl State {
             .ok_or_else(|| format!("{name} has no volumes"))?;
         let sender = start.restore.as_ref().map_or(from, |it| it.holder);
         let (source, holder) = (self.agent_label(from), self.agent_label(sender));
-        let is_old = |it: &AgentInfo| FormatLevel::of_agent(&it.version) < FormatLevel(3);
+        let is_old = |it: &AgentInfo| !it.supports(Feature::VolumeCopies);
         let is_unconfirmed = start.restore.as_ref().is_some_and(|it| !it.is_machine_off);
         let why = if let Some(other) = subjects.iter().find_map(|it| transfers.running(it)) {
             let to = self.agent_label(other.to());

@@ -6,7 +6,7 @@ use std::slice;
 use http::StatusCode;
 use shoal_api::container::Settings;
 use shoal_api::service::DeploymentId;
-use shoal_api::{FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted, job_named};
 use shoal_builtin::{Services, ServicesCommand};
@@ -119,7 +119,7 @@ impl Planner {
         let is_pod = spec.is_pod();
         let change = self.authorized(App { id, spec })?;
         check_anonymous(services, &change)?;
-        if let Some(old) = old.filter(|_| self.view.state.level() < FormatLevel(3)) {
+        if let Some(old) = old.filter(|_| !self.view.state.level().supports(Feature::Workloads)) {
             check_sidecars(change.service.as_str(), old.spec.is_pod(), is_pod)
                 .map_err(|(error, hint)| Refusal::new(StatusCode::CONFLICT, &error, &hint))?;
         }
@@ -130,8 +130,8 @@ impl Planner {
     pub(super) fn authorized(&self, App { id, mut spec }: App) -> Result<ServiceChange, Refusal> {
         let state = &self.view.state;
         // A master of release 0.1 cannot read notification settings.
-        if state.level() == FormatLevel::FIRST && Subscription::of(&spec).is_some() {
-            return Err(Refused::NeedsLevel(FormatLevel(2)).into());
+        if !state.level().supports(Feature::Notifications) && Subscription::of(&spec).is_some() {
+            return Err(Refused::NeedsLevel(Feature::Notifications.level()).into());
         }
         let old = state.services.service(&id);
         if let Some(old) = old {

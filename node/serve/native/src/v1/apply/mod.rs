@@ -19,7 +19,7 @@ use std::sync::Arc;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use shoal_api::service::Deployed;
-use shoal_api::{FormatLevel, ServiceRefusal};
+use shoal_api::{Feature, FormatLevel, ServiceRefusal};
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
@@ -97,7 +97,7 @@ async fn commit(
     level: FormatLevel,
     steps: Vec<Step>,
 ) -> Result<Vec<Deployed>, Refused> {
-    let requests = match level >= FormatLevel(3) && steps.len() > 1 {
+    let requests = match level.supports(Feature::Batches) && steps.len() > 1 {
         true => vec![shoal_master::Request::Batch(steps)],
         false => steps.into_iter().map(Step::into).collect(),
     };

@@ -1,15 +1,11 @@
 //! What distinguishes bundles from other loaded images: a prefix covers their names.
 
 use http::StatusCode;
-use shoal_api::FormatLevel;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 
 use super::super::allowed;
 use crate::limits::FILES_NAME_BYTES;
-
-/// The first level with bundles.
-pub(super) const LEVEL: FormatLevel = FormatLevel(4);
 
 /// Checks that a caller may store a bundle under a name.
 pub(super) fn check(caller: &Caller, name: &str) -> Result<(), Box<Reply>> {

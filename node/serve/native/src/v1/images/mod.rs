@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_client::copy::Order;
-use shoal_controllers::images::{LEVEL, Users, candidates, users};
+use shoal_controllers::images::{Users, candidates, users};
 use shoal_controllers::limits::IMAGE_COPIES;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
@@ -43,7 +43,9 @@ pub(super) async fn load(
     bundle
         .iter()
         .try_for_each(|it| bundles::check(caller, it))?;
-    let level = bundle.as_ref().map_or(LEVEL, |_| bundles::LEVEL);
+    let level = bundle
+        .as_ref()
+        .map_or(Feature::LoadedImages.level(), |_| Feature::Bundles.level());
     if state.level() < level {
         return Err(Box::new(refusal(&Refused::NeedsLevel(level))));
     }

@@ -10,7 +10,7 @@ mod upload;
 use std::io;
 
 use http::StatusCode;
-use shoal_api::site_volumes::LEVEL;
+use shoal_api::Feature;
 use shoal_builtin::services::transfers::Subject;
 use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord};
 use shoal_http::reply::{self, Reply};
@@ -40,8 +40,10 @@ const PAUSED: &str =
 impl Call<'_> {
     pub(super) async fn offsite(&self, route: OffsiteRoute) -> Outcome {
         let state = read(self.master).await.map_err(|it| refusal(&it))?;
-        if route != OffsiteRoute::Show && state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if route != OffsiteRoute::Show && !state.level().supports(Feature::OffsiteBackups) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::OffsiteBackups.level(),
+            ))));
         }
         let incarnation = state.incarnation().0;
         let changed = match route {

@@ -10,9 +10,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use shoal_agent::image::Digest;
 use shoal_api::service::ServiceKind;
-use shoal_api::site_volumes::LEVEL;
 use shoal_api::trash::VolumeOwner;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_builtin::services::transfers::{self, Phase, Restore, Start, Subject};
 use shoal_client::copy::{Order, Snapshot};
 use shoal_controllers::images::candidates;
@@ -256,7 +255,7 @@ fn has_all(state: &State, record: &SnapshotRecord, subject: &Subject) -> bool {
 fn choose_agent(state: &State, subject: &Subject, repository: &str) -> io::Result<AgentId> {
     let agents = state.offers.agents().filter(|(id, row)| {
         row.is_connected()
-            && FormatLevel::of_agent(&row.info.version) >= LEVEL
+            && row.info.supports(Feature::OffsiteBackups)
             && repository_of(state, *id).as_deref() == Some(repository)
     });
     let (mut agents, group) = (

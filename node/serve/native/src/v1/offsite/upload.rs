@@ -8,8 +8,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use http_body_util::Full;
 use prost::Message as _;
-use shoal_api::site_volumes::LEVEL;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::{Order, Source, Upload};
 use shoal_client::limits::COPY_STALL;
@@ -253,7 +252,7 @@ fn fetch(
     let name = state.agent_label(agent);
     let row = state.offers.agent(agent).filter(|it| it.is_connected());
     let row = row.ok_or_else(|| failure(format!("agent {name} is not connected")))?;
-    if FormatLevel::of_agent(&row.info.version) < LEVEL {
+    if !row.info.supports(Feature::OffsiteBackups) {
         return Err(failure(format!(
             "agent {name} is too old for off-site backups; upgrade it"
         )));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::container::Settings;
 use shoal_api::image::{DaemonOptions, Rules};
-use shoal_api::{AgentId, FormatLevel, ServiceId};
+use shoal_api::{AgentId, Feature, ServiceId};
 use shoal_builtin::services::ServiceRow;
 use shoal_client::copy::Inspection;
 use shoal_controllers::limits::IMAGE_RETRY;
@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use super::super::copy::Copier;
 use super::additions::{is_kernel_path, is_mounted, obstacle};
 use super::inspect::{ask_all, can_inspect};
-use super::rules::{LEVEL, has_docker_rules};
+use super::rules::has_docker_rules;
 use super::subject::containers;
 
 /// The images of a single Compose instance that has started, with its agent.
@@ -103,7 +103,7 @@ pub fn describe(
 ) -> Option<(String, &'static str)> {
     running(state, row).into_iter().find_map(|(agent, Inspection { image, .. })| {
         let declared = api.image_findings().running.get(&(agent, image.name.to_string())).cloned();
-        let is_old = state.level() >= LEVEL && FormatLevel::of_agent(&state.offers.agent(agent)?.info.version) < LEVEL;
+        let is_old = state.level().supports(Feature::DockerRules) && !state.offers.agent(agent)?.info.supports(Feature::DockerRules);
         if !is_old && declared.as_ref().is_none_or(Vec::is_empty) {
             return None;
         }
@@ -117,7 +117,7 @@ pub fn describe(
             let open = declared.iter().filter(|it| !is_mounted(&own, it) && !is_kernel_path(it));
             Some(Vec::from_iter(open.map(String::as_str)).join(", ")).filter(|it| !it.is_empty())
         })?;
-        let next = match (state.level() >= LEVEL, has_docker_rules(&service)) {
+        let next = match (state.level().supports(Feature::DockerRules), has_docker_rules(&service)) {
             (false, _) => "shoal upgrade finalize",
             (true, false) => "shoal apply --docker-rules FILE",
             (true, true) => "shoal apply FILE",

@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_api::ServiceId;
+use shoal_api::{Feature, ServiceId};
 use shoal_master::State;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest, clear_contents};
 use shoal_workload::model::{Image, ImageDigest, Instances, Pull, Service};
 
 use super::inspect::{Answer, NO_AGENT};
-use super::rules::{LEVEL, Rules};
+use super::rules::Rules;
 use super::subject::Subject;
 
 /// Why a tag is resolved.
@@ -64,7 +64,9 @@ impl Resolver {
         Resolver {
             deployed: names.collect(),
             // Under the earlier rules, a replacement would erase the image's volumes.
-            is_disabled: state.level() < LEVEL || is_foreign || rules != Rules::Docker,
+            is_disabled: !state.level().supports(Feature::DockerRules)
+                || is_foreign
+                || rules != Rules::Docker,
             follows_changes: old.is_some_and(|old| {
                 !old.keeps_data()
                     && !new.keeps_data()

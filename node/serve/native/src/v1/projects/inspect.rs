@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http_body_util::Full;
 use ring::digest::{SHA256, digest};
 use shoal_api::image::Rules;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_auth::authorize::Caller;
 use shoal_auth::grant::SecretUse;
 use shoal_client::copy::{InspectedImage, Inspection, Order};
@@ -25,7 +25,7 @@ use super::super::apply::may_deploy;
 use super::super::copy::Copier;
 use super::super::images::records::{ImageRecord, id_in};
 use super::digests::{Need, Resolver};
-use super::rules::{LEVEL, Rules as ContainerRules};
+use super::rules::Rules as ContainerRules;
 use super::subject::{Subject, containers};
 use crate::limits::{
     INSPECTION_AGENTS, INSPECTION_REUSE, INSPECTIONS, INSPECTIONS_KEPT, INSPECTIONS_WAIT,
@@ -247,7 +247,7 @@ pub(super) fn can_inspect(state: &State, agent: AgentId) -> bool {
     state
         .offers
         .agent(agent)
-        .is_some_and(|it| it.is_connected() && FormatLevel::of_agent(&it.info.version) >= LEVEL)
+        .is_some_and(|it| it.is_connected() && it.info.supports(Feature::DockerRules))
 }
 
 fn inspection(service: &Service, own: &Image) -> Inspection {

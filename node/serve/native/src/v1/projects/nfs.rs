@@ -5,12 +5,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
+use shoal_api::Feature;
 use shoal_auth::authorize::Sight;
 use shoal_master::State;
 use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest};
 use shoal_workload::model::Volume;
 
-use super::rules::LEVEL;
 use super::subject::{Definition, Subject, containers, split};
 
 /// Lists those volumes in the plan. Returns the request with local volumes in their place.
@@ -54,7 +54,7 @@ pub(super) fn keep_local(
         let is_remote = old
             .iter()
             .any(|it| it.nfs.is_some() && it.name.as_ref() == Some(name));
-        if state.level() < LEVEL {
+        if !state.level().supports(Feature::Nfs) {
             plan.local_volumes.insert(name.clone());
         } else if (is_in_use || exists && !is_remote) && plan.local_volumes.insert(name.clone()) {
             plan.notes.push(format!("the volume {full} already exists, so it stays local and its NFS options are ignored; to use the export, copy the data there and rename the volume"));

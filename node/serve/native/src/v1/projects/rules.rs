@@ -1,14 +1,11 @@
 //! Decides whether a Compose service gets Docker's rules, or keeps those of release 0.3.0.
 
-use shoal_api::FormatLevel;
+use shoal_api::{Feature, FormatLevel};
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
 use shoal_workload::compile;
 use shoal_workload::model::{Instances, Service};
 
 use super::subject::{Definition, Subject, is_single};
-
-/// The first level with Docker's rules.
-pub(super) const LEVEL: FormatLevel = FormatLevel(4);
 
 const DIFFERENCES: &str = "Docker's capabilities, seccomp filter and device rules; a volume for each VOLUME of a single instance; \
     a writable layer that survives restarts; `/` as the default working directory; Docker's host names, stop signal and environment, without MESOS_* variables; a plain `depends_on` that \
@@ -33,7 +30,7 @@ impl Rules {
         let Some(earlier) = subject.earlier.as_ref().filter(|_| !is_upgraded) else {
             return Rules::Docker;
         };
-        if level < LEVEL {
+        if !level.supports(Feature::DockerRules) {
             Rules::NotFinalized
         } else if !request.docker_rules
             && !request.pull
@@ -80,9 +77,16 @@ fn needs_old_agent(subject: &Subject<'_>) -> bool {
     let needs_all =
         sites.is_some() || service.site.is_some() || service.instances == Some(Instances::All);
     let stays = is_single(service) || service.is_persistent();
-    let has_choice = subject.agents.iter().filter(|it| it.level >= LEVEL).count()
+    let has_choice = subject
+        .agents
+        .iter()
+        .filter(|it| it.level.supports(Feature::DockerRules))
+        .count()
         >= service.count().max(1) as usize;
-    let mut old = subject.agents.iter().filter(|it| it.level < LEVEL);
+    let mut old = subject
+        .agents
+        .iter()
+        .filter(|it| !it.level.supports(Feature::DockerRules));
     old.any(|it| needs_all || !has_choice || it.has_volume || stays && it.has_instance)
 }
 

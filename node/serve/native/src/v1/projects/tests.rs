@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use shoal_api::FormatLevel;
+use shoal_api::{Feature, FormatLevel};
 use shoal_workload::model::{Inspected, Service};
 
 use super::inspect::{Answers, Version};
@@ -36,7 +36,7 @@ fn subject(keys: Value, deployed: Option<&Definition>) -> Subject<'_> {
         deployed,
         agents: vec![Candidate {
             id,
-            level: rules::LEVEL,
+            level: Feature::DockerRules.level(),
             has_instance: deployed.is_some(),
             has_volume: false,
         }],

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
+use shoal_api::Feature;
 use shoal_auth::authorize::List;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
-use shoal_master::hostnames::{self, HostnameRecord, LEVEL};
+use shoal_master::hostnames::{self, HostnameRecord};
 use shoal_master::{Refused, State};
 use shoal_v1::teams::{HostnameList, HostnameRelease, OwnedHostname};
 
@@ -35,8 +36,10 @@ impl Call<'_> {
     pub(super) async fn release_hostnames(&self, state: &State) -> Outcome {
         let names = self.json::<HostnameRelease>()?.hostnames;
         let names = BTreeSet::from_iter(names.iter().map(|it| it.to_ascii_lowercase()));
-        if state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if !state.level().supports(Feature::HostnameOwners) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::HostnameOwners.level(),
+            ))));
         }
         let users = users(state);
         let write = |records: &_, writes: &mut _| release(records, writes, &names, &users);

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use http::StatusCode;
+use shoal_api::Feature;
 use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::pem;
 use shoal_certificates::private_ca::PrivateCa;
@@ -14,7 +15,7 @@ use shoal_http::reply::Reply;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::Refused;
 use shoal_proxy::protocol::Selector;
-use shoal_proxy::setup::{Acme, LEVEL, Settings};
+use shoal_proxy::setup::{Acme, Settings};
 use shoal_serve_core::publishing;
 use shoal_serve_core::route::security::IngressRoute;
 use shoal_v1::ingress::{IngressChange, IngressRenewal};
@@ -54,8 +55,10 @@ impl Call<'_> {
 
     async fn enable_ingress(&self, change: &IngressChange) -> Result<(), Box<Reply>> {
         let state = self.view().await?.state;
-        if state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if !state.level().supports(Feature::Ingress) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::Ingress.level(),
+            ))));
         }
         let has_key = self.api.secrets_key().is_some();
         let enabled = self.update_records(|records, writes| {

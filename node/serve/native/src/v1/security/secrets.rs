@@ -4,7 +4,7 @@ use http::StatusCode;
 use http::header::{CACHE_CONTROL, HeaderValue};
 use serde::Serialize;
 use shoal_api::job::JobName;
-use shoal_api::{FormatLevel, ServiceId};
+use shoal_api::{Feature, FormatLevel, ServiceId};
 use shoal_auth::grant::SecretUse::{List, Read, Write};
 use shoal_auth::prefix::Prefix;
 use shoal_certificates::inventory::{Host, Inventory, Source};
@@ -97,7 +97,8 @@ impl Call<'_> {
             let now = clock::calendar();
             let stored =
                 store::set(records, transaction, key, name, &value, now).map_err(rejection)?;
-            let has_fallback = stored.version > 1 && view.state.level() >= FormatLevel(3);
+            let has_fallback =
+                stored.version > 1 && view.state.level().supports(Feature::SecretFallback);
             let secret = (name.as_str(), has_fallback.then(|| stored.version - 1));
             restarts::request(&view.state.services, records, secret, transaction);
             Ok(stored)

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use http::StatusCode;
 use serde::Serialize;
-use shoal_api::FormatLevel;
+use shoal_api::Feature;
 use shoal_auth::audit::request as audit;
 use shoal_host::clock;
 use shoal_host::stop::Stop;
@@ -28,8 +28,6 @@ use shoal_v1::sso::{DeviceProgress, SignInOptions, SignedOut, SsoChanged, SsoRul
 use shoal_v1::tokens::CreatedToken;
 
 use super::{Call, Outcome, problem, refusal, tokens};
-
-const LEVEL: FormatLevel = FormatLevel(4);
 
 /// What a master keeps in memory.
 #[derive(Debug, Default)]
@@ -128,8 +126,16 @@ impl Call<'_> {
         self.trust()?;
         self.refuse_sso_token("change single sign-on")?;
         tokens::check_name(kind, name).map_err(invalid)?;
-        match self.view().await?.state.level() < LEVEL {
-            true => Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL)))),
+        match !self
+            .view()
+            .await?
+            .state
+            .level()
+            .supports(Feature::SingleSignOn)
+        {
+            true => Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::SingleSignOn.level(),
+            )))),
             false => Ok(()),
         }
     }

@@ -1,13 +1,13 @@
 //! Lists, changes and removes teams.
 
 use http::StatusCode;
-use shoal_api::Role;
 use shoal_api::policy::Priority;
+use shoal_api::{Feature, Role};
 use shoal_auth::prefix::Prefix;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::Refused;
-use shoal_master::teams::{LEVEL, NFS_LEVEL, SHARE_DEPTH, TeamRecord};
+use shoal_master::teams::{SHARE_DEPTH, TeamRecord};
 use shoal_serve_core::route::security::TeamRoute;
 use shoal_serve_core::teams::export_in_use;
 use shoal_v1::teams::{Team, TeamChange, TeamList};
@@ -42,7 +42,11 @@ impl Call<'_> {
             TeamRoute::Release => return self.release_hostnames(&state).await,
         };
         let exports = change.as_mut().and_then(|it| it.nfs_exports.as_mut());
-        let level = if exports.is_some() { NFS_LEVEL } else { LEVEL };
+        let level = if exports.is_some() {
+            Feature::Nfs.level()
+        } else {
+            Feature::Teams.level()
+        };
         match exports {
             // Exports also apply in a cluster without tokens.
             Some(all) => normalize(all).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?,

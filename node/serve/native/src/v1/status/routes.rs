@@ -1,6 +1,6 @@
 //! The routes that agents do not receive, or whose options are not in effect.
 
-use shoal_api::{AgentInfo, FormatLevel, ServiceSpec};
+use shoal_api::{AgentInfo, Feature, ServiceSpec};
 use shoal_certificates::passwords::Passwords;
 use shoal_host::telemetry::metrics::catalogue::conditions::{
     ROUTE_AUTH_UNAVAILABLE, ROUTE_UNSUPPORTED, SERVICE_UNREACHABLE,
@@ -13,9 +13,6 @@ use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
 use super::{Inspector, problem};
-
-/// The first level whose agents apply the options of routes.
-const LEVEL: FormatLevel = FormatLevel(4);
 
 /// The tables that this master cannot send. Agents keep their last version, and so reach no new instance.
 pub(super) fn oversized_tables(api: &Api) -> impl Iterator<Item = Problem> {
@@ -30,9 +27,7 @@ impl Inspector<'_> {
         let old_agents = Settings::of(&state.records).map(|settings| {
             let selects = settings.filter(state);
             let all = state.offers.agents().map(|(_, row)| &*row.info);
-            Vec::from_iter(
-                all.filter(|it| FormatLevel::of_agent(&it.version) < LEVEL && selects(it)),
-            )
+            Vec::from_iter(all.filter(|it| !it.supports(Feature::RouteOptions) && selects(it)))
         });
         let (services, mut problems) = (state.services.services(), Vec::new());
         for (id, row) in services.filter(|(id, row)| self.sight.service(id, &row.spec)) {

@@ -12,7 +12,7 @@ mod sync;
 mod transfers;
 
 use http::StatusCode;
-use shoal_controllers::snapshots::LEVEL;
+use shoal_api::Feature;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Refused, View};
 use shoal_serve_core::route::orders::VolumeRoute;
@@ -40,8 +40,10 @@ impl Call<'_> {
     /// The current ledger, if its level allows the request.
     async fn volume_view(&self) -> Result<View, Box<Reply>> {
         let view = self.ask_for_view(shoal_master::Request::Read).await?;
-        match view.state.level() < LEVEL {
-            true => Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL)))),
+        match !view.state.level().supports(Feature::VolumeCopies) {
+            true => Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::VolumeCopies.level(),
+            )))),
             false => Ok(view),
         }
     }

@@ -6,7 +6,7 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use prost::Message as _;
 use shoal_api::trash::OwnedVolume;
-use shoal_api::{AgentId, FormatLevel};
+use shoal_api::{AgentId, Feature};
 use shoal_auth::authorize::{List, Object};
 use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::Order;
@@ -26,9 +26,6 @@ use super::baseline::{Merger, fits};
 use super::leader::count;
 use super::{conflict, invalid, select};
 use crate::limits::{BASELINE_BYTES, FILES_NAME_BYTES, OVERWRITE_PATHS};
-
-/// The first level with baselines.
-const LEVEL: FormatLevel = FormatLevel(4);
 
 impl Call<'_> {
     pub(super) async fn compare_files(&self) -> Outcome {
@@ -109,7 +106,7 @@ fn locate(state: &State, name: &str) -> Result<(AgentId, OwnedVolume), String> {
     match state
         .offers
         .agent(agent)
-        .is_some_and(|it| FormatLevel::of_agent(&it.info.version) >= LEVEL)
+        .is_some_and(|it| it.info.supports(Feature::VolumeBaselines))
     {
         true => Ok((agent, volume)),
         false => Err(format!(
@@ -129,7 +126,7 @@ async fn compare(
         ..FileComparison::default()
     };
     let stored = state.records.get::<Baseline>(&request.name);
-    if state.level() < LEVEL || stored.is_none() && !request.start {
+    if !state.level().supports(Feature::VolumeBaselines) || stored.is_none() && !request.start {
         return Ok(skipped(
             "the cluster has no record of the files that the volume started with",
         ));

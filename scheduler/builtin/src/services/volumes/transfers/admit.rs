@@ -6,7 +6,7 @@ use std::sync::Arc;
 use shoal_api::operation::Change;
 use shoal_api::reservation::KeptVolume;
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, Amount, FormatLevel, InstanceId, ServiceRefusal, ServiceSpec, Value};
+use shoal_api::{AgentId, Amount, Feature, InstanceId, ServiceRefusal, ServiceSpec, Value};
 
 use super::{Start, Subject, Transfer};
 use crate::Fleet;
@@ -93,7 +93,7 @@ impl Services {
         let target = Target::of(fleet, start.to).filter(|_| fleet.is_schedulable(start.to));
         let mut target = target.ok_or("it is disconnected, cordoned or out of disk space")?;
         target.free.add(reclaimable).map_err(|it| it.to_string())?;
-        if !supports_level(target.info, FormatLevel(3)) {
+        if !supports_level(target.info, Feature::VolumeCopies.level()) {
             return Err("its version is too old; upgrade it first".to_owned());
         }
         let mut keys = subjects.iter().map(|it| (start.to, it.key()));

@@ -8,10 +8,9 @@ use std::path::Path;
 
 use rustix::mount::MountAttrFlags;
 use shoal_agent::{Spawn, Start};
-use shoal_api::level::FormatLevel;
 use shoal_api::signal::signal_number;
 use shoal_api::task::{Assignment, Command};
-use shoal_api::{Image, TaskSpec};
+use shoal_api::{Feature, Image, TaskSpec};
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::{Confinement, Fixture, Identity, Part, Root, Seclusion, Spec};
 
@@ -313,7 +312,7 @@ fn finish(
     is_root: bool,
 ) {
     // A task of an older release keeps the order of its mounts, and has the hostname of its network.
-    if task.demands_level() >= FormatLevel(3) {
+    if task.demands_level().supports(Feature::Containers) {
         // As under Docker, no mount hides one below it.
         parts[mounts..].sort_by_key(|part| {
             let (Part::Bind { target, .. } | Part::System { target, .. }) = part else {

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use http::uri::Authority;
+use shoal_api::Feature;
 use shoal_auth::prefix::Prefix;
 use shoal_certificates::limits::{DNS_WAIT_MAX_MS, DNS_WAIT_MS};
 use shoal_certificates::rfc2136::TsigKey;
@@ -11,7 +12,7 @@ use shoal_pki::ClusterKey;
 use shoal_pki::certificate::is_site;
 use shoal_proxy::exposure::{is_hostname, is_wildcard};
 use shoal_proxy::setup::Settings;
-use shoal_proxy::setup::grants::{Dns01, LEVEL, NamedIssuer, PRIVATE, WildcardGrant};
+use shoal_proxy::setup::grants::{Dns01, NamedIssuer, PRIVATE, WildcardGrant};
 use shoal_v1::ingress::{IngressChange, IngressWildcard, IssuerDefinition};
 
 use super::{Call, changed_acme, check_settings, problem, refusal, store};
@@ -67,8 +68,10 @@ impl Call<'_> {
         change: impl Fn(&mut Settings) -> Result<(), Box<Reply>>,
     ) -> Result<(), Box<Reply>> {
         let state = self.view().await?.state;
-        if state.level() < LEVEL {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(LEVEL))));
+        if !state.level().supports(Feature::Issuers) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(
+                Feature::Issuers.level(),
+            ))));
         }
         let changed = self.update_records(|records, writes| {
             let (old, mut new) = (stored(records), stored(records));

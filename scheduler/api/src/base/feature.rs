@@ -1,0 +1,222 @@
+//! The features that need a format level. This is the only file that names a level by its number.
+
+use super::level::{FormatLevel, Protocol};
+
+/// Something that masters or agents of earlier releases cannot store, decode or apply.
+///
+/// Ask [`FormatLevel::supports`] for the ledger, [`AgentInfo::supports`](crate::AgentInfo::supports) for an agent, and
+/// [`Protocol::supports`](crate::Protocol::supports) for a connection. The level of a released feature never changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Feature {
+    // Level 2.
+    /// The apply rules of level 2. Each `level1.rs` has the earlier ones.
+    Rules2,
+    /// The coordination store.
+    CoordinationStore,
+    /// Drains that start replacements first.
+    Drains,
+    /// The process id in a status update.
+    ExecutorPids,
+    /// Automatic rollback of a failed update.
+    GuardedUpdates,
+    /// Updates of chosen instances, and system services that follow the set of agents.
+    IndexedUpdates,
+    /// Job writes with demands, run arguments and periods that start in a daylight saving gap.
+    JobOptions,
+    /// The notification settings of a service.
+    Notifications,
+    /// Published TCP ports, and masters that serve routes.
+    PublishedPorts,
+    /// Generic records, such as tokens and secrets.
+    Records,
+    /// The region of the masters.
+    Regions,
+    /// Secrets that the cluster stores.
+    Secrets,
+    /// Sites, lanes and their pins.
+    Sites,
+    /// Terminals, IPC modes, seccomp profiles, lifecycle hooks, disk selectors and relative mounts.
+    TaskOptions,
+    /// The trash for volumes.
+    Trash,
+
+    // Level 3.
+    /// The apply rules of level 3. Each `level2.rs` has the earlier ones.
+    Rules3,
+    /// Several commands that apply atomically.
+    Batches,
+    /// Upgrades that the cluster distributes.
+    BinaryUpgrades,
+    /// Schedules that recover from a wrong clock.
+    ClockRewind,
+    /// Container settings, named volumes, roles and constraints of tasks.
+    Containers,
+    /// An offer and its launch in one entry.
+    DirectPlacement,
+    /// The HTTP ingress.
+    Ingress,
+    /// Images that are loaded without a registry.
+    LoadedImages,
+    /// Local overrides and lease votes in a site.
+    Overrides,
+    /// Downloads before a deployment stops an instance.
+    Prefetch,
+    /// Private networks.
+    PrivateNetworks,
+    /// Published UDP ports, `publish_address` and `proxy_protocol`.
+    PublishOptions,
+    /// Agents and reservations that a restored ledger does not know.
+    RestoreRecovery,
+    /// SASL users, their ACL scheme and the limits that a write to the coordination store carries.
+    SaslUsers,
+    /// The previous version of a secret, for a rollback.
+    SecretFallback,
+    /// An agent reports that its machine shuts down.
+    ShutdownNotice,
+    /// The settings of a site, and the order of its rollouts.
+    SiteSettings,
+    /// Readiness, sidecar and lease rules of a service.
+    Supervision,
+    /// Teams.
+    Teams,
+    /// Several status updates in one message.
+    UpdateBatches,
+    /// Moves, snapshots and restores of volumes.
+    VolumeCopies,
+    /// Native definitions in the ledger.
+    Workloads,
+
+    // Level 4.
+    /// The apply rules of level 4. Each `level3.rs` has the earlier ones.
+    Rules4,
+    /// Directories that are delivered as images.
+    Bundles,
+    /// Agents start and stop tasks in the order of their dependencies.
+    DependencyOrder,
+    /// Docker's container rules, and the inspection of images.
+    DockerRules,
+    /// Agents receive routes and site plans as differences.
+    Feed,
+    /// The `host_ports` resource.
+    HostPorts,
+    /// Owners of host names.
+    HostnameOwners,
+    /// Named certificate issuers and wildcard grants.
+    Issuers,
+    /// A choice among the default ranges of private networks.
+    NetworkRanges,
+    /// NFS volumes.
+    Nfs,
+    /// Off-site backups.
+    OffsiteBackups,
+    /// The package version and link in the upgrade report of a node.
+    PackageReports,
+    /// The author of each version of a service.
+    ReleaseAuthors,
+    /// The options and the statistics of ingress routes.
+    RouteOptions,
+    /// Rules for each index of a service.
+    Shards,
+    /// Single sign-on.
+    SingleSignOn,
+    /// Backups have format 1, whatever their level.
+    StableBackupFormat,
+    /// The data plane's unsynced route file.
+    UnsyncedRoutes,
+    /// Agents connect to the new instances of an update.
+    UpdateProbes,
+    /// Local edits to the files of a volume.
+    VolumeBaselines,
+    /// Generations of volumes, which a site can switch.
+    VolumeGenerations,
+}
+
+impl Feature {
+    /// The first level that has this feature.
+    pub const fn level(self) -> FormatLevel {
+        match self {
+            Self::Rules2
+            | Self::CoordinationStore
+            | Self::Drains
+            | Self::ExecutorPids
+            | Self::GuardedUpdates
+            | Self::IndexedUpdates
+            | Self::JobOptions
+            | Self::Notifications
+            | Self::PublishedPorts
+            | Self::Records
+            | Self::Regions
+            | Self::Secrets
+            | Self::Sites
+            | Self::TaskOptions
+            | Self::Trash => FormatLevel(2),
+            Self::Rules3
+            | Self::Batches
+            | Self::BinaryUpgrades
+            | Self::ClockRewind
+            | Self::Containers
+            | Self::DirectPlacement
+            | Self::Ingress
+            | Self::LoadedImages
+            | Self::Overrides
+            | Self::Prefetch
+            | Self::PrivateNetworks
+            | Self::PublishOptions
+            | Self::RestoreRecovery
+            | Self::SaslUsers
+            | Self::SecretFallback
+            | Self::ShutdownNotice
+            | Self::SiteSettings
+            | Self::Supervision
+            | Self::Teams
+            | Self::UpdateBatches
+            | Self::VolumeCopies
+            | Self::Workloads => FormatLevel(3),
+            Self::Rules4
+            | Self::Bundles
+            | Self::DependencyOrder
+            | Self::DockerRules
+            | Self::Feed
+            | Self::HostPorts
+            | Self::HostnameOwners
+            | Self::Issuers
+            | Self::NetworkRanges
+            | Self::Nfs
+            | Self::OffsiteBackups
+            | Self::PackageReports
+            | Self::ReleaseAuthors
+            | Self::RouteOptions
+            | Self::Shards
+            | Self::SingleSignOn
+            | Self::StableBackupFormat
+            | Self::UnsyncedRoutes
+            | Self::UpdateProbes
+            | Self::VolumeBaselines
+            | Self::VolumeGenerations => FormatLevel(4),
+        }
+    }
+
+    /// The newest level that lacks this feature.
+    pub const fn last_level_without(self) -> FormatLevel {
+        FormatLevel(self.level().0 - 1)
+    }
+
+    /// The first protocol that has the messages of this feature.
+    pub const fn protocol(self) -> Protocol {
+        self.level().protocol()
+    }
+}
+
+impl FormatLevel {
+    /// Whether a ledger or a node at this level has a feature.
+    pub const fn supports(self, feature: Feature) -> bool {
+        self.0 >= feature.level().0
+    }
+}
+
+impl Protocol {
+    /// Whether both ends of a connection can decode the messages of a feature.
+    pub const fn supports(self, feature: Feature) -> bool {
+        self.0 >= feature.protocol().0
+    }
+}
