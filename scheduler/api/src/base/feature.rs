@@ -129,6 +129,10 @@ pub enum Feature {
     VolumeBaselines,
     /// Generations of volumes, which a site can switch.
     VolumeGenerations,
+
+    // Level 5.
+    /// Operations on a project that the leader carries out in stages.
+    ProjectOperations,
 }
 
 impl Feature {
@@ -193,6 +197,7 @@ impl Feature {
             | Self::UpdateProbes
             | Self::VolumeBaselines
             | Self::VolumeGenerations => FormatLevel(4),
+            Self::ProjectOperations => FormatLevel(5),
         }
     }
 
