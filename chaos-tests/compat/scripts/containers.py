@@ -1,4 +1,6 @@
-"""Runs the features of format level 3 on secure hosts in namespaces. Needs root, BusyBox and libfaketime.
+"""Runs the features of format levels 3 and 4 on secure hosts in namespaces. Needs root, BusyBox, and for 0.4.0 tini.
+
+A recording also needs `.ci/tools oidc` and libfaketime.
 
 Usage: containers.py record BINARY DIRECTORY
        containers.py upgrade OLD_BINARY NEW_BINARY
@@ -12,10 +14,12 @@ from typing import Any
 
 import images
 from hosts import Cluster, Host, isolate, run
+from oidc import AUDIENCE, PIPELINE, Provider, Workstation
 from testbed import CheckError, check, step, until, workspace
 from truth import Truth, page
 
 WAIT = ("--wait", "--timeout", "170")
+USERS = "ann:$2y$05$abcdefghijklmnopqrstuu3rQZA.e/048YzLTJ55aycWHfqo0a49W\n"
 
 
 def rows(cluster: Cluster, kind: str) -> Any:
@@ -46,6 +50,12 @@ def deploy(cluster: Cluster) -> None:
     cluster.shoal("networks", "set-range", "10.96.0.0/16")
     cluster.shoal("ingress", "enable")
     shutil.copytree(Path(__file__).with_name("projects"), cluster.directory / "projects")
+    if cluster.shoal("--version").split()[1] != "0.3.0":
+        (cluster.directory / "users").write_text(USERS)
+        cluster.shoal("secret", "set", "/team/users", "--file", cluster.directory / "users")
+        cluster.shoal("ingress", "wildcard", "set", "*.apps.test", "--prefix=/team", "--issuer=private")
+        newer = Path(__file__).with_name("projects-0.4.0")
+        shutil.copytree(newer, cluster.directory / "projects", symlinks=True, dirs_exist_ok=True)
     apply_projects(cluster)
 
 
@@ -90,6 +100,68 @@ def operations(cluster: Cluster) -> None:
     until("the rollback is reported", lambda: "local_override" in status(cluster, "scale"))
 
 
+def releases(cluster: Cluster) -> None:
+    step("a project: a carry-over, a local edit, a failed release, a rollback, a restart and a suspension")
+    project = cluster.directory / "wiki"
+    (project / "pages").mkdir(parents=True)
+
+    def release(number: int, command: str = "exec httpd -f -p 8000", status: int = 0) -> None:
+        (project / "pages/index").write_text(f"page {number}\n")
+        web = {
+            "image": "app:1",
+            "restart": "always",
+            "stop_grace_period": "1s",
+            "command": ["sh", "-c", f"echo {number} >> /var/app/starts; {command}"],
+            "ports": ["8083:8000"],
+            "volumes": ["./pages:/pages"],
+            "x-shoal": {"update": {"watch": "2s"}, "image": {"keep_volumes": number > 1}},
+        }
+        (project / "compose.yaml").write_text(json.dumps({"services": {"web": web}}))
+        cluster.shoal("apply", *WAIT, project, status=status)
+
+    for number in 1, 2, 3:
+        release(number)
+    release(4, "exit 1", status=1)
+    until("the rollback has ended", lambda: not rows(cluster, "deployments"))
+    release(5)
+    for verb in "rollback", "restart", "suspend", "resume":
+        cluster.shoal(verb, *WAIT, "wiki")
+    cluster.shoal("stop", "--volumes", *WAIT, "wiki")
+
+
+def indexes(cluster: Cluster) -> None:
+    step("a service with a finished index, and one at its restart limit")
+    cluster.apply(
+        """[service.shards]
+        command = "exit $SHOAL_INSTANCE_INDEX"
+        instances = 2
+        restart = { per_index = true, on_success = false, on_apply = false, max_failures = 2 }
+        """
+    )
+    until("index 1 gives up", lambda: "index 1 reached the restart limit" in status(cluster, "shards"), pause=1)
+
+
+def access(cluster: Cluster) -> None:
+    step("single sign-on, an issuer, host names, NFS exports, confinement and off-site backups")
+    with Provider(cluster) as provider:
+        provider.register()
+        provider.rule("ci", f"--audience={AUDIENCE}", f"--subject={PIPELINE}", "--role=deployer", "--prefix=/team")
+        runner = Workstation(cluster, "runner")
+        runner.shoal("login", *runner.flags, id_token=provider.pipeline_token())
+        # A master that is restored from the backup would contact the provider.
+        cluster.shoal("sso", "rule", "remove", "ci")
+        cluster.shoal("sso", "provider", "remove", "corp")
+        # No port selects the issuer, so it gets no order.
+        cluster.shoal("ingress", "issuer", "set", "company", f"--acme={provider.issuer}/directory", "--prefix=/team")
+    cluster.shoal("team", "set", "/team", "--nfs=192.0.2.1:/srv/uploads")
+    for state in "on", "off":
+        cluster.shoal("cluster", "confine-images", state)
+    (cluster.directory / "offsite").mkdir()
+    cluster.shoal("backup", "set", cluster.directory / "offsite", "--every=1000h", "--keep=2")
+    for verb in "run", "verify", "pause":
+        cluster.shoal("backup", verb)
+
+
 def status(cluster: Cluster, name: str) -> str:
     """The command exits with an error if there are problems."""
     try:
@@ -121,11 +193,14 @@ def clock_jump(cluster: Cluster) -> None:
 def record(cluster: Cluster, release: Path) -> None:
     volumes(cluster)
     operations(cluster)
+    releases(cluster)
+    indexes(cluster)
+    access(cluster)
     clock_jump(cluster)
     until_connected(cluster)
     apply_projects(cluster)
     packed, master = cluster.directory / "packed", cluster.hosts[0]
-    shutil.copytree(cluster.directory / "projects", packed / "projects")
+    shutil.copytree(cluster.directory / "projects", packed / "projects", symlinks=True)
     shutil.copy(master.directory / "recovery.key", packed)
     cluster.shoal("backup", packed / "backup")
     for host in cluster.hosts:

@@ -143,6 +143,12 @@ SCRIPT = {
         volumes moves
         team list
     """,
+    (0, 4, 0): """
+        job list
+        team hostnames
+        ! sso provider list
+        ! backup status
+    """,
 }
 
 OLD_CLIENT, OLD_CLUSTER, BOTH_NEW = "old command line", "old cluster", "both new"
