@@ -15,7 +15,7 @@ License: Apache-2.0
 Group: System/Daemons
 Packager: %{shoal_packager}
 Requires(post): /usr/sbin/useradd, /usr/sbin/groupadd
-Recommends: ca-certificates, catatonit, nftables, xz
+Recommends: ca-certificates, nftables, xz
 Suggests: iproute-tc
 
 %description

@@ -122,6 +122,7 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::DemoServer => return crate::dev::demo::serve(),
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter => return Ok(enter()),
+        Command::InitProgram => return init_program(),
         Command::Task(command) => return command.run(&client()?, form),
         Command::Doctor(flags) => return doctor::run(target, form, flags),
         Command::Cluster { command } => return cluster::run(&client, form, command),
@@ -213,6 +214,20 @@ pub fn enter() -> ExitCode {
     shoal_program::take_name();
     shoal_agent_shell::exec::enter::run();
     ExitCode::SUCCESS
+}
+
+fn init_program() -> Result<ExitCode, Failure> {
+    use std::io::Write as _;
+    let mut output = std::io::stdout();
+    let written = output.write_all(shoal_keeper::INIT_PROGRAM);
+    match written.and_then(|()| output.flush()) {
+        Ok(()) => Ok(ExitCode::SUCCESS),
+        Err(error) => Err(Failure::new(
+            Exit::Failed,
+            format!("cannot write the init program: {error}"),
+            "",
+        )),
+    }
 }
 
 pub fn keeper(flags: &KeeperFlags) -> Result<ExitCode, Failure> {

@@ -142,6 +142,9 @@ pub enum Command {
     /// Enter a task's namespaces; started by the agent.
     #[command(hide = true)]
     Enter,
+    /// Write the init process of containers to standard output; used to build the container image.
+    #[command(hide = true)]
+    InitProgram,
     /// Members of the gossip.
     #[command(flatten)]
     Members(MembersCommand),

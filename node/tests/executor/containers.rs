@@ -72,6 +72,7 @@ fn container_keys_take_effect() {
         (files, "test ! -w /bin; : > new; grep -xF '{{{ a }}' /a; set -- $(stat -c %a:%u:%g /run /run/key /a /b)
                  test \"$*\" = '1777:0:0 440:35:36 644:7:8 444:0:0'", ""),
         (limits, "test $(ulimit -n) = 77; grep -x 78 /proc/sys/net/core/somaxconn", ""),
+        (json!({ "init_process": true, "user": "35", "read_only": true }), "test $PPID = 1; grep docker-init /proc/1/comm", ""),
         (capable("root"), "grep 'CapEff:.0*1$' /proc/self/status", ""),
         (capable("35"), "grep 'CapEff:.0*1$' /proc/self/status", ""),
         (json!({ "user": "35", "capabilities": { "drop": ["KILL"] } }), "grep 'CapBnd:.0*$' /proc/self/status", ""),

@@ -13,6 +13,7 @@
 //! - `cgroups`: limits, accounting and OOM handling.
 //! - `stdio`: log files, FIFOs and terminals. The keeper never rotates logs; the agent limits their size.
 //! - `sys`: wrappers of Linux interfaces.
+//! - `init`: the init process of containers, which is a program of its own.
 //! - [`protocol`]: the messages between agent and keeper.
 
 // `eprintln!` panics if the write fails. Use `log_line`.
@@ -21,6 +22,7 @@
 mod cgroups;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod init;
 pub mod limits;
 pub mod protocol;
 mod runtime;
@@ -43,6 +45,7 @@ pub use cgroups::memory::record_reservation;
 pub use cgroups::oom::{OomShield, prefer_as_oom_victim};
 pub use cgroups::probe_cgroup;
 pub use cgroups::protection::protect_children;
+pub use init::INIT_PROGRAM;
 pub use protocol::blocking::Blocking;
 pub use runtime::privileges::{drop_privileges, landlock_abi};
 pub use sys::descriptors::reopen_null;

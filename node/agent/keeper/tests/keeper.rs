@@ -1,6 +1,7 @@
 //! The keeper with real processes. Every wait has a condition and a deadline.
 
 mod harness;
+mod init;
 mod lease;
 mod old_kernel;
 mod relay;

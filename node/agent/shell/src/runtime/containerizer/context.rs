@@ -31,6 +31,8 @@ pub struct AgentContext {
     pub tokens: Arc<Tokens>,
     /// The `shoal` binary, for `shoal enter`.
     pub(crate) program: Arc<Path>,
+    /// Where the init process of containers is stored.
+    pub(crate) init_path: Arc<Path>,
     /// Starts command checks and hooks.
     pub fork_server: Arc<ForkServer>,
     /// Whether a task fails when it exceeds its `disk` resource.
@@ -71,6 +73,7 @@ impl AgentContext {
             isolation: Arc::clone(&config.isolation),
             tokens: Arc::new(tokens.map_err(|error| directory_error(data, error))?),
             program: Arc::from(config.keeper.program.as_path()),
+            init_path: Arc::from(data.join("container-init")),
             fork_server: Arc::new(ForkServer::new(config.keeper.program.clone())),
             enforces_quota: config.storage.enforces_quota,
             cache: Arc::new(kept.with_downloads(images.downloads())),

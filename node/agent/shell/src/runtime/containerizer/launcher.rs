@@ -549,6 +549,7 @@ mod tests {
             node,
             tokens: Arc::new(Tokens::of(data, false).unwrap()),
             program: Arc::from(data),
+            init_path: Arc::from(data.join("init")),
             fork_server: Arc::new(ForkServer::new("shoal".into())),
             enforces_quota: false,
             nfs: Arc::default(),

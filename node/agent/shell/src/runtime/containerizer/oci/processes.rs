@@ -1,27 +1,21 @@
 //! The processes of a container: its init process, PID namespace, process limit and OOM kills.
 
-use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use std::sync::Mutex;
 use std::time::Instant;
+use std::{fs, io};
 
 use shoal_api::container::Settings;
 use shoal_api::task::Assignment;
 use shoal_host::cancel::Cancel;
+use shoal_keeper::INIT_PROGRAM;
 use shoal_keeper::protocol::{Confinement, Group, IpcNamespace, Part, Runtime, Seclusion, Spec};
 
 use crate::limits;
 use crate::runtime::cgroups::controllers::group_name;
 use crate::runtime::containerizer::context::AgentContext;
 
-/// Statically linked init programs, which run in any image.
-const INIT_PROGRAMS: [&str; 3] = ["tini-static", "docker-init", "catatonit"];
-const INIT_DIRECTORIES: [&str; 5] = [
-    "/usr/local/bin",
-    "/usr/bin",
-    "/sbin",
-    "/usr/libexec/docker",
-    "/usr/libexec/podman",
-];
 /// The path of the init program in a container. Source: Docker.
 const INIT: &str = "/sbin/docker-init";
 
@@ -49,8 +43,9 @@ pub(crate) fn configure(
         confinement.private = None;
         runtime.ipc.get_or_insert(IpcNamespace::New);
     } else if settings.init {
+        let source = provide_init(&context.init_path);
         let bind = Part::Bind {
-            source: init_program()?,
+            source: source.map_err(|error| format!("cannot provide the init process: {error}"))?,
             target: INIT.to_owned(),
             is_folder: false,
             read_only: true,
@@ -91,15 +86,21 @@ fn limit(settings: &Settings<'_>, groups: &mut [Group]) -> Result<(), &'static s
     }
 }
 
-fn init_program() -> Result<String, &'static str> {
-    let mut paths = INIT_PROGRAMS
-        .iter()
-        .flat_map(|name| INIT_DIRECTORIES.map(|it| Path::new(it).join(name)));
-    let found = paths.find_map(|it| fs::canonicalize(it).ok());
-    let found = found.ok_or(
-        "the container needs an init process; install the package tini or catatonit on the agent",
-    )?;
-    Ok(found.display().to_string())
+/// Writes the init program to `path` unless it is there, and returns that path without symlinks. Running containers
+/// keep the file that they have mounted.
+fn provide_init(path: &Path) -> io::Result<String> {
+    static WRITER: Mutex<()> = Mutex::new(());
+    if INIT_PROGRAM.is_empty() {
+        return Err(io::Error::other("this architecture is not supported"));
+    }
+    let _only = WRITER.lock();
+    if !fs::read(path).is_ok_and(|it| it == INIT_PROGRAM) {
+        let new = path.with_extension("new");
+        fs::write(&new, INIT_PROGRAM)?;
+        fs::set_permissions(&new, fs::Permissions::from_mode(0o755))?;
+        fs::rename(new, path)?;
+    }
+    Ok(fs::canonicalize(path)?.display().to_string())
 }
 
 /// The first process of the pod's main container, from the cgroup beside the task's own.
@@ -139,6 +140,18 @@ fn await_main(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_damaged_init_program_is_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("init");
+        fs::write(&path, "torn").unwrap();
+        assert_eq!(
+            fs::read(provide_init(&path).unwrap()).unwrap(),
+            INIT_PROGRAM
+        );
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o755);
+    }
 
     #[test]
     fn a_task_lowers_its_process_limit_and_survives_the_oom_kill_of_a_child() {
