@@ -12,7 +12,8 @@ use crate::limits::{ROLLOUT_ERROR_BYTES, UPDATE_PATIENCE, UPDATE_PATIENCE_MIN};
 
 /// An instance of the newest definition that has spent the retries of a health check which never kills it.
 ///
-/// An agent reports no failure during the start period, so neither that nor a download counts.
+/// An agent reports no failure during the start period, so neither that nor a download counts. Neither do the checks before
+/// a dependency in `wait_for_start` has passed its own.
 pub fn unhealthy(services: &Services, id: &ServiceId, row: &ServiceRow) -> Option<Defect> {
     let service = std::cell::LazyCell::new(|| Service::stored(&row.goal.spec.definition));
     let mut new = services
@@ -34,7 +35,18 @@ pub fn unhealthy(services: &Services, id: &ServiceId, row: &ServiceRow) -> Optio
                     .and_then(|it| service.sidecars.get(it).cloned())
                     .unwrap_or_else(|| service.container());
                 let limit = tolerated_failures(&own)?;
-                let cause = &health.filter(|it| it.failures >= limit)?.cause;
+                let health = health.filter(|it| it.failures >= limit)?;
+                let intervals = own
+                    .health
+                    .0
+                    .iter()
+                    .map(|it| Check::from(it).interval().to_std());
+                let retries = intervals.max()?.saturating_mul(limit.saturating_sub(1));
+                let passed = services.dependencies_passed(id)?;
+                if placed.staged < passed && health.last_bad? < passed + retries {
+                    return None;
+                }
+                let cause = &health.cause;
                 let task = name.map_or_else(
                     || instance.task_id(id).ok(),
                     |it| instance.container_task(id, it).ok(),

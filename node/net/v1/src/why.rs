@@ -52,6 +52,9 @@ pub struct ServiceDiagnosis {
     pub hold: Option<RestoreHold>,
     /// Set if launches have stopped after too many failures.
     pub given_up: Option<GivenUp>,
+    /// The dependency after whose first passed check it starts again, because it failed before that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub awaited_check: Option<String>,
     /// Names the indexes that have reached the limit under `restart.per_index`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exhaustion: Option<String>,

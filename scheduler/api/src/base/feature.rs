@@ -131,6 +131,10 @@ pub enum Feature {
     VolumeGenerations,
 
     // Level 5.
+    /// A service that fails before a dependency has passed its check starts again afterwards.
+    DependentRetries,
+    /// Agents advertise whether they permit `pid = "host"`, and a Compose service can lose that key.
+    HostPidPermissions,
     /// Operations on a project that the leader carries out in stages.
     ProjectOperations,
 }
@@ -197,7 +201,9 @@ impl Feature {
             | Self::UpdateProbes
             | Self::VolumeBaselines
             | Self::VolumeGenerations => FormatLevel(4),
-            Self::ProjectOperations => FormatLevel(5),
+            Self::DependentRetries | Self::HostPidPermissions | Self::ProjectOperations => {
+                FormatLevel(5)
+            }
         }
     }
 

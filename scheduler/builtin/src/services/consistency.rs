@@ -21,6 +21,10 @@ impl Services {
         if let Some((number, _)) = scales.find(|(id, _)| !self.definitions.has_number(id)) {
             return violation("autoscaling rows have a service", format!("{number}"));
         }
+        let mut retries = self.retries.iter();
+        if let Some((number, _)) = retries.find(|(id, _)| !self.definitions.has_number(id)) {
+            return violation("retries have a service", format!("{number}"));
+        }
         for (id, row) in self.instances.iter().filter(|it| it.1.is_pending()) {
             let service = self.numbered(id.service);
             if !service.is_some_and(|service| self.indexes.wants(service, row.configured)) {

@@ -72,6 +72,7 @@ use deployment::verify::Verifications;
 pub use deployment::verify::{Defect, JudgedUpdate, Path, Verified};
 pub use events::{DeploymentEvent, InstanceEvent, InstanceEventKind, MigrationEvent, Part, Turn};
 pub use instances::containers::ContainerRow;
+use instances::dependents::Retries;
 pub use instances::failures::{AgentFailures, Failures};
 pub use instances::indexes::Indexes;
 use instances::indexes::partial::Scope;
@@ -121,7 +122,7 @@ const fn section(table: u16) -> SectionId {
 ///
 /// - a pending instance has the goal's definition, or the one that is being replaced;
 /// - the tenant of a home (a reservation with volumes) is an existing instance;
-/// - autoscaling state, indexes and layers belong to existing services;
+/// - autoscaling state, retries, indexes and layers belong to existing services;
 /// - gates and verifications belong to running deployments.
 ///
 /// Instances and homes can outlive their service.
@@ -140,6 +141,7 @@ pub struct Services {
     pub timers: Timers,
     scales: Table<u64, ScaleRow>,
     verifications: Verifications,
+    retries: Retries,
     /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
 }
@@ -160,13 +162,14 @@ impl Default for Services {
             timers: Timers::default(),
             scales: Table::new(section(11)),
             verifications: Table::new(section(70)),
+            retries: Table::new(section(73)),
             steady: Table::new(section(54)),
         }
     }
 }
 
 tables!(
-    Services: scales = 11, steady = 54, verifications = 70; definitions, instances, volumes,
+    Services: scales = 11, steady = 54, verifications = 70, retries = 73; definitions, instances, volumes,
     indexes, recovery, deployments, gates, sites, failures, counters, timers
 );
 

@@ -215,7 +215,7 @@ impl World {
         self.status_with(task, state, Findings::default());
     }
 
-    fn status_with(&mut self, task: &Arc<str>, state: TaskState, findings: Findings) {
+    pub(super) fn status_with(&mut self, task: &Arc<str>, state: TaskState, findings: Findings) {
         let seen = Seen {
             reason: None,
             task,

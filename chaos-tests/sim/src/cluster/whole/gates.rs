@@ -15,7 +15,7 @@ use shoal_builtin::{JobsCommand, ServicesCommand};
 use shoal_master::Request;
 
 use super::{Feature, Phase};
-use crate::cluster::builtin::steady_service;
+use crate::cluster::builtin::{steady_service, template, toggle_sidecar};
 use crate::cluster::operator::DESK;
 use crate::cluster::services::change;
 use crate::cluster::{Cluster, alone};
@@ -59,14 +59,23 @@ impl Cluster {
 }
 
 /// Creates, updates or removes three services. The second needs the start of the first, and the third needs both.
+/// Sometimes the second exits before the first is ready.
 fn chain(rng: &mut Prng, services: &Services) -> Request {
     let paths = ["/first", "/second", "/third"].map(Arc::<str>::from);
-    let removes = rng.chance(400);
+    let (removes, is_slow) = (rng.chance(400), rng.chance(400));
     let changes = paths.iter().enumerate().map(|(at, path)| {
         let service = ServiceId::new(path).expect("it is a path");
         let known = services.service(&service).map(|it| it.version);
         let mut spec = steady_service(rng, 1);
         spec.task.resources = Resources::scalar_of("cpus", Amount(10));
+        if is_slow && at == 0 {
+            spec.readiness = toggle_sidecar(spec.clone()).readiness;
+            spec.readiness
+                .iter_mut()
+                .for_each(|it| it.pace.delay = Duration::from_secs(20));
+        } else if is_slow && at == 1 {
+            spec.task.command = template(rng, Duration::from_secs(1)).command;
+        }
         spec.dependencies = paths[..at].to_vec();
         spec.demands
             .push(Rule::Ordered(paths[..at.min(1)].to_vec()).into());

@@ -31,6 +31,10 @@ pub(super) fn describe(service: &ServiceDiagnosis) -> String {
             .iter()
             .map(|it| format!("  {}\n", printable(it))),
     );
+    if let Some(other) = service.awaited_check.as_deref().map(printable) {
+        text +=
+            &format!("  it failed before {other} passed its check, and starts again after that\n");
+    }
     if let Some(given_up) = service.given_up {
         text += &format!(
             "  restarts were given up after {} failures; run `shoal restart`, or `shoal resume` if its deployment is \
@@ -40,7 +44,9 @@ pub(super) fn describe(service: &ServiceDiagnosis) -> String {
     } else if let Some(left) = service.delay_seconds {
         text += &format!("  backing off after failures: the next instance starts in {left:.0} s\n");
     }
-    let is_delayed = service.given_up.is_some() || service.delay_seconds.is_some();
+    let is_delayed = service.given_up.is_some()
+        || service.awaited_check.is_some()
+        || service.delay_seconds.is_some();
     match &service.placement {
         Some(found) if is_delayed && found.feasible > 0 => {}
         Some(found) => text += &placement::describe(found),

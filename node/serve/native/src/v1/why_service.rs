@@ -34,11 +34,15 @@ pub(super) fn diagnose(
             .since(view.time),
         row.delay.is_for_ever(),
     );
+    let awaited = services.awaited_check(row.number);
     let counts = count_instances(services, row);
     Some(ServiceDiagnosis {
         service: id.to_string(),
         instances: services.indexes.unfinished(row),
         exhaustion: services.indexes.exhaustion(row),
+        awaited_check: awaited
+            .filter(|it| seen.service(it))
+            .map(ToString::to_string),
         kept: target(services, row),
         deployment: deployment(services, seen, &id),
         delay_seconds: (!left.is_zero() && !gave_up).then_some(left.as_secs_f64()),
@@ -46,7 +50,7 @@ pub(super) fn diagnose(
             agents: hold.agents as u32,
             seconds: hold.until.since(view.time).as_secs_f64(),
         }),
-        given_up: gave_up.then_some(GivenUp {
+        given_up: (gave_up && awaited.is_none()).then_some(GivenUp {
             failures: row.delay.tries.count,
         }),
         priority: row.spec.priority.map(|priority| priority.level),

@@ -341,6 +341,7 @@ impl Services {
         self.scales.remove(&number);
         self.failures.remove_service(number);
         self.indexes.remove_service(number);
+        self.retries.remove(&number);
         self.steady.remove(&number);
         self.volumes.remove_service(number);
     }

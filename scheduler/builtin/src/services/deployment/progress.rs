@@ -294,7 +294,9 @@ impl Services {
 
     /// Pauses the deployment of a service that has reached its restart limit.
     fn pause_if_exhausted(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
-        let found = self.lookup(service);
+        let found = self
+            .lookup(service)
+            .filter(|_| !self.retries.contains(&service));
         let Some((id, row)) =
             found.filter(|(_, row)| row.delay.is_for_ever() || self.is_stalled(row))
         else {

@@ -69,6 +69,7 @@ impl Services {
     pub(super) fn advance(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         loop {
             self.release_dependents(number, now, out);
+            self.retry_dependents(None, *now);
             let Some(row) = self.deployments.unpaused(number).filter(|row| row.runs()) else {
                 return;
             };

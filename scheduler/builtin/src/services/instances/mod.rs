@@ -1,6 +1,7 @@
 //! The actual state: instances, their indexes, and the status updates that change them.
 
 pub(super) mod containers;
+pub(super) mod dependents;
 pub(super) mod failures;
 mod health;
 pub(super) mod indexes;

@@ -327,12 +327,12 @@ impl Services {
         // A killed instance is replaced without backoff. It counts as a failure only if it was unhealthy.
         let was_unhealthy = seen.findings.healthy == Some(false);
         if was_wanted && (seen.state != TaskState::Killed || was_unhealthy) {
-            if seen.is_own_failure(now)
-                && let Some((_, service)) = self.definitions.lookup(id.service)
-            {
+            // A failure before a dependency has passed its check says nothing about the definition or the agent.
+            let is_own = seen.is_own_failure(now) && !self.await_check(id.service, now);
+            if is_own && let Some((_, service)) = self.definitions.lookup(id.service) {
                 self.failures.record(service, row, now);
             }
-            self.on_failure((id, index), row, seen, now);
+            self.on_failure((id, index), row, seen, is_own, now);
         }
     }
 
@@ -371,6 +371,7 @@ impl Services {
         (id, index): (InstanceId, Option<u32>),
         row: &InstanceRow,
         seen: &Seen<'_>,
+        is_own: bool,
         now: Moment,
     ) {
         let Some((service, known)) = self.service_of(id) else {
@@ -398,7 +399,7 @@ impl Services {
         };
         let failure =
             (seen.state != TaskState::Finished).then(|| Arc::new(seen.as_failure(row, now)));
-        let counts = configured == known.goal.configured && seen.is_own_failure(now);
+        let counts = configured == known.goal.configured && is_own;
         self.definitions.update(&service, |row| {
             row.delay = match key {
                 // The service does not wait, but the detection of crash loops reads its delay.

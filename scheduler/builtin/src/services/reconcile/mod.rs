@@ -39,6 +39,7 @@ impl Services {
         if self.recovery.is_on_hold(*now) {
             return;
         }
+        self.retry_dependents(Some(service), *now);
         self.delegate_backoff(service, now);
         if !self.sites.is_dark(service) && self.unsuperseded_override(service).is_none() {
             self.evaluate(service, now, out);

@@ -271,7 +271,11 @@ impl<'a> Inspector<'a> {
             .gate(row.number)
             .filter(|_| row.goal.instances == 0);
         let exhaustion = services.indexes.exhaustion(row);
+        let early = services.awaited_check(row.number).map(|it| {
+            format!("it failed before {it} passed its check, and starts again after that")
+        });
         let (cause, verb) = match (blocked.or(gate.as_deref()), crash) {
+            _ if early.is_some() => (early.as_deref().unwrap_or_default(), "why"),
             _ if exhaustion.is_some() => (exhaustion.as_deref().unwrap_or_default(), "logs"),
             _ if row.delay.is_for_ever() => ("its restart limit is reached", "logs"),
             (Some(reason), _) => (reason, "why"),
