@@ -557,7 +557,8 @@ impl Node {
                 resources: self.config.resources.clone(),
                 attributes,
                 version: Arc::from(shoal_host::trial::version()),
-            },
+            }
+            .with_host_pid(self.isolation.permits_host_pid()),
             lends: self.config.oversubscribe,
             generation: self.me.generation,
             seed: self.rng.child("agent").next_u64(),

@@ -32,6 +32,11 @@ pub trait Fleet {
         true
     }
 
+    /// Whether the format level keeps a service with `pid = "host"` off the agents that forbid it.
+    fn checks_host_pid(&self) -> bool {
+        true
+    }
+
     /// Which agents have the named volumes.
     fn volumes(&self) -> Option<&crate::services::NamedVolumes> {
         None

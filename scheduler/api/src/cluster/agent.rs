@@ -11,6 +11,9 @@ use crate::base::id::{AgentId, Name, NodeId};
 use crate::base::level::FormatLevel;
 use crate::resource::{Amount, Range, Resources};
 
+/// The attribute that says whether an agent permits `pid = "host"`.
+const HOST_PID: &str = "shoal_host_pid";
+
 /// An advertised address. An IPv6 host has no brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct HostPort {
@@ -126,6 +129,28 @@ pub struct AgentInfo {
 }
 
 impl AgentInfo {
+    /// Whether its tasks may join the host's PID namespace. An agent that is too old to advertise this counts as
+    /// permitting it until it refuses a task.
+    pub fn permits_host_pid(&self) -> bool {
+        match self.attributes.iter().find(|it| &*it.name == HOST_PID) {
+            Some(own) => matches!(&own.value, AttributeValue::Text(text) if &**text == "true"),
+            None => !self.supports(Feature::HostPidPermissions),
+        }
+    }
+
+    /// Sets the result of [`AgentInfo::permits_host_pid`]. It adds an attribute only if the version implies the opposite.
+    #[must_use]
+    pub fn with_host_pid(mut self, is_permitted: bool) -> AgentInfo {
+        self.attributes.retain(|it| &*it.name != HOST_PID);
+        if self.permits_host_pid() != is_permitted {
+            self.attributes.push(Attribute {
+                name: Arc::from(HOST_PID),
+                value: AttributeValue::Text(is_permitted.to_string().into()),
+            });
+        }
+        self
+    }
+
     /// Whether the release that the agent reports has a feature.
     pub fn supports(&self, feature: Feature) -> bool {
         FormatLevel::of_agent(&self.version).supports(feature)

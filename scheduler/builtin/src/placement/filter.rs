@@ -45,10 +45,11 @@ pub struct Filter<'a> {
 impl<'a> Filter<'a> {
     /// The filter of a workload that has one task on each of the agents in `placed`.
     pub fn new(
-        needs: Needs<'a>,
+        mut needs: Needs<'a>,
         fleet: &dyn Fleet,
         placed: impl IntoIterator<Item = AgentId>,
     ) -> Filter<'a> {
+        needs.host_pid &= fleet.checks_host_pid();
         let was_moved = |name| fleet.volumes().is_some_and(|all| all.was_moved(name));
         let mut filter = Filter {
             spread: Spread::new(needs.constraints).in_fleet(fleet),
@@ -141,6 +142,7 @@ impl<'a> Filter<'a> {
         };
         let own = [
             (!supports_level(info, self.needs.level)).then_some(Obstacle::Outdated),
+            (self.needs.host_pid && !info.permits_host_pid()).then_some(Obstacle::HostPid),
             self.occupied.contains(&agent).then_some(Obstacle::Occupied),
             is_elsewhere.then_some(Obstacle::AssignedElsewhere),
             self.volumes.obstacle(agent),

@@ -26,6 +26,8 @@ pub struct Needs<'a> {
     pub role: Role,
     /// The format level that the agent must support.
     pub level: FormatLevel,
+    /// Whether the agent must permit `pid = "host"`. Only services set it.
+    pub host_pid: bool,
     /// Its service, which adds ports and volumes.
     pub service: Option<&'a ServiceSpec>,
     /// Whether the `ports` in `resources` may come from `host_ports`. Port grants do not cover runs and lanes.
@@ -63,6 +65,7 @@ impl<'a> Needs<'a> {
             constraints,
             role: Role::any(),
             level: FormatLevel::FIRST,
+            host_pid: false,
             service: None,
             draws_host_ports: false,
             volumes: Vec::new(),
@@ -75,6 +78,7 @@ impl<'a> Needs<'a> {
         Needs {
             role: spec.holding.role.clone(),
             level: spec.task_level(),
+            host_pid: spec.needs_host_pid(),
             service: Some(spec),
             volumes: spec.named_volumes().collect(),
             ..Needs::new(&spec.task.resources, &spec.task.constraints)

@@ -70,6 +70,8 @@ pub enum Obstacle {
     Confined,
     /// The agent is too old to decode the task.
     Outdated,
+    /// The agent forbids `pid = "host"`.
+    HostPid,
     /// The agent accepts no new task, so it makes no offers.
     Unavailable(Unavailable),
     /// The other instances leave no room under the constraint at this position.
@@ -98,9 +100,11 @@ impl Obstacle {
     /// Whether it would also apply to an idle cluster.
     pub fn is_permanent(&self) -> bool {
         match self {
-            Obstacle::Mismatch(_) | Obstacle::Remote | Obstacle::Confined | Obstacle::Outdated => {
-                true
-            }
+            Obstacle::Mismatch(_)
+            | Obstacle::Remote
+            | Obstacle::Confined
+            | Obstacle::Outdated
+            | Obstacle::HostPid => true,
             Obstacle::Short(scope, ..) | Obstacle::Port(scope, _) => *scope == Scope::Total,
             Obstacle::Unavailable(_)
             | Obstacle::Crowded(_)
@@ -134,6 +138,7 @@ impl Cause {
             | Obstacle::Remote
             | Obstacle::Confined
             | Obstacle::Outdated
+            | Obstacle::HostPid
             | Obstacle::Unavailable(_)
             | Obstacle::Crowded(_)
             | Obstacle::Occupied

@@ -12,6 +12,7 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Remote => "region",
         Obstacle::Confined => "site",
         Obstacle::Outdated => "version",
+        Obstacle::HostPid => "permission",
         Obstacle::Unavailable(_) => "agent_state",
         Obstacle::Occupied => "occupied",
         Obstacle::Short(_, name, _) => name,
@@ -44,6 +45,7 @@ pub fn describe(
         }
         Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
         Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
+        Obstacle::HostPid => "`pid = \"host\"` needs an agent with `allow_privileged`".to_owned(),
         Obstacle::Unavailable(why) => format!("the agent is {}", why.as_str()),
         Obstacle::Occupied => "an instance already runs there".to_owned(),
         Obstacle::Short(scope, name, needed) => {

@@ -211,6 +211,12 @@ impl ServiceSpec {
         Settings::among(main.map_or(&self.demands, |main| &main.demands))
     }
 
+    /// Whether one of its containers joins the host's PID namespace.
+    pub fn needs_host_pid(&self) -> bool {
+        let containers = self.containers().iter().map(|it| &it.demands);
+        (containers.chain([&self.demands])).any(|it| Settings::among(it).host_pid)
+    }
+
     /// The rules of its main container.
     pub fn supervision(&self) -> Supervision<'_> {
         let main = self.containers().first();

@@ -257,6 +257,7 @@ struct Matcher<'a> {
     service: u64,
     spec: &'a ServiceSpec,
     fleet: &'a dyn Fleet,
+    needs_host_pid: bool,
     newest: Spread<'a>,
     former: Option<Spread<'a>>,
 }
@@ -268,6 +269,7 @@ impl<'a> Matcher<'a> {
             service: row.number,
             spec: &row.goal.spec,
             fleet,
+            needs_host_pid: fleet.checks_host_pid() && row.goal.spec.needs_host_pid(),
             newest: spread(&row.goal.spec),
             former: row.goal.former.as_ref().map(|former| spread(&former.spec)),
         }
@@ -277,7 +279,10 @@ impl<'a> Matcher<'a> {
     fn readiness(&mut self, agent: AgentId, member: Option<&Member>) -> Option<Readiness> {
         let info = self.fleet.agent(agent)?;
         let generation = member.map(|member| member.generation);
-        if !self.newest.allows(info) {
+        let is_forbidden = self.needs_host_pid
+            && !info.permits_host_pid()
+            && generation != Some(Generation::Newest);
+        if is_forbidden || !self.newest.allows(info) {
             // The old instance stays until the update has succeeded, in case the new constraints are wrong.
             let matched = self.former.as_ref().is_some_and(|old| old.allows(info));
             let stays = matched && generation == Some(Generation::Former);

@@ -148,6 +148,9 @@ impl Services {
             if !supports_level(target.info, filter.needs.level) {
                 return vec![(Obstacle::Outdated, Amount(0))];
             }
+            if filter.needs.host_pid && !target.info.permits_host_pid() {
+                return vec![(Obstacle::HostPid, Amount(0))];
+            }
             if let Some(obstacle) = filter.volumes.obstacle(target.agent) {
                 return vec![(obstacle, Amount(0))];
             }

@@ -161,7 +161,10 @@ fn return_home<'a>(
     open: &mut Open<'a>,
     fixed: &FixedPorts<'_>,
 ) -> Option<&'a AgentInfo> {
-    if !supports_level(open.target.info, definition.spec.task_level()) {
+    let info = open.target.info;
+    if !supports_level(info, definition.spec.task_level())
+        || definition.spec.needs_host_pid() && !info.permits_host_pid()
+    {
         return None;
     }
     let (spec, total) = (definition.spec, &open.target.info.resources);

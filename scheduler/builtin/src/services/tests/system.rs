@@ -235,3 +235,31 @@ fn an_update_resumes_after_agents_were_briefly_unavailable() {
     world.sync();
     assert_eq!(world.by_agent(), [(0, 2), (1, 2), (2, 2)]);
 }
+
+#[test]
+fn the_hosts_pid_namespace_needs_an_agent_that_permits_it() {
+    use shoal_api::container::Setting;
+    use shoal_api::task::Demand;
+    for (mut own, expected) in [(system(1), 2), (spec(4, 1), 4)] {
+        let mut world = World::new(4);
+        // An old agent that has said nothing, one that has refused, a current one, and one with `allow_privileged`.
+        let agents = [
+            ("0.4.0", None),
+            ("0.4.0", Some(false)),
+            ("0.5.0", None),
+            ("0.5.0", Some(true)),
+        ];
+        for ((_, info), (version, permits)) in world.agents.list.iter_mut().zip(agents) {
+            info.version = Arc::from(version);
+            *info = permits
+                .into_iter()
+                .fold(info.clone(), AgentInfo::with_host_pid);
+        }
+        own.demands = vec![Demand::Container(vec![Setting::HostPid])];
+        world.deploy(own);
+        let mut used = world.by_agent();
+        assert!(world.is_deployed() && used.len() == expected, "{used:?}");
+        used.dedup();
+        assert_eq!(used, [(0, 1), (3, 1)]);
+    }
+}

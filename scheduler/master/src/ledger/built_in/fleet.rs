@@ -81,6 +81,10 @@ impl Fleet for Agents<'_> {
         self.level.supports(Feature::HostPorts)
     }
 
+    fn checks_host_pid(&self) -> bool {
+        self.level.supports(Feature::HostPidPermissions)
+    }
+
     fn is_stopping(&self, id: AgentId, service: u64) -> bool {
         self.offers.tasks_of_agent(id).any(|task| {
             task.row.kill.is_some()

@@ -356,6 +356,12 @@ impl Applier<'_> {
             networks: &status.networks,
         };
         let (now, mut out) = (self.moment(), Vec::new());
+        if status.state.is_terminal()
+            && let Some(AgentName::Id(agent)) = status.agent
+            && crate::ledger::compat::level4::is_host_pid_refusal(&status.message, now.level)
+        {
+            (self.state.offers).record_host_pid_refusal(agent, &mut self.applied.effects);
+        }
         let services = &mut self.state.services;
         let trigger = services.trigger(instance, status.state);
         if status.reason == Some(Reason::HealthCheckStatusUpdated) {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_api::session::Hello;
-use shoal_api::{AgentId, Bug, Epoch, NodeId, Reason, Resources, Room, TaskState};
+use shoal_api::{
+    AgentId, AgentInfo, Bug, Epoch, Feature, NodeId, Reason, Resources, Room, TaskState,
+};
 use shoal_ledger::Sealed;
 
 use crate::compat::level2;
@@ -135,6 +137,18 @@ impl Offers {
         effects.push(Effect::AgentRoom { agent, room });
         effects.push(Effect::AgentChanged { agent });
         Ok(Outcome::Done)
+    }
+
+    /// Records that an agent which is too old to advertise its permissions has refused `pid = "host"`. Its next hello
+    /// erases this, because its settings may have changed.
+    pub fn record_host_pid_refusal(&mut self, agent: AgentId, effects: &mut Vec<Effect>) {
+        let old = self.agents.get(&agent).map(|row| &*row.info);
+        let old = old.filter(|it| !it.supports(Feature::HostPidPermissions));
+        if let Some(info) = old.filter(|it| it.permits_host_pid()) {
+            let info = Sealed::new(Arc::new(AgentInfo::clone(info).with_host_pid(false)));
+            self.agents.update(agent, |row| row.info = info);
+            effects.push(Effect::AgentChanged { agent });
+        }
     }
 
     /// Marks an agent and its tasks as unreachable, and notifies all frameworks. Removes the agent if another has

@@ -55,6 +55,16 @@ impl Isolation {
         Ok(isolators)
     }
 
+    /// Whether a task that requests no isolators may join the host's PID namespace.
+    pub fn permits_host_pid(&self) -> bool {
+        self.shares_pids(&IsolatorSet::of_agent(self))
+    }
+
+    fn shares_pids(&self, isolators: &IsolatorSet) -> bool {
+        let is_isolated = isolators.has(Isolator::Namespaces) || isolators.users().is_some();
+        self.host_access.privileged && !is_isolated
+    }
+
     /// Refuses the sysctls, capabilities and ulimits that this agent does not allow.
     fn check_host_access(&self, spec: &TaskSpec, isolators: &IsolatorSet) -> Result<(), String> {
         let settings = spec.settings();
@@ -67,8 +77,7 @@ impl Isolation {
                 "the ulimits nice and rtprio need `allow_privileged` on the agent".to_owned(),
             );
         }
-        let is_isolated = isolators.has(Isolator::Namespaces) || isolators.users().is_some();
-        if settings.host_pid && (is_isolated || !self.host_access.privileged) {
+        if settings.host_pid && !self.shares_pids(isolators) {
             let why = "`pid = \"host\"` needs an agent with `allow_privileged`, and without `namespaces` in its `isolation`";
             return Err(why.to_owned());
         }

@@ -188,6 +188,7 @@ fn objection((obstacle, has): (Obstacle, Amount), start: &Start) -> Option<Strin
             format!("needs {name} {needed}, and {has} is available")
         }
         Obstacle::Port(_, port) => format!("needs host port {port}, which is not available"),
+        Obstacle::HostPid => "needs `pid = \"host\"`, which the agent forbids".to_owned(),
         Obstacle::NoDisk => "has a volume that no free disk matches".to_owned(),
         Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => return None,
         Obstacle::Outdated
