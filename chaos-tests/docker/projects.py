@@ -161,7 +161,12 @@ class Project:
             os.chown(path, self.shape["owner"], self.shape["owner"])
 
     def save(self) -> None:
-        (self.directory / "compose.yaml").write_text(json.dumps(self.compose(), indent=2))
+        file = self.compose()
+        policy = self.keys.get("restart", "always" if "scale" in self.keys else "no")
+        if policy in ("no", "on-failure") and "expose" not in self.keys and "sidecar" not in self.shape:
+            # Each `up` of Docker starts a container that has exited.
+            file["services"][self.app]["x-shoal"] = {"restart": {"on_apply": True}}
+        (self.directory / "compose.yaml").write_text(json.dumps(file, indent=2))
 
 
 def save_images(projects: list[Project], probe: bytes, directory: Path) -> None:

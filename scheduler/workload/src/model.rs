@@ -28,6 +28,7 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("kill_first=highest_index", Feature::Shards),
     ("no_new_privileges", Feature::DockerRules),
     ("pid", Feature::DockerRules),
+    ("pid=private", Feature::HostPidPermissions),
     ("pids_limit", Feature::DockerRules),
     ("ports.*.http", Feature::RouteOptions),
     ("ports.*.issuer", Feature::Issuers),

@@ -191,6 +191,10 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
             if [before.kill_first, after.kill_first].contains(&highest) {
                 before.kill_first = after.kill_first;
             }
+            // Under Docker's rules, only masters distinguish the values of this key.
+            if after.image.as_ref().is_some_and(|it| it.0.docker_rules) {
+                before.restart.on_apply = after.restart.on_apply;
+            }
             if compile::service(id.as_str(), &before).is_ok_and(|(_, it)| it.config == new.config) {
                 new.config = old.config;
             }

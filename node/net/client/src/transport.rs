@@ -181,7 +181,9 @@ impl Endpoint {
         };
         let client = client.map_err(|error| unsent(&error))?;
         let method = request.method.parse().map_err(|error| unsent(&error))?;
-        let builder = client.request(method, url);
+        // Masters recognize the command lines of earlier releases by the lack of a version.
+        let agent = concat!("shoal/", env!("CARGO_PKG_VERSION"));
+        let builder = client.request(method, url).header("user-agent", agent);
         let mut builder = match &request.archive {
             Some(archive) => builder
                 .header("content-type", "application/x-tar")

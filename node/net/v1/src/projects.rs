@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use shoal_spec::read::MultiSite;
 use shoal_workload::Workload;
-use shoal_workload::model::{ImageDigest, Inspected, Volume};
+use shoal_workload::model::{ImageDigest, Inspected, Pid, Volume};
 
 /// `POST` of a [`ProjectRequest`] returns a [`ProjectPlan`]. A master before release 0.4 answers 404.
 pub const PATH: &str = "/shoal/v1/plan-project";
@@ -68,6 +68,9 @@ pub struct ContainerAddition {
     pub inspected: Option<Inspected>,
     /// Whether to set `image.non_root`.
     pub non_root: bool,
+    /// Whether to replace `pid = "host"` with `"private"`.
+    #[serde(default)]
+    pub private_pid: bool,
     /// More volumes. Each replaces the volume with the same path.
     pub volumes: Vec<Volume>,
 }
@@ -211,6 +214,9 @@ pub fn completed<T: Serialize + serde::de::DeserializeOwned>(
                     .map(|it| ("inspected".to_owned(), json!(it))),
             );
             image.extend(one.non_root.then(|| ("non_root".to_owned(), json!(true))));
+        }
+        if one.private_pid {
+            container["pid"] = json!(Pid::Private);
         }
         for volume in &one.volumes {
             let mut all = container["volumes"].as_array().cloned().unwrap_or_default();

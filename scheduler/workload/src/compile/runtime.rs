@@ -85,9 +85,10 @@ fn processes(key: &Key, own: &Container) -> Vec<Setting> {
         "must be more than 0",
     );
     all.extend(own.pids_limit.map(Setting::PidsLimit));
-    all.extend(own.pid.map(|it| match it {
-        Pid::Host => Setting::HostPid,
-        Pid::Pod => Setting::PodPid,
+    all.extend(own.pid.and_then(|it| match it {
+        Pid::Host => Some(Setting::HostPid),
+        Pid::Pod => Some(Setting::PodPid),
+        Pid::Private => None,
     }));
     all
 }

@@ -204,5 +204,7 @@ words! {
         Host,
         /// That of the main container of its pod.
         Pod,
+        /// Its own, as without this key. It also records that a Compose file's `pid: host` was dropped.
+        Private,
     }
 }

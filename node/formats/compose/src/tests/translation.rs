@@ -25,7 +25,24 @@ const MEANINGS: &[(&str, &str)] = &[
     ),
     (
         "",
-        "restart: {on_success: false, on_apply: true, max_failures: 1}, update: {surge: 0%, min_healthy: 0%}",
+        "restart: {on_success: false, on_apply: false, max_failures: 1}, update: {surge: 0%, min_healthy: 0%}",
+    ),
+    ("ports: [1]", "restart: {on_success: false, on_apply: true}"),
+    (
+        "healthcheck: {test: a}",
+        "restart: {on_success: false, on_apply: true}",
+    ),
+    (
+        "x-shoal: {restart: {on_apply: true}}",
+        "restart: {on_success: false, on_apply: true, max_failures: 1}",
+    ),
+    (
+        "healthcheck: {disable: true}\n  ports: []",
+        "restart: {on_success: false, on_apply: false}",
+    ),
+    (
+        "\n b: {image: i, depends_on: [a]}",
+        "restart: {on_success: false, on_apply: false}",
     ),
     (
         "restart: always\n  expose: [1]",

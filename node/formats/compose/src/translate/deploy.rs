@@ -130,6 +130,16 @@ pub(super) fn start_conditions(
     }
 }
 
+/// Whether the service's own keys show that it is meant to keep running. One that only has dependents can be a seed.
+fn serves(service: &Service<'_>) -> bool {
+    let written = service.written;
+    ["ports", "expose"]
+        .iter()
+        .any(|it| !written.list(it).is_empty())
+        || service.extension.has("ports")
+        || written.has("healthcheck") && service.native.has("health")
+}
+
 fn restart(service: &mut Service<'_>, is_server: bool) {
     let policy = service
         .rest
@@ -166,7 +176,7 @@ fn restart(service: &mut Service<'_>, is_server: bool) {
             "a global or autoscaled service also restarts after it exits with 0",
         );
     } else if finishes {
-        let on_apply = service.rules == Rules::Docker;
+        let on_apply = service.rules == Rules::Docker && serves(service);
         service.native.put(
             "restart",
             json!({ "on_success": false, "on_apply": on_apply }),

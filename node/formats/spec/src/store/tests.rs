@@ -381,6 +381,24 @@ fn a_definition_with_sites_stores_no_key_above_the_level() {
 }
 
 #[test]
+fn under_dockers_rules_on_apply_replaces_no_instance() {
+    let with = |value: bool| {
+        let keys = "image = { name = 'a', docker_rules = true }\nrestart.on_success = false";
+        stored(&format!("{keys}\nrestart.on_apply = {value}"), 4).unwrap()
+    };
+    let mut old = with(true);
+    for value in [false, false, true] {
+        let mut new = with(value);
+        export::keep_equivalent(&id(), &old, &mut new);
+        assert_eq!(
+            (new.config, new.supervision().starts_on_apply),
+            (old.config, value)
+        );
+        old = new;
+    }
+}
+
+#[test]
 fn snapshots_are_validated_and_replace_no_instance() {
     let with = |key: &str, level| {
         stored(

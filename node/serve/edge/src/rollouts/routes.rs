@@ -22,6 +22,7 @@ use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page, responses};
 use shoal_serve_native::v1::apply::rollback;
 use shoal_serve_native::v1::paging::Paging;
+use shoal_serve_native::v1::projects::OldClient;
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
 
@@ -82,6 +83,7 @@ async fn serve(
         query: parts.uri.query().map(str::to_owned),
         route,
         applied,
+        old_client: OldClient::of(&parts.headers),
     });
     commit(master, call).await
 }
@@ -132,6 +134,7 @@ struct Call {
     query: Option<String>,
     /// The body of [`RolloutRoute::Apply`].
     applied: Option<ApplySites>,
+    old_client: Option<OldClient>,
 }
 
 impl Call {
@@ -155,8 +158,12 @@ impl Call {
             }
             RolloutRoute::Steer(verb, name) => self.steer(&view.state, *verb, name),
             RolloutRoute::Apply => {
-                let request = self.applied.as_ref().expect("the body was read");
-                let (applied, rollout) = apply::plan(self.permit(), view, request)?;
+                let mut request = self.applied.clone().expect("the body was read");
+                if let Some(old) = self.old_client {
+                    let (name, keys) = (&request.wanted.name, &mut request.wanted.definition);
+                    old.correct(&self.api, &self.caller, &view.state, name, keys);
+                }
+                let (applied, rollout) = apply::plan(self.permit(), view, &request)?;
                 let rollout = rollout.filter(|_| !request.dry_run);
                 Ok((
                     json(&applied),

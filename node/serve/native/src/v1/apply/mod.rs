@@ -73,7 +73,15 @@ async fn apply(
     for _ in 0..RECORD_ATTEMPTS {
         let view = listing::read(master, "no leader can be reached").await;
         let view = view.map_err(|why| reply::unchanged(why, ""))?;
-        let (level, wanted) = (view.state.level(), Arc::clone(&wanted));
+        let (level, mut wanted) = (view.state.level(), Arc::clone(&wanted));
+        if let Some(old) = super::projects::OldClient::of(&parts.headers) {
+            old.correct_all(
+                api,
+                caller,
+                &view.state,
+                &mut Arc::make_mut(&mut wanted).service,
+            );
+        }
         let planner = Planner::new(api, caller, view);
         let draft =
             tokio::task::spawn_blocking(move || planner.draft(&wanted, Vec::new(), &[])).await;

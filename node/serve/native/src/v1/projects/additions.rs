@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use shoal_v1::projects::{ContainerAddition, ProjectPlan, ProjectRequest, completed};
-use shoal_workload::model::{Container, Image, Inspected, Service, Volume};
+use shoal_workload::model::{Container, Image, Inspected, Pid, Service, Volume};
 use shoal_workload::{KeyError, compile};
 
 use super::inspect::{Answer, Answers, Version};
@@ -71,6 +71,7 @@ pub(super) fn plan(subject: &Subject<'_>, answers: &Answers, plan: &mut ProjectP
             inspected: inspected.cloned(),
             non_root: user.is_some_and(|it| !is_root(it))
                 && own.post_start.iter().all(|it| it.0.user.is_none()),
+            private_pid: own.pid == Some(Pid::Private),
             volumes,
         });
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::{Feature, ServiceId};
 use shoal_master::State;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest, clear_contents};
-use shoal_workload::model::{Image, ImageDigest, Instances, Pull, Service};
+use shoal_workload::model::{Image, ImageDigest, Instances, Pid, Pull, Service};
 
 use super::inspect::{Answer, NO_AGENT};
 use super::rules::Rules;
@@ -203,7 +203,7 @@ impl Resolver {
 }
 
 /// A definition without its scale, and without what a request omits or a plan adds.
-fn written(service: &Service) -> serde_json::Value {
+pub(super) fn written(service: &Service) -> serde_json::Value {
     let mut own = Service {
         instances: None,
         digests: BTreeMap::new(),
@@ -213,6 +213,14 @@ fn written(service: &Service) -> serde_json::Value {
         (image.inspected, image.non_root) = (None, false);
     }
     own.update.canaries.clear();
+    own.restart.on_apply = None;
+    let of_sidecars = own.sidecars.values_mut().map(|it| &mut it.pid);
+    for pid in of_sidecars
+        .chain([&mut own.pid])
+        .filter(|it| **it == Some(Pid::Private))
+    {
+        *pid = Some(Pid::Host);
+    }
     let mut keys = serde_json::json!(own);
     keys.as_object_mut().into_iter().for_each(clear_contents);
     keys

@@ -6,8 +6,11 @@
 mod additions;
 pub(super) mod at_risk;
 mod digests;
+mod host_pid;
 mod inspect;
 mod nfs;
+mod notes;
+mod old_client;
 mod orphans;
 mod rules;
 mod subject;
@@ -27,6 +30,7 @@ use shoal_v1::projects::{ProjectPlan, ProjectRequest};
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
 use self::inspect::Inspections;
+pub use self::old_client::OldClient;
 use self::rules::Rules;
 use self::subject::Subject;
 use super::apply::aside;
@@ -34,7 +38,12 @@ use super::{Call, Outcome, allowed};
 
 impl Call<'_> {
     pub(super) async fn plan_project(&self) -> Outcome {
-        let request: ProjectRequest = self.json()?;
+        let mut request: ProjectRequest = self.json()?;
+        let mut seeds = Vec::new();
+        if let Some(old) = OldClient::of(self.headers) {
+            let all = request.services.iter_mut();
+            seeds.extend(all.filter_map(|(id, keys)| old.keep_finished(keys).then(|| id.clone())));
+        }
         let mut ids = request.services.keys();
         allowed(ids.try_for_each(|id| {
             self.caller
@@ -55,7 +64,16 @@ impl Call<'_> {
             ))
         };
         aside(self.api, move || {
-            plan(&api, &caller, &master, &state, &request, Freshness::Current).map_err(invalid)
+            let plan = plan(&api, &caller, &master, &state, &request, Freshness::Current);
+            let mut plan = plan.map_err(invalid)?;
+            seeds.retain(|it| !plan.earlier.contains(it));
+            plan.notes.extend((!seeds.is_empty()).then(|| {
+                format!(
+                    "`expose` and `x-shoal.restart.on_apply` need a newer command line to repeat {} at every apply",
+                    seeds.join(", ")
+                )
+            }));
+            Ok(plan)
         })
         .await
     }
@@ -79,13 +97,26 @@ pub fn plan(
     let subjects = request.services.keys().map(|id| {
         Subject::read(state, id, request, &deployed).map_err(|why| format!("{id}: {why}"))
     });
-    let subjects = subjects.collect::<Result<Vec<_>, _>>()?;
+    let mut subjects = subjects.collect::<Result<Vec<_>, _>>()?;
     let mut inspections = Inspections::new(api, caller, state);
     let rules = Vec::from_iter(
         subjects
             .iter()
             .map(|it| Rules::of(it, state.level(), request)),
     );
+    // Native files have no translation under the earlier rules, and neither has a Compose file that those refuse.
+    let is_compose = |it: &Subject<'_>| {
+        let is_member = request.project.is_some() && it.wanted.service.project == request.project;
+        it.earlier.is_some() || request.earlier.is_empty() && is_member
+    };
+    let is_granted = host_pid::is_granted(caller);
+    for (subject, rules) in subjects.iter_mut().zip(&rules) {
+        if *rules == Rules::Docker && is_compose(subject) {
+            let dropped = host_pid::decide(subject, is_granted, state.level());
+            plan.warnings
+                .extend(dropped.map(|it| it.warning(subject.id)));
+        }
+    }
     let mut resolvers = Vec::new();
     for (subject, rules) in subjects.iter().zip(&rules) {
         let resolver = Resolver::new(state, subject, *rules, request);
@@ -110,6 +141,9 @@ pub fn plan(
         }
     }
     digests::check(&mut plan);
+    let current = subjects.iter().zip(&rules);
+    let current = current.filter(|(it, rules)| **rules == Rules::Docker && is_compose(it));
+    notes::add(&Vec::from_iter(current.map(|it| it.0)), &mut plan);
     rules::explain(&subjects, &rules, request, &mut plan);
     additions::inherit(&subjects, request, &mut plan);
     orphans::plan(state, request, (&subjects, &deployed), &mut plan);

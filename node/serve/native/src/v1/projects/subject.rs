@@ -108,6 +108,17 @@ pub(super) fn containers(service: &Service) -> BTreeMap<Option<String>, Containe
     sidecars.chain([(None, service.container())]).collect()
 }
 
+/// Whether a file has left a deployed service as it is. Mounts do not count, because a plan adds some.
+pub(super) fn is_same(old: &Service, new: &Service) -> bool {
+    let [old, new] = [old, new].map(|it| {
+        let mut own = it.clone();
+        own.volumes.clear();
+        own.sidecars.values_mut().for_each(|it| it.volumes.clear());
+        super::digests::written(&own)
+    });
+    old == new
+}
+
 /// An agent that satisfies the constraints of a service, or that the service already uses.
 #[derive(Clone, Copy)]
 pub(super) struct Candidate {
@@ -117,6 +128,13 @@ pub(super) struct Candidate {
     pub has_instance: bool,
     /// Whether a named volume of the service is there.
     pub has_volume: bool,
+    /// Whether a new instance may go there, apart from the agent's version and permissions.
+    pub is_eligible: bool,
+    pub permits_host_pid: bool,
+    /// Whether the deployed service, or that of the agent's site, should have instances.
+    pub is_wanted: bool,
+    /// Whether that service has an instance that has exited with 0 and stays finished.
+    pub has_finished: bool,
 }
 
 /// One service of a request.
@@ -182,7 +200,7 @@ fn candidates(
     let (allows, services) = (agent_filter(&spec.task.constraints), &state.services);
     let mut needs = Needs::service(spec);
     // Old agents count too: they decide the rules.
-    needs.level = FormatLevel::FIRST;
+    (needs.level, needs.host_pid) = (FormatLevel::FIRST, false);
     let filter = Filter::new(needs, &state.fleet(), []);
     let many = many.map(|it| (it, it.sites()));
     let all = state.offers.agents().filter_map(|(agent, row)| {
@@ -190,7 +208,8 @@ fn candidates(
             Some((all, sites)) => all.member(&row.info.site().filter(|it| sites.matches(it))?),
             None => id.to_owned(),
         };
-        let service = services.service(&ServiceId::new(&member).ok()?);
+        let member = ServiceId::new(&member).ok()?;
+        let service = services.service(&member);
         let mut placed = service
             .iter()
             .flat_map(|it| services.instances_of(it.number))
@@ -211,6 +230,10 @@ fn candidates(
             level: FormatLevel::of_agent(&row.info.version),
             has_instance,
             has_volume,
+            is_eligible,
+            permits_host_pid: row.info.permits_host_pid(),
+            is_wanted: service.is_some_and(|it| it.goal.instances > 0),
+            has_finished: services.finished(&member) > 0,
         })
     });
     let mut all = Vec::from_iter(all);

@@ -39,6 +39,10 @@ fn subject(keys: Value, deployed: Option<&Definition>) -> Subject<'_> {
             level: Feature::DockerRules.level(),
             has_instance: deployed.is_some(),
             has_volume: false,
+            is_eligible: true,
+            permits_host_pid: false,
+            is_wanted: deployed.is_some(),
+            has_finished: false,
         }],
     }
 }
@@ -283,5 +287,61 @@ fn an_unpinned_image_is_inspected_for_its_volumes() {
             Resolver::default().needs_volumes(&service, image),
             is_needed
         );
+    }
+}
+
+#[test]
+fn the_host_pid_namespace_is_decided_when_a_definition_changes() {
+    use host_pid::Dropped::{Agents, Token, Unchanged};
+    let with = |keys| Some(definition("docker_rules", keys));
+    let (kept, dropped) = (json!({ "pid": "host" }), json!({ "pid": "private" }));
+    let edited = json!({ "pid": "private", "args": ["old"] });
+    // The deployed definition, whether it runs, the token's grant, and the agent's permission.
+    for (deployed, runs, is_granted, permits, expected) in [
+        (None, false, true, true, None),
+        (None, false, false, true, Some(Token)),
+        (None, false, true, false, Some(Agents)),
+        (with(dropped), true, true, true, Some(Unchanged)),
+        (with(edited), true, true, true, None),
+        (with(json!({})), true, true, true, None),
+        (with(kept.clone()), true, true, false, None),
+        (with(kept.clone()), false, true, false, Some(Agents)),
+    ] {
+        let mut own = subject(kept.clone(), deployed.as_ref());
+        (own.agents[0].has_instance, own.agents[0].permits_host_pid) = (runs, permits);
+        // `x-shoal` has the key.
+        assert_eq!(
+            host_pid::decide(&mut own, is_granted, FormatLevel::NEWEST),
+            None
+        );
+        own.earlier = Some(earlier(json!({})));
+        assert_eq!(
+            host_pid::decide(&mut own, is_granted, FormatLevel::NEWEST),
+            expected
+        );
+        let (plan, mut sent) = (planned(&own, &unavailable()).1, json!({ "pid": "host" }));
+        sent = shoal_v1::projects::completed(&sent, &plan.additions[own.id]).unwrap();
+        assert_eq!(sent["pid"] == "host", expected.is_none());
+    }
+}
+
+#[test]
+fn only_the_seeds_of_an_old_command_line_stay_finished() {
+    for (mut keys, stays) in [
+        (
+            json!({ "project": "shop", "health": [{ "image": true }] }),
+            true,
+        ),
+        (
+            json!({ "project": "shop", "health": { "command": "true" } }),
+            false,
+        ),
+        (json!({ "project": "shop", "ports": {} }), false),
+        (json!({ "project": "shop", "oneshot": true }), false),
+        (json!({}), false),
+    ] {
+        keys["restart"] = json!({ "on_apply": true });
+        OldClient.keep_finished(keys.as_object_mut().unwrap());
+        assert_eq!(keys["restart"]["on_apply"], !stays, "{keys}");
     }
 }

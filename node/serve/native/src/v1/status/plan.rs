@@ -9,11 +9,12 @@ use shoal_v1::placement::{PlanRequest, PlannedService};
 use shoal_v1::services::Plan;
 
 use super::super::apply::{Foreign, Planner, aside};
+use super::super::projects::OldClient;
 use super::super::{Call, Outcome, allowed, put_age};
 
 impl Call<'_> {
     pub(super) async fn plan(&self) -> Outcome {
-        let request: PlanRequest = self.json()?;
+        let mut request: PlanRequest = self.json()?;
         let services = request.services.into_iter().map(read_service);
         let removed = request.removed.iter().map(|id| read_id(id));
         let now = shoal_host::clock::calendar();
@@ -32,6 +33,9 @@ impl Call<'_> {
                 && (all.jobs.iter()).all(|job| prefix.covers_name(job.name.as_str()))
         }))?;
         let view = self.view().await?;
+        if let Some((old, apply)) = OldClient::of(self.headers).zip(request.apply.as_mut()) {
+            old.correct_all(self.api, self.caller, &view.state, &mut apply.service);
+        }
         let age = (view.index, view.age);
         let planner = Planner::new(self.api, self.caller, view);
         let plan = move || match request.apply {
