@@ -1,4 +1,4 @@
-"""WordPress, MariaDB, Mosquitto and etcd, with the volumes, users and start-up steps of their official images."""
+"""WordPress, MariaDB, Mosquitto, etcd and Gitea, with the volumes, users and start-up steps of their official images."""
 
 from pathlib import Path
 
@@ -59,6 +59,49 @@ MOSQUITTO_ENTRYPOINT = """#!/bin/sh
 [ "$(id -u)" != 0 ] || chown -R mosquitto:mosquitto /mosquitto
 exec "$@"
 """
+GITEA_ENTRYPOINT = """#!/bin/sh -e
+[ "$RELEASE" != broken ] || exit 1
+if [ "$(id -u)" = 0 ]; then
+  chown git:git /data
+  exec /usr/bin/setpriv --reuid 999 --regid 999 --clear-groups "$0" "$@"
+fi
+mkdir -p /data/custom/conf
+[ -e /data/custom/conf/app.ini ] || cp /etc/gitea.ini /data/custom/conf/app.ini
+exec "$@"
+"""
+# It turns off all that connects to other hosts: the update check, avatars, mail, mirrors, migrations, webhooks and OpenID.
+GITEA_CONFIGURATION = """RUN_USER = git
+[server]
+OFFLINE_MODE = true
+DISABLE_SSH = true
+[database]
+DB_TYPE = postgres
+HOST = db:5432
+NAME = postgres
+USER = postgres
+PASSWD = example
+[security]
+INSTALL_LOCK = true
+DISABLE_WEBHOOKS = true
+[repository]
+DISABLE_MIGRATIONS = true
+[indexer]
+ISSUE_INDEXER_TYPE = db
+[cron.update_checker]
+ENABLED = false
+[picture]
+DISABLE_GRAVATAR = true
+ENABLE_FEDERATED_AVATAR = false
+[mailer]
+ENABLED = false
+[mirror]
+ENABLED = false
+[actions]
+ENABLED = false
+[openid]
+ENABLE_OPENID_SIGNIN = false
+ENABLE_OPENID_SIGNUP = false
+"""
 ENTRYPOINT = "/usr/local/bin/docker-entrypoint.sh"
 
 
@@ -117,3 +160,15 @@ MOSQUITTO = Image(
     directories=["/mosquitto/config", "/mosquitto/data", "/mosquitto/log"],
 )
 ETCD = Image(tag="etcd:3", user="etcd", programs=["/usr/bin/etcd"], files={}, config={"Cmd": ["etcd"]})
+GITEA = Image(
+    tag="gitea:1",
+    user="git",
+    programs=["/bin/gitea", "/usr/bin/git"],
+    files={ENTRYPOINT: GITEA_ENTRYPOINT, "/etc/gitea.ini": GITEA_CONFIGURATION},
+    config={
+        "Entrypoint": [ENTRYPOINT],
+        "Cmd": ["gitea", "web"],
+        "Env": ["GITEA_WORK_DIR=/data", "HOME=/data", "USER=git"],
+    },
+    directories=["/data"],
+)
