@@ -170,6 +170,7 @@ fn route_messages() -> Vec<Vec<u8>> {
             service: route.service.clone(),
             port: route.port,
             error: "address in use".to_owned(),
+            ..Failure::default()
         }],
     };
     let routes = vec![route, Route::default()];

@@ -11,7 +11,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 
-use crate::config::{Certificate, Problem};
+use crate::config::{Cause, Certificate, Problem};
 
 /// The current certificates by host name.
 #[derive(Debug, Default)]
@@ -31,7 +31,11 @@ impl Certificates {
             if let Err(why) = parsed {
                 let hosts = certificate.hosts.join(", ");
                 let error = format!("cannot use the certificate of {hosts}: {why}");
-                problems.push(Problem { port: 0, error });
+                problems.push(Problem {
+                    port: 0,
+                    error,
+                    cause: Cause::Certificate.into(),
+                });
             }
         }
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = by_host;

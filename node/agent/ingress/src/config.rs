@@ -242,4 +242,20 @@ pub struct Problem {
     /// The object and the cause.
     #[prost(string, tag = "2")]
     pub error: String,
+    /// What cannot be used.
+    #[prost(enumeration = "Cause", tag = "3")]
+    pub cause: i32,
+}
+
+/// The kind of object that a [`Problem`] is about.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum Cause {
+    /// Releases before 0.5 report no cause.
+    Unknown = 0,
+    /// A port cannot be bound.
+    Port = 1,
+    /// A certificate cannot be loaded.
+    Certificate = 2,
+    /// A route answers 503, because its protection cannot be enforced.
+    Route = 3,
 }

@@ -13,7 +13,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::backend::{Dial, tune};
-use crate::config::{Certificate, Config, Problem, Status};
+use crate::config::{Cause, Certificate, Config, Problem, Status};
 use crate::counters::{Counters, Reason};
 use crate::forward::{Client, Shared};
 use crate::headers::{Peer, Scheme};
@@ -180,6 +180,7 @@ fn listen(
 
 fn explain(address: &str, error: &io::Error) -> Problem {
     Problem {
+        cause: Cause::Port.into(),
         port: address.parse().map_or(0, |it: SocketAddr| it.port().into()),
         error: match error.kind() {
             io::ErrorKind::AddrInUse => format!("{address} is already in use"),

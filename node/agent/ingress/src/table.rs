@@ -12,7 +12,7 @@ use ipnet::IpNet;
 use crate::access::Log;
 use crate::backend::Backend;
 use crate::basic_auth::Users;
-use crate::config::{Challenge, Config, Options, Problem, Route};
+use crate::config::{Cause, Challenge, Config, Options, Problem, Route};
 use crate::limits;
 use crate::refusal::Refusal;
 use crate::rules::{Policy, Rules, decode, range};
@@ -195,6 +195,7 @@ impl Table {
             Err(why) => self.problems.push(Problem {
                 port: 0,
                 error: format!("{host}{path} answers 503: {why}"),
+                cause: Cause::Route.into(),
             }),
         }
         rules

@@ -184,6 +184,7 @@ fn log_new(failures: &[Failure], known: &[Failure]) {
         service,
         port,
         error,
+        ..
     } in failures
     {
         if !known
@@ -204,6 +205,7 @@ fn overdue(unserved: &[(&str, u32)], awaited_until: &mut Option<Instant>) -> Vec
         service: (*service).to_owned(),
         port: *port,
         error: "the data plane process is not running, or hangs; see the agent's log".to_owned(),
+        ..Failure::default()
     };
     unserved
         .iter()

@@ -112,6 +112,7 @@ pub(crate) fn failures(status: Option<&Status>) -> impl Iterator<Item = Failure>
             service: SERVICE.to_owned(),
             port: problem.port,
             error: problem.error.clone(),
+            cause: problem.cause,
         })
 }
 

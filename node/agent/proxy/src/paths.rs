@@ -54,8 +54,8 @@ pub(crate) fn judge(
     let all = errors.into_iter().take(limits::ROUTES_FAILURES);
     all.map(|(service, error)| Failure {
         service,
-        port: 0,
         error,
+        ..Failure::default()
     })
     .collect()
 }

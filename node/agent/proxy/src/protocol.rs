@@ -3,6 +3,7 @@
 //! The feed carries two tables, [`Routes`] and [`Networks`], and a [`Greeting`] as the agent's report. Below protocol 4,
 //! the agent sends one greeting, and the master answers a follower with a whole table, again after each change.
 
+pub use shoal_ingress::config::Cause;
 pub use shoal_master::listeners::Listener;
 
 /// The position of [`Routes`] in the feed.
@@ -57,6 +58,7 @@ impl Route {
             service: self.service.clone(),
             port: self.port,
             error,
+            ..Failure::default()
         }
     }
 
@@ -141,6 +143,9 @@ pub struct Failure {
     /// Why.
     #[prost(string, tag = "3")]
     pub error: String,
+    /// Set only for a problem of the ingress.
+    #[prost(enumeration = "Cause", tag = "4")]
+    pub cause: i32,
 }
 
 /// What a master sends to a follower of private networks, and what that agent stores.

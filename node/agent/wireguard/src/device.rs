@@ -93,7 +93,10 @@ impl Device {
         } = &self.desired;
         let name = &config.interface;
         let explain = |error: io::Error| match error.kind() {
-            io::ErrorKind::AddrInUse => format!("UDP port {} is in use", config.port),
+            io::ErrorKind::AddrInUse => format!(
+                "UDP port {} is in use: set another `wireguard_port`",
+                config.port
+            ),
             io::ErrorKind::ResourceBusy => format!("another process holds device {name}"),
             io::ErrorKind::PermissionDenied => format!("device {name} needs root: {error}"),
             _ => format!("cannot set up device {name}: {error}"),

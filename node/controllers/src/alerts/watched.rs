@@ -2,7 +2,7 @@
 
 use shoal_api::{Instant, ServiceId};
 use shoal_builtin::limits::CREATION_WATCH;
-use shoal_builtin::services::{ActionKind, DeploymentRow, Done, ServiceRow};
+use shoal_builtin::services::{ActionKind, DeploymentRow, Done, ServiceRow, is_by_operator};
 use shoal_workload::model::ServiceEvent;
 use shoal_workload::notify::Subscription;
 
@@ -82,7 +82,7 @@ impl Watched<'_> {
             Done::Now | Done::All => None,
         };
         let why = ended.or(deployment.undoes.as_ref())?;
-        (!why.starts_with("an operator ")).then_some(&**why)
+        (!is_by_operator(why)).then_some(&**why)
     }
 
     fn outcome(&self, assessor: &Assessor<'_>) -> Option<Outcome> {

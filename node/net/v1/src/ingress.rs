@@ -91,6 +91,23 @@ pub struct IngressFailure {
     pub port: u32,
     /// Why.
     pub error: String,
+    /// What cannot be used.
+    #[serde(default)]
+    pub cause: Option<IngressFailureCause>,
+}
+
+/// What an agent's ingress cannot use.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+pub enum IngressFailureCause {
+    /// A port.
+    Port,
+    /// A certificate.
+    Certificate,
+    /// A route, which answers 503.
+    Route,
 }
 
 /// The certificate of one host name.

@@ -47,6 +47,9 @@ pub struct PublishedPort {
     pub agents: u32,
     /// The agents that should publish it and cannot, ordered by name.
     pub taken: Vec<Taken>,
+    /// Whether it is published for UDP, alone or together with TCP.
+    #[serde(default)]
+    pub udp: bool,
 }
 
 /// An agent that cannot listen on a published port.

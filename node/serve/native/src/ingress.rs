@@ -14,11 +14,13 @@ use shoal_master::State;
 use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::Connection;
+use shoal_proxy::protocol::{Cause, Failure};
 use shoal_proxy::setup::Settings;
 use shoal_proxy::setup::grants::{NamedIssuer, WildcardGrant};
 use shoal_serve_core::state::Api;
 use shoal_v1::ingress::{
-    Ingress, IngressCertificate, IngressFailure, IngressIssuer, IngressWildcard,
+    Ingress, IngressCertificate, IngressFailure, IngressFailureCause, IngressIssuer,
+    IngressWildcard,
 };
 use shoal_workload::model::Constraint;
 use tokio::sync::mpsc;
@@ -79,11 +81,21 @@ pub(crate) fn agents(api: &Api, state: &State) -> Option<(u32, Vec<IngressFailur
                         agent: row.info.name.to_string(),
                         port: it.port,
                         error: it.error.clone(),
+                        cause: Some(cause(it)),
                     }),
             );
         }
     }
     Some((count, failures))
+}
+
+fn cause(failure: &Failure) -> IngressFailureCause {
+    match failure.cause() {
+        Cause::Port => IngressFailureCause::Port,
+        Cause::Certificate => IngressFailureCause::Certificate,
+        Cause::Route => IngressFailureCause::Route,
+        Cause::Unknown => crate::compat::ingress_cause(failure),
+    }
 }
 
 pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {

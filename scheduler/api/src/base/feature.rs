@@ -131,6 +131,8 @@ pub enum Feature {
     VolumeGenerations,
 
     // Level 5.
+    /// The reason of a status update says that a process has failed within its running task.
+    ProcessExitReasons,
     /// A service that fails before a dependency has passed its check starts again afterwards.
     DependentRetries,
     /// Agents advertise whether they permit `pid = "host"`, and a Compose service can lose that key.
@@ -201,9 +203,10 @@ impl Feature {
             | Self::UpdateProbes
             | Self::VolumeBaselines
             | Self::VolumeGenerations => FormatLevel(4),
-            Self::DependentRetries | Self::HostPidPermissions | Self::ProjectOperations => {
-                FormatLevel(5)
-            }
+            Self::DependentRetries
+            | Self::HostPidPermissions
+            | Self::ProcessExitReasons
+            | Self::ProjectOperations => FormatLevel(5),
         }
     }
 

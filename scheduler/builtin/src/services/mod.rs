@@ -54,6 +54,7 @@ pub use command::{
 };
 pub use compat::level2;
 pub(crate) use compat::supports_level;
+pub use compat::texts::is_by_operator;
 pub use context::{Context, Moment};
 use counters::Counter;
 pub use counters::Counters;

@@ -82,6 +82,11 @@ impl Draft {
         self.reason == Some(Reason::AgentRestarted)
     }
 
+    /// Whether the process ended in any way but an exit with 0.
+    pub fn is_process_failure(&self) -> bool {
+        self.state != TaskState::Finished && self.exit != Some(Exit::Code(0))
+    }
+
     pub fn message(&self) -> &str {
         &self.message
     }

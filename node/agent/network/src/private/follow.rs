@@ -220,11 +220,7 @@ fn clash(range: Subnet, routes: &[Subnet]) -> Option<String> {
 
 fn tunnel_problem(status: &shoal_wireguard::Status) -> Option<String> {
     if !status.error.is_empty() {
-        let hint = match status.error.contains("in use") {
-            true => ": set another `wireguard_port`",
-            false => "",
-        };
-        return Some(format!("{}{hint}", status.error));
+        return Some(status.error.clone());
     }
     let mut down = status.peers.iter().filter(|peer| peer.down);
     let first = down.next()?;

@@ -257,7 +257,10 @@ fn a_port_in_use_is_reported_and_retried() {
     let other = a.outer.udp("0.0.0.0:7948");
     b.apply();
     a.apply();
-    assert_eq!(a.status().error, "UDP port 7948 is in use");
+    assert_eq!(
+        a.status().error,
+        "UDP port 7948 is in use: set another `wireguard_port`"
+    );
     drop(other);
     a.wait_for_tunnel();
 }

@@ -32,7 +32,9 @@ impl Call<'_> {
                 Ok(reply::json(StatusCode::OK, &OrderedAgent { agent, tasks }))
             }
             Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
-                let hint = match why.contains("maintenance schedule") {
+                let hint = match matches!(verb, AgentVerb::Drain)
+                    && view.state.offers.check_unscheduled(agent).is_err()
+                {
                     true => {
                         "`shoal maintenance cancel AGENT` removes its machine from the schedule"
                     }

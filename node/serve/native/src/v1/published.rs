@@ -76,6 +76,7 @@ pub(super) fn describe(state: &State, hub: &Hub, endpoints: Vec<Endpoint>) -> Ve
             name: endpoint.name,
             port: endpoint.exposure.publish?,
             instances: endpoint.backends.len() as u32,
+udp: endpoint.listener.as_ref().is_some_and(|it| it.udp),
             ..PublishedPort::default()
         };
         let listener = endpoint.listener.as_ref();

@@ -9,7 +9,7 @@ use crate::workload::task::demands::find_demand;
 use crate::workload::task::{Demand, TaskSpec};
 
 /// Starts the message of a RUNNING update whose process has exited. The cause follows. The agent restarts the process
-/// unless a master confirms that update in time. Released agents send the same text.
+/// unless a master confirms that update in time. Masters match this text below level 5, and for older agents.
 pub const PROCESS_EXITED: &str = "the task's process ended: ";
 
 /// Orders services for placement and preemption. Ours.

@@ -491,7 +491,8 @@ pub enum Reason {
     FrameworkRemoved,
     /// The process could not be started.
     ContainerLaunchFailed,
-    /// The process terminated with an unknown exit status.
+    /// The process terminated with an unknown exit status. In a RUNNING update: the process has failed, and the
+    /// agent may restart it.
     ExecutorTerminated,
     /// The agent restarted in a way that ended the task.
     AgentRestarted,

@@ -8,6 +8,7 @@ use shoal_api::service::{Deployed, DeploymentId};
 use super::change::ChangeSet;
 use crate::reasons::reason;
 use crate::services::compat::level1;
+use crate::services::compat::texts::{CANCELLED, PAUSED};
 use crate::services::{
     ActionKind, Cancel, Consequence, Context, Delay, DeploymentRow, Due, Fate, Others, Pace,
     ServiceChange, Services, Steer, Wanted,
@@ -39,7 +40,7 @@ impl Services {
                 Err(ServiceRefusal::NotSo(deployment, why))
             }
             Steer::Pause => {
-                let why = reason(now.level, "an operator paused it", "somebody wants it");
+                let why = reason(now.level, PAUSED[0], PAUSED[1]);
                 self.pause(deployment.0, Arc::from(why), now, out);
                 Ok(())
             }
@@ -334,12 +335,7 @@ impl Services {
         if !row.is_some_and(DeploymentRow::runs) {
             return Err(ServiceRefusal::NoDeployment(deployment));
         }
-        let why = reason(
-            now.level,
-            "an operator cancelled it",
-            "somebody cancelled it",
-        )
-        .into();
+        let why = reason(now.level, CANCELLED[0], CANCELLED[1]).into();
         match how {
             Cancel::Stop => {
                 self.fail(deployment, why, now, out);

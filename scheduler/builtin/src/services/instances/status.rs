@@ -6,9 +6,11 @@ use std::time::Duration;
 use shoal_api::check::Found;
 use shoal_api::policy::{Attempts, Finished, PROCESS_EXITED};
 use shoal_api::service::Backoff;
-use shoal_api::{AgentId, Bug, InstanceId, Instant, Reason, ServiceId, ServiceSpec, TaskState};
+use shoal_api::{
+    AgentId, Bug, Feature, InstanceId, Instant, Reason, ServiceId, ServiceSpec, TaskState,
+};
 
-use crate::services::compat::{level1, level3};
+use crate::services::compat::{level1, level3, texts};
 use crate::services::{
     Claim, Consequence, ContainerRow, Delay, Due, Failure, Fate, InstanceEvent, InstanceEventKind,
     InstanceRow, Moment, Part, Placed, Seen, Services, Stage, level2,
@@ -18,6 +20,13 @@ impl Seen<'_> {
     /// Whether a shutdown or a reboot of the machine caused the update.
     fn is_interruption(&self, now: Moment) -> bool {
         self.reason == Some(Reason::AgentRestarted) && !level2::ignores_shutdowns(now.level)
+    }
+
+    /// Whether a RUNNING update says that the task's process has failed.
+    fn reports_failed_process(&self, now: Moment) -> bool {
+        let has_reason = self.reason == Some(Reason::ExecutorTerminated)
+            && now.level.supports(Feature::ProcessExitReasons);
+        has_reason || texts::reports_failed_process(self.message)
     }
 
     /// Whether it only says that the agent is back, after that agent has reported an interruption.
@@ -217,12 +226,15 @@ impl Services {
     fn record_process_exit(&mut self, id: InstanceId, seen: &Seen<'_>, now: Moment) {
         if seen.state == TaskState::Running
             && !level3::ignores_local_restarts(now.level)
-            && let Some(cause) = seen.message.strip_prefix(PROCESS_EXITED)
-            && !cause.ends_with("exited with status 0")
+            && seen.reports_failed_process(now)
             && let Some(row) = self.instances.get(&id)
             && row.placed().is_some_and(|it| it.fate == Fate::Stays)
             && let Some(service) = self.service_of(id).map(|(service, _)| service.clone())
         {
+            let cause = seen
+                .message
+                .strip_prefix(PROCESS_EXITED)
+                .unwrap_or(seen.message);
             let failure = Arc::new(Failure {
                 state: TaskState::Failed,
                 message: Arc::from(cause),
@@ -511,12 +523,20 @@ mod tests {
 
     #[test]
     fn the_cause_of_a_local_restart_is_the_last_failure() {
-        let leak = "The host ran out of memory";
-        for (level, reason, cause, expected) in [
-            (4, None, leak, Some(leak)),
-            (3, None, leak, None),
-            (4, Some(Reason::AgentRestarted), leak, None),
-            (4, None, "Command exited with status 0", None),
+        let (leak, failed) = (
+            "The host ran out of memory",
+            Some(Reason::ExecutorTerminated),
+        );
+        let released = |cause| format!("{PROCESS_EXITED}{cause}");
+        for (level, reason, message, expected) in [
+            (5, failed, released(leak), Some(leak)),
+            (5, failed, "any wording".to_owned(), Some("any wording")),
+            (4, failed, "any wording".to_owned(), None),
+            (5, None, released(leak), Some(leak)),
+            (4, None, released(leak), Some(leak)),
+            (3, None, released(leak), None),
+            (4, Some(Reason::AgentRestarted), released(leak), None),
+            (4, None, released("Command exited with status 0"), None),
         ] {
             let mut world = World::new(1);
             world.now.level = shoal_api::FormatLevel(level);
@@ -527,7 +547,7 @@ mod tests {
                 state: TaskState::Running,
                 reason,
                 findings: Findings::default(),
-                message: &Arc::from(format!("{PROCESS_EXITED}{cause}")),
+                message: &Arc::from(message),
                 networks: &[],
             };
             let instance = InstanceId::parse(task).unwrap();

@@ -64,6 +64,8 @@ impl Agent {
         let mut exited = self.draft(TaskState::Running, Source::Executor);
         if end.is_interruption() {
             exited = exited.with_reason(shoal_api::Reason::AgentRestarted);
+        } else if end.is_process_failure() {
+            exited = exited.with_reason(shoal_api::Reason::ExecutorTerminated);
         }
         self.report(task, exited.with_message(&message));
         self.tasks[task].retries = Some(Box::new(retries));

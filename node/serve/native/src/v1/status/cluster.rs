@@ -125,11 +125,7 @@ impl Inspector<'_> {
                 "service {service} cannot publish port {number} on {agent}{others}: {}",
                 first.error
             );
-            let flags = if first.error.contains("/udp") {
-                "-lunp"
-            } else {
-                "-ltnp"
-            };
+            let flags = if port.udp { "-ltunp" } else { "-ltnp" };
             let next = format!("ss {flags} 'sport = :{number}'  # on {agent}");
             Some(problem(Severity::Error, conditions::PORT_TAKEN, message, next).about(service))
         })

@@ -8,6 +8,7 @@ use shoal_host::telemetry::metrics::catalogue::conditions::{
     ROUTE_AUTH_UNAVAILABLE,
 };
 use shoal_serve_core::state::Api;
+use shoal_v1::ingress::IngressFailureCause;
 use shoal_v1::status::Problem;
 use shoal_v1::status::Severity::{Error, Warning};
 
@@ -61,18 +62,14 @@ impl Inspector<'_> {
             problems.push(new(Error, INGRESS_WITHOUT_AGENTS, message.to_owned()));
         }
         let mut ports = std::collections::BTreeSet::new();
-        // Routes and certificates share port 0.
-        let is_route = |error: &str| error.contains(" answers 503: ");
         for first in failures
             .iter()
-            .filter(|it| ports.insert((it.port, is_route(&it.error))))
+            .filter(|it| ports.insert((it.port, it.cause)))
         {
-            let condition = if is_route(&first.error) {
-                ROUTE_AUTH_UNAVAILABLE
-            } else if first.port == 0 {
-                INGRESS_CERTIFICATE_FAILING
-            } else {
-                PORT_TAKEN
+            let condition = match first.cause {
+                Some(IngressFailureCause::Route) => ROUTE_AUTH_UNAVAILABLE,
+                Some(IngressFailureCause::Certificate) => INGRESS_CERTIFICATE_FAILING,
+                Some(IngressFailureCause::Port) | None => PORT_TAKEN,
             };
             problems.push(new(
                 Error,
