@@ -313,8 +313,7 @@ fn no_foreign_master(endpoint: &Endpoint) -> Reply {
 }
 
 fn no_master() -> Reply {
-    reply::unchanged(
-        "this node is not a master of a running cluster",
+    reply::not_master(
         "send the request to a master: /shoal/v1/members lists their roles and addresses",
     )
 }
@@ -331,7 +330,10 @@ fn unreadable(path: &str) -> Reply {
 fn not_found(path: &str) -> Reply {
     let (path, status): (String, _) = (path.chars().take(200).collect(), StatusCode::NOT_FOUND);
     match path.split('/').nth(1) {
-        Some("shoal") => reply::problem(status, format!("no route matches {path}"), "", ""),
+        Some("shoal") => {
+            let error = format!("no route matches {path}");
+            reply::coded(reply::ErrorCode::NoRoute, status, error, "", "")
+        }
         // Source: Marathon, whose clients read each answer as JSON.
         Some("v2") => reply::json(status, &json!({ "message": "URI not found" })),
         Some(_) | None => reply::text(status, "404 Not Found."),

@@ -5,7 +5,9 @@ use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
-use shoal_cli::output::{Column, OutputForm, print_json, print_list, print_text, say, text_at};
+use shoal_cli::output::{
+    Column, OutputForm, print_json, print_list, print_text, say, text_at, warn,
+};
 use shoal_config::key::{Key, Reload, Standard};
 use shoal_config::problem::{Origin, Problem, Problems};
 use shoal_config::settings::KEYS;
@@ -13,6 +15,7 @@ use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers::{self, DEFAULT_FILE};
 use shoal_config::{Loaded, reference, warnings};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::warning::Code;
 
 /// Runs it.
 ///
@@ -73,8 +76,12 @@ fn check(form: OutputForm, file: Option<&Path>) -> Result<ExitCode, Failure> {
             )?;
         }
         OutputForm::Table if problems.is_empty() => {
-            for warning in &warnings {
-                say(format_args!("warning: {warning}"));
+            for mut warning in warnings {
+                let hint = std::mem::take(&mut warning.hint);
+                warn(Code::NodeSettings, warning.to_string());
+                if !hint.is_empty() {
+                    say(format_args!("hint: {hint}"));
+                }
             }
             print_text(&format!("{} is valid\n", file.display()))?;
         }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{self, Command, ExitCode};
 
 use rustix::process::{Signal, set_parent_process_death_signal};
-use shoal_cli::output::say;
+use shoal_cli::output::{say, warn};
 use shoal_config::problem::Origin;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_config::settings::layers::Layers;
@@ -14,6 +14,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::trial;
 use shoal_upgrade::crashes;
 use shoal_upgrade::store::Store;
+use shoal_v1::warning::Code;
 
 use crate::address::restart;
 
@@ -89,10 +90,13 @@ pub fn check(layers: &Layers) -> Option<ExitCode> {
         .into_iter()
         .find(|it| code == Some(i32::from(*it)));
     if result.is_none() {
-        say(format_args!(
-            "warning: {} failed; checking with the package's binary",
-            binary.display()
-        ));
+        warn(
+            Code::StepFailed,
+            format!(
+                "{} failed; checking with the package's binary",
+                binary.display()
+            ),
+        );
     }
     result.map(ExitCode::from)
 }

@@ -1,6 +1,8 @@
-//! How a command fails: an exit code, what went wrong, and what to do about it.
+//! How a command fails: an exit code, an error code, what went wrong, and what to do about it.
 
 use std::{fmt, io};
+
+pub use crate::error_code::ErrorCode;
 
 /// The exit codes of every command but `run`, which gives the task's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +40,8 @@ impl Exit {
 pub struct Failure {
     /// For the shell.
     pub exit: Exit,
+    /// For programs, which must not decide by the text.
+    pub code: ErrorCode,
     /// What went wrong.
     pub error: String,
     /// What to do about it; may be empty.
@@ -45,13 +49,37 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// A failure with a hint.
+    /// A failure with a hint, and with the general code of its exit code.
     pub fn new(exit: Exit, error: impl Into<String>, hint: impl Into<String>) -> Failure {
+        let code = match exit {
+            Exit::Failed | Exit::RunFailed => ErrorCode::Failed,
+            Exit::Usage => ErrorCode::Invalid,
+            Exit::NoMaster => ErrorCode::Unavailable,
+            Exit::NotFound => ErrorCode::NotFound,
+            Exit::Gone => ErrorCode::Gone,
+        };
         Failure {
             exit,
+            code,
             error: error.into(),
             hint: hint.into(),
         }
+    }
+
+    /// The same failure with a more specific code.
+    #[must_use]
+    pub fn with_code(self, code: ErrorCode) -> Failure {
+        Failure { code, ..self }
+    }
+
+    /// A failure because a node's release lacks a feature.
+    pub fn too_old(error: impl Into<String>, hint: impl Into<String>) -> Failure {
+        Failure::new(Exit::Failed, error, hint).with_code(ErrorCode::TooOld)
+    }
+
+    /// Its form in JSON output.
+    pub fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({ "code": self.code.as_str(), "error": self.error, "hint": self.hint })
     }
 
     /// A failure to use a data directory. If the disk is full, the hint says so.

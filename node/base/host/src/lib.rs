@@ -14,6 +14,7 @@ pub mod control_socket;
 pub mod descriptors;
 pub mod dial;
 pub mod entropy;
+mod error_code;
 pub mod failure;
 pub mod io_runtime;
 pub mod limits;

@@ -9,9 +9,10 @@ use shoal_client::client::Client;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::warning::Code;
 
 use crate::flags::ago;
-use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, say};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, say, warn};
 use crate::response::read;
 
 /// `shoal audit`.
@@ -119,9 +120,10 @@ pub fn run(client: &Client, form: OutputForm, flags: &AuditFlags) -> Result<(), 
     }
     for missing in &report.unreachable {
         let (node, error) = (printable(&missing.node), printable(&missing.error));
-        say(format_args!(
-            "warning: the entries of {node} are missing: {error}"
-        ));
+        warn(
+            Code::Incomplete,
+            format!("the entries of {node} are missing: {error}"),
+        );
     }
     if form == OutputForm::Table && report.entries.len() == flags.limit {
         say(format_args!(

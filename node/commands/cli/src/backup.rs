@@ -12,11 +12,12 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
 use shoal_master::State;
 use shoal_v1::backups::{self, ScheduledBackup, ScheduledBackups};
+use shoal_v1::warning::Code;
 
 use crate::flags::BackupFlags;
 use crate::list::confirm;
 use crate::offline::failed;
-use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say};
+use crate::output::{ColumnOf, OutputForm, calendar, note, print_rows, printable, say};
 use crate::response::read;
 
 /// Takes a backup.
@@ -140,10 +141,13 @@ fn check(partial: &Path) -> Result<Backup, Failure> {
     let chunks: Result<Vec<_>, _> = chunks.collect();
     match State::verify(&chunks.map_err(|error| failed(&error))?) {
         Ok(_) => {}
-        Err(error) if error.needs_newer_build() => say(format_args!(
-            "note: the master has verified this backup; restoring it needs Shoal {} or later",
-            printable(&backup.header().version)
-        )),
+        Err(error) if error.needs_newer_build() => note(
+            Code::NeedsUpgrade,
+            format!(
+                "the master has verified this backup; restoring it needs Shoal {} or later",
+                printable(&backup.header().version)
+            ),
+        ),
         Err(error) => {
             let error = format!("the backup could not be restored, so it was discarded: {error}");
             let hint = "take the backup from another master with --addr";

@@ -10,12 +10,13 @@ use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::ExecRequest;
 use shoal_host::failure::{Exit, Failure};
 use shoal_images::Gate;
+use shoal_v1::warning::Code;
 
 use crate::exec::{open, relay};
 use crate::flags::TaskName;
 use crate::inside_flags::CopyFlags;
 use crate::names::{self, Need};
-use crate::output::{escaped, say};
+use crate::output::{escaped, warn};
 
 /// Copies a file or a directory into or out of a running task.
 ///
@@ -180,7 +181,10 @@ fn unpack(from: impl Read, name: &Path, root: &Path) -> io::Result<()> {
                 io::copy(&mut entry, &mut file)?;
             }
         } else {
-            say(format!("warning: skipped the special file {path:?}"));
+            warn(
+                Code::FilesNotCopied,
+                format!("skipped the special file {path:?}"),
+            );
         }
         keeper.shut();
     }

@@ -15,6 +15,7 @@ use shoal_v1::drain::{
 
 use crate::agents::{confirmed, cordon, order};
 use crate::agents_flags::DrainFlags;
+use crate::foreign::old_master::is_at_level_1;
 use crate::limits;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, printable, say, table};
@@ -114,7 +115,7 @@ pub(crate) fn is_unsupported(client: &Client, failure: &Failure) -> bool {
             .get(MIGRATIONS_PATH)
             .is_err_and(|why| why.exit == Exit::NotFound)
     };
-    failure.error == NEEDS_UPGRADE || (failure.exit == Exit::NotFound && lacks_route())
+    is_at_level_1(failure) || (failure.exit == Exit::NotFound && lacks_route())
 }
 
 pub(crate) fn unsupported() -> Failure {

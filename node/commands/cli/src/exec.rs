@@ -8,6 +8,7 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetat
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::warning::Code;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc};
@@ -15,6 +16,7 @@ use tokio::sync::{Semaphore, mpsc};
 use crate::inside_flags::ExecFlags;
 use crate::limits;
 use crate::names::{self, Need};
+use crate::output::warn;
 use crate::response::to_json;
 use crate::run::as_run;
 use crate::tasks::task_path;
@@ -66,7 +68,10 @@ pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
     let is_file = fstat(io::stdin())
         .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::RegularFile);
     if is_file && !flags.interactive {
-        crate::output::say("warning: the file on standard input is ignored; add -i to pass it on");
+        warn(
+            Code::InputIgnored,
+            "the file on standard input is ignored; add -i to pass it on",
+        );
     }
     let terminal = flags.tty.then(|| exec::Terminal {
         kind: std::env::var("TERM").unwrap_or_default(),
@@ -127,8 +132,8 @@ pub(crate) fn relay(
 /// Explains the refusal of an agent before release 0.4.
 fn too_old(failure: Failure) -> Failure {
     let why = "the task's agent is too old for --user";
-    match failure.error.contains("unknown field `user`") {
-        true => Failure::new(Exit::Failed, why, "upgrade it"),
+    match crate::foreign::old_master::lacks_field(&failure, "user") {
+        true => Failure::too_old(why, "upgrade it"),
         false => failure,
     }
 }

@@ -6,11 +6,12 @@ use shoal_api::host_ports;
 use shoal_api::service::Field;
 use shoal_client::client::Client;
 use shoal_v1::agents::{self, AgentList, AgentSummary};
+use shoal_v1::warning::Code;
 use shoal_workload::Workload;
 use shoal_workload::model::{Constraint, Port, Service};
 
 use crate::definitions::Definition;
-use crate::output::say;
+use crate::output::{note, say, warn};
 use crate::response::parse;
 
 const HINT: &str = "hint: to listen on another address of a host, set `publish_extra_address` in its agent's \
@@ -103,8 +104,8 @@ impl Notes {
         if !self.own.is_empty() && is_on_loopback(client) {
             self.own.clear();
         }
-        for note in self.others.iter().chain(&self.own) {
-            say(format!("note: {note}"));
+        for message in self.others.iter().chain(&self.own) {
+            note(Code::HostPortOpens, message);
         }
         if !self.own.is_empty() {
             say(HINT);
@@ -121,7 +122,7 @@ pub(crate) fn warn_of_agent_names(client: &Client, selectors: &[String]) {
             .iter()
             .filter_map(|it| name_warning(it, &list.agents))
         {
-            say(warning);
+            warn(Code::NothingSelected, warning);
         }
     }
 }
@@ -138,9 +139,7 @@ fn name_warning(selector: &str, agents: &[AgentSummary]) -> Option<String> {
         _ => "select",
     };
     (Field::named(&constraint.field) == Field::Hostname && host != name).then(|| {
-        format!(
-            "warning: `{selector}` does not {verb} agent {name}; use its hostname, {host}, in --on"
-        )
+        format!("`{selector}` does not {verb} agent {name}; use its hostname, {host}, in --on")
     })
 }
 

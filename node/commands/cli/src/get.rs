@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::export::{PATH, Specs};
 use shoal_spec::model::Document;
 use shoal_spec::site_rollouts::{RolloutState, SiteRollout};
+use shoal_v1::warning::Code;
 
-use crate::output::{OutputForm, print_text, say};
+use crate::output::{OutputForm, print_text, say, warn};
 use crate::site_rollouts;
 
 /// `shoal get`.
@@ -57,7 +58,7 @@ pub fn get(client: &Client, form: OutputForm, flags: &GetFlags) -> Result<(), Fa
         OutputForm::Json => all.to_json(),
     })?;
     for warning in BTreeSet::from_iter(&all.warnings) {
-        say(format!("warning: {warning}"));
+        warn(Code::NotConverted, warning);
     }
     if all.multi_site.is_empty() && all.document == Document::default() {
         say("there are no services or jobs");
@@ -90,15 +91,15 @@ fn replace_members(all: &mut Specs, rollout: SiteRollout) {
 }
 
 fn fetch(client: &Client, path: &str) -> Result<Specs, Failure> {
-    let document = client.get(path).map_err(|failure| {
-        match failure.exit == Exit::NotFound && !failure.error.starts_with(Specs::UNKNOWN) {
-            true => Failure::new(
-                Exit::Failed,
-                "this master cannot convert definitions to the native format",
-                "upgrade it, or use `shoal services -o json` and `shoal jobs -o json`",
-            ),
-            false => failure,
-        }
-    })?;
+    let document =
+        client
+            .get(path)
+            .map_err(|failure| match failure.code == ErrorCode::NoRoute {
+                true => Failure::too_old(
+                    "this master cannot convert definitions to the native format",
+                    "upgrade it, or use `shoal services -o json` and `shoal jobs -o json`",
+                ),
+                false => failure,
+            })?;
     crate::response::parse(document)
 }

@@ -12,10 +12,11 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::jobs::{JobHistory, JobRun, Ordered, RunJob};
 use shoal_v1::responses::Empty;
+use shoal_v1::warning::Code;
 
 use crate::limits;
 use crate::list::confirm;
-use crate::output::{OutputForm, print_json, printable, say};
+use crate::output::{OutputForm, print_json, printable, say, warn};
 use crate::response::{parse, read, to_json};
 use crate::tasks::{Log, Piece};
 
@@ -119,17 +120,13 @@ fn request(flags: &RunJobFlags) -> Result<RunJob, Failure> {
 
 /// Explains the refusal of a field that the master does not know.
 fn too_old(failure: Failure) -> Failure {
-    let lacks = |field| failure.error.contains(&format!("unknown field `{field}`"));
+    let lacks = |field| crate::foreign::old_master::lacks_field(&failure, field);
     if lacks("parameters") {
-        Failure::new(
-            Exit::Failed,
-            "the master is too old for --param",
-            "upgrade it",
-        )
+        Failure::too_old("the master is too old for --param", "upgrade it")
     } else if lacks("argv") {
         let why = "the master is too old to pass these arguments as typed";
         let hint = "upgrade it, or pass quoted shell text with --shell";
-        Failure::new(Exit::Failed, why, hint)
+        Failure::too_old(why, hint)
     } else {
         failure
     }
@@ -250,13 +247,16 @@ impl Follower {
                     Ok(Piece::End) => return false,
                     Ok(Piece::Unwritable(error)) => {
                         if error.kind() != io::ErrorKind::BrokenPipe {
-                            say(format!("warning: cannot write the logs: {error}"));
+                            warn(Code::Incomplete, format!("cannot write the logs: {error}"));
                         }
                         return false;
                     }
                     Err(_) if row.ended.is_none() => return true,
                     Err(failure) => {
-                        say(format!("warning: cannot read the logs: {}", failure.error));
+                        warn(
+                            Code::Incomplete,
+                            format!("cannot read the logs: {}", failure.error),
+                        );
                         return false;
                     }
                 }

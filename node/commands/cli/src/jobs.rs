@@ -11,17 +11,18 @@ use shoal_http::query::encode;
 use shoal_spec::apply::Outcome;
 use shoal_v1::jobs::{BackfillJob, JobHistory, JobInfo, JobList, JobRun, Ordered, RerunJob};
 use shoal_v1::responses::Empty;
+use shoal_v1::warning::Warning;
 
 use crate::definitions::Definition;
 use crate::foreign::jobs::{is_unchanged, shown};
 use crate::job_run::{self, RunJobFlags};
 use crate::list::confirm;
 use crate::output::{
-    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, say, table,
-    text_at,
+    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, report, say,
+    table, text_at,
 };
 use crate::response::{parse, read, to_json};
-use crate::{foreign, job_show, job_warnings};
+use crate::{foreign, job_show};
 
 /// What is done with jobs.
 #[derive(Clone, Debug, Subcommand)]
@@ -154,9 +155,7 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
                 return crate::site_rollouts::remove(client, form, &rollout.wanted, None)
                     .map(|()| 0);
             }
-            let lineage = job_warnings::lineage(client, &flags.job);
-            remove(client, &flags.job)?;
-            job_warnings::print(job_warnings::orphans(&flags.job, &lineage));
+            report(remove(client, &flags.job)?);
             done(format!("job {} is removed\n", flags.job))
         }
         JobCommand::History(flags) => history(client, form, flags),
@@ -172,8 +171,10 @@ pub fn run(client: &Client, form: OutputForm, command: &JobCommand) -> Result<u8
         JobCommand::Rerun(flags) => {
             let due = flags.due.map(Timestamp::as_seconds);
             let made = client.post(&own(&flags.job, "rerun"), &to_json(&RerunJob { due }))?;
-            let Ordered { times, .. } = read(&made)?;
-            job_warnings::print(job_warnings::lost_parameters(client, &flags.job, &times));
+            let Ordered {
+                times, findings, ..
+            } = read(&made)?;
+            report(findings);
             let times = calendar(times.first().copied());
             let line = format!("job {} queued again for {times}\n", flags.job);
             confirm(form, &made, &line)
@@ -199,15 +200,14 @@ fn backfill(client: &Client, form: OutputForm, flags: &BackfillFlags) -> Result<
         to: to.as_seconds(),
         all: flags.all,
     };
-    let before = job_warnings::history(client, &flags.job);
+
     let path = format!("/shoal/v1/jobs/{}/backfill", encode(&flags.job));
     let made = client.post(&path, &to_json(&body))?;
-    let Ordered { times, .. } = read(&made)?;
-    let (count, lineage) = (times.len(), job_warnings::lineage(client, &flags.job));
-    job_warnings::print(job_warnings::repeats(&before, &times).filter(|_| !flags.all));
-    job_warnings::print(job_warnings::dropped_times(&lineage, count));
-    let overlap = job_warnings::definition(client, &flags.job).and_then(|it| it.overlap);
-    job_warnings::print(job_warnings::replaced(&before.job, overlap).filter(|_| count > 0));
+    let Ordered {
+        times, findings, ..
+    } = read(&made)?;
+    report(findings);
+    let count = times.len();
     let line = format!("job {} queued for {count} scheduled times\n", flags.job);
     confirm(form, &made, &line)
 }
@@ -314,12 +314,12 @@ fn list(client: &Client) -> Result<(Vec<JobInfo>, bool), Failure> {
 }
 
 /// Removes a job and kills its runs.
-pub(crate) fn remove(client: &Client, name: &str) -> Result<(), Failure> {
+pub(crate) fn remove(client: &Client, name: &str) -> Result<Vec<Warning>, Failure> {
     let path = format!("/shoal/v1/jobs/{}/remove", encode(name));
-    client
-        .post(&path, &to_json(&Empty {}))
-        .or_else(|failure| foreign::jobs::remove(client, failure, name))
-        .map(drop)
+    match client.post(&path, &to_json(&Empty {})) {
+        Ok(document) => Ok(parse::<Ordered>(document).unwrap_or_default().findings),
+        Err(failure) => foreign::jobs::remove(client, failure, name).map(|_| Vec::new()),
+    }
 }
 
 /// The job of that name, if there is one.

@@ -32,7 +32,7 @@ pub mod inside_flags;
 pub mod inspect;
 pub mod job_run;
 pub mod job_show;
-mod job_warnings;
+
 pub mod jobs;
 pub mod keyring;
 pub mod kv;
@@ -61,7 +61,7 @@ pub mod port_forward;
 pub mod quorum;
 pub mod rebalance;
 pub mod recover;
-mod removal_warnings;
+
 pub mod reset;
 pub mod resource_flags;
 pub mod resources;
@@ -84,7 +84,7 @@ pub mod teams;
 pub mod tokens;
 pub mod top;
 pub mod trash;
-mod trust_warnings;
+
 pub mod upgrade;
 pub mod volumes;
 pub mod why;

@@ -7,6 +7,7 @@ use clap::Subcommand;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_http::query::encode;
 use shoal_v1::lifecycle::{
     CONFINE_IMAGES_PATH, CaStatus, ClusterStatus, ConfineImages, ENFORCE_PATH, Enforce, NODES_PATH,
     NodeEntry, NodeList, NodeTrust, ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH,
@@ -17,9 +18,8 @@ use crate::ask;
 use crate::limits::{ROTATION_POLL, ROTATION_WAIT};
 use crate::list::confirm;
 use crate::members::some_of;
-use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, report};
 use crate::response::{parse, read, to_json};
-use crate::trust_warnings;
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -89,7 +89,14 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             )
         }
         LifecycleCommand::Evict { node, yes } => {
-            trust_warnings::before_eviction(client, node);
+            // A failed lookup must not prevent the eviction.
+            let preview = client.get(&format!("{NODES_PATH}?evict={}", encode(node)));
+            report(
+                preview
+                    .and_then(parse::<NodeList>)
+                    .into_iter()
+                    .flat_map(|it| it.findings),
+            );
             if !yes && std::io::stdin().is_terminal() {
                 let node = printable(node);
                 let question = format!(
@@ -109,7 +116,6 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
             confirm(form, &to_json(&status), &line)
         }
         LifecycleCommand::RotateGossipKey => {
-            trust_warnings::before_rotation(client);
             let status = after_rotation(client, client.post(ROTATE_GOSSIP_KEY_PATH, &empty)?)?;
             let line = format!("the gossip key is now {}\n", describe_key(&status));
             confirm(form, &to_json(&status), &line)
@@ -136,6 +142,8 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
 /// committed, and it may have locked this client out.
 fn after_rotation(client: &Client, status: Value) -> Result<ClusterStatus, Failure> {
     let mut status: ClusterStatus = parse(status)?;
+    let findings = status.findings.clone();
+    report(findings.clone());
     let deadline = Instant::now() + ROTATION_WAIT;
     while status.gossip_key_rotating && Instant::now() < deadline {
         std::thread::sleep(ROTATION_POLL);
@@ -144,7 +152,7 @@ fn after_rotation(client: &Client, status: Value) -> Result<ClusterStatus, Failu
             Err(_) => break,
         }
     }
-    Ok(status)
+    Ok(ClusterStatus { findings, ..status })
 }
 
 fn describe(status: &ClusterStatus) -> String {

@@ -4,14 +4,15 @@ use std::time::{Duration, Instant};
 
 use shoal_api::overrides::Action;
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::local::{LocalAction, LocalRestore, LocalRun, LocalVolumes, RestoreLocally};
 use shoal_v1::sites::{OWN_PATH, SiteStatus};
 use shoal_v1::volumes::VolumeSnapshotList;
+use shoal_v1::warning::Code;
 
 use crate::list::confirm;
-use crate::output::{OutputForm, print_json, printable, say};
+use crate::output::{OutputForm, print_json, printable, say, warn};
 use crate::page::span;
 use crate::response::{parse, parse_slow, to_json};
 use crate::tasks::{Log, Piece};
@@ -27,12 +28,11 @@ pub(crate) fn either<T>(
         return at_agent();
     }
     at_master().or_else(|failure| {
-        let is_no_master = |it: &Failure| {
-            it.error.starts_with("no route") || it.error.contains("node is not a master")
-        };
+        let is_no_master =
+            |it: &Failure| matches!(it.code, ErrorCode::NoRoute | ErrorCode::NotMaster);
         let may_be_agent = is_no_master(&failure)
             || failure.exit == Exit::NotFound
-            || failure.error.contains("too old");
+            || failure.code == ErrorCode::TooOld;
         if !(may_be_agent
             && client.has_one_address()
             && client
@@ -214,10 +214,13 @@ pub(crate) fn snapshots(
         .unwrap_or_default();
     let all: LocalVolumes = parse_slow(client.get(&format!("{OWN_PATH}/volumes{query}"))?)?;
     for agent in &all.unreachable {
-        say(format!(
-            "warning: agent {} does not answer, so its snapshots are missing",
-            printable(agent)
-        ));
+        warn(
+            Code::Incomplete,
+            format!(
+                "agent {} does not answer, so its snapshots are missing",
+                printable(agent)
+            ),
+        );
     }
     Ok(VolumeSnapshotList {
         snapshots: all.snapshots.into_iter().map(|it| it.snapshot).collect(),

@@ -6,7 +6,7 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::resolve::{self, Phase};
 pub use shoal_client::resolve::{Kind, Resolved, ResolvedTask};
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 
 use crate::flags::TaskName;
@@ -33,7 +33,7 @@ pub enum Need {
 pub fn resolve(client: &Client, name: &str) -> Result<Option<Resolved>, Failure> {
     match client.get(&format!("{}?name={}", resolve::PATH, encode(name))) {
         Ok(document) => parse(document).map(Some),
-        Err(it) if it.exit == Exit::NotFound && !it.error.starts_with(resolve::UNKNOWN) => Ok(None),
+        Err(it) if it.code == ErrorCode::NoRoute => Ok(None),
         Err(failure) => Err(failure),
     }
 }

@@ -8,7 +8,7 @@ use shoal_client::client::Client;
 use shoal_client::target::Target;
 use shoal_disk::{DataDirectory, recover};
 use shoal_host::clock;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_host::progress::Sign;
 use shoal_master::State;
 use shoal_master::incarnation::{self, Replayed};
@@ -116,7 +116,7 @@ fn life_of(cluster: ClusterId, http: &str) -> Result<Life, Failure> {
     let ask = |client: Client| client.get("/shoal/v1/quorum?stale=ok");
     let document = match Client::new(http).and_then(ask) {
         Ok(document) => document,
-        Err(failure) if failure.error.contains("requires TLS") => {
+        Err(failure) if failure.code == ErrorCode::NeedsTls => {
             let answer = Target::at(format!("https://{http}")).client().and_then(ask);
             answer.map_err(|failure| {
                 let why = format!("a node runs at {http} and may have a leader: {}", failure.error);

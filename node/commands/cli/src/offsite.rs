@@ -8,10 +8,11 @@ use shoal_v1::offsite::{
     NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteRestored, OffsiteStatus, PATH,
 };
 use shoal_v1::responses::Empty;
+use shoal_v1::warning::Code;
 
 use crate::flags::BackupCommand;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say};
+use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say, warn};
 use crate::response::{parse_slow, to_json};
 
 const COLUMNS: [ColumnOf<OffsiteItem>; 4] = [
@@ -85,9 +86,12 @@ pub(crate) fn run(
 fn warn_of_mounts(status: &OffsiteStatus) {
     if !status.omitted_mounts.is_empty() {
         let services = printable(&status.omitted_mounts.join(", "));
-        say(format!(
-            "warning: the backups omit the host and NFS mounts of {services}; back those up separately"
-        ));
+        warn(
+            Code::NotBackedUp,
+            format!(
+                "the backups omit the host and NFS mounts of {services}; back those up separately"
+            ),
+        );
     }
 }
 

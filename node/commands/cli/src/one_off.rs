@@ -7,10 +7,11 @@ use shoal_spec::apply::{self, Apply};
 use shoal_spec::export::{self, Specs};
 use shoal_spec::model::{Command, EnvValue, Job, Service, Short};
 use shoal_v1::rollouts::{HISTORY_PATH, History};
+use shoal_v1::warning::Code;
 
 use crate::flags::RunFlags;
 use crate::names;
-use crate::output::say;
+use crate::output::warn;
 use crate::response::{parse, to_json};
 
 /// Creates the job without starting it, and returns its name.
@@ -61,7 +62,7 @@ fn deployed(client: &Client, id: &str) -> Result<Service, Failure> {
         return Err(refuse("a volume with `size` belongs to one instance"));
     }
     for warning in &specs.warnings {
-        say(format!("warning: {warning}"));
+        warn(Code::NotConverted, warning);
     }
     let versions: History = parse(client.get(&format!("{HISTORY_PATH}/{}", encode(id)))?)?;
     let current = versions.history.into_iter().find(|it| it.current);

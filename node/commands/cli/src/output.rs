@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use serde_json::Value;
 use shoal_api::Resources;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::warning::{self, Code, Severity, Warning};
 
 /// One column of a table: its heading, and how to get its text out of a row.
 #[derive(Debug)]
@@ -99,6 +100,28 @@ pub fn print_text(text: &str) -> Result<(), Failure> {
 /// or what others sent.
 pub fn say(text: impl fmt::Display) {
     let _unread = writeln!(io::stderr(), "{}", escaped(&text.to_string()));
+}
+
+/// Prints findings to standard error, one line each. Every warning and note of the command line goes through here.
+pub fn report(findings: impl IntoIterator<Item = Warning>) {
+    for finding in findings {
+        say(printable(&finding.to_string()));
+    }
+}
+
+/// Prints the warnings of a response, which has them as strings and, from release 0.5, as findings.
+pub fn report_received(messages: &[String], findings: &[Warning]) {
+    report(warning::received(Severity::Warning, messages, findings));
+}
+
+/// Prints a warning of the command line itself.
+pub fn warn(code: Code, message: impl Into<String>) {
+    report([Warning::new(code, message)]);
+}
+
+/// Prints a note of the command line itself.
+pub fn note(code: Code, message: impl Into<String>) {
+    report([Warning::note(code, message)]);
 }
 
 /// A text whose lines stay as they are, but for what steers a terminal.

@@ -5,10 +5,11 @@
 use serde_json::{Value, json};
 use shoal_api::Resources;
 use shoal_client::client::{Client, speaker};
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_mesos::resources::to_json;
 use shoal_v1::agents::{self, AgentList, AgentVolume};
+use shoal_v1::tokens::{self, TokenInfo};
 
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, printable, table, text_at};
@@ -32,7 +33,7 @@ pub fn reserve(client: &Client, form: OutputForm, flags: &ReserveFlags) -> Resul
     }
     let changed = agent.change(client, "RESERVE_RESOURCES", "resources", &resources);
     changed.map_err(
-        |failure| match failure.error.contains(" does not contain ") {
+        |failure| match failure.code == ErrorCode::InsufficientResources {
             // The API's words begin with all that the agent has.
             true => Failure {
                 error: format!(
@@ -116,11 +117,19 @@ pub fn volumes(
     }
 }
 
+/// Whether the client's token is limited to a prefix.
+fn has_prefix(client: &Client) -> bool {
+    let own = client
+        .get(tokens::SELF_PATH)
+        .and_then(response::parse::<TokenInfo>);
+    own.is_ok_and(|it| it.prefix.is_some())
+}
+
 fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let named = named_volumes::list(client)?;
     let (document, sized) = match client.get(&format!("{}?volumes=true", agents::PATH)) {
         // A token with a prefix cannot list agents.
-        Err(failure) if failure.error.contains(" is limited to /") => {
+        Err(failure) if failure.code == ErrorCode::Forbidden && has_prefix(client) => {
             (json!({ "volumes": [] }), None)
         }
         answer => {
@@ -323,7 +332,10 @@ impl Agent {
         let changed = client.post("/api/v1", &call).map(|_| ());
         changed.map_err(|mut failure| {
             // Mesos' API gives no hints.
-            if failure.error.starts_with("the API returned 409") {
+            if matches!(
+                failure.code,
+                ErrorCode::Conflict | ErrorCode::InsufficientResources
+            ) {
                 failure.hint =
                     "`shoal tasks` and `shoal volumes` show what uses the resources".to_owned();
             }

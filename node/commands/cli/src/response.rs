@@ -3,14 +3,17 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_v1::responses::SlowResult;
 
 /// A slow operation reports its error in the body of a successful response.
 pub(crate) fn parse_slow<T: DeserializeOwned>(document: Value) -> Result<T, Failure> {
     match parse(document)? {
         SlowResult::Done(result) => Ok(result),
-        SlowResult::Failed(body) => Err(Failure::new(Exit::Failed, body.error, body.hint)),
+        SlowResult::Failed(body) => {
+            let code = ErrorCode::named(&body.code).unwrap_or(ErrorCode::Failed);
+            Err(Failure::new(Exit::Failed, body.error, body.hint).with_code(code))
+        }
     }
 }
 

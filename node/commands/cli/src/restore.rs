@@ -18,11 +18,12 @@ use shoal_master::State;
 use shoal_master::incarnation::{self, Replayed};
 use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
+use shoal_v1::warning::Code;
 
 use crate::flags::RestoreFlags;
 use crate::list::confirm;
 use crate::offline::{Life, ago, contents, failed, finalize_note, refuse_living, settle};
-use crate::output::{OutputForm, say};
+use crate::output::{OutputForm, say, warn};
 
 /// Restores.
 ///
@@ -72,7 +73,7 @@ pub fn write_directory(
     let replayed = replayed.expect("a directory that was filled has a ledger");
     DataDirectory::raise_level(data, replayed.state.level()).map_err(Failure::of_storage)?;
     if let Some(warning) = unenforced(&replayed.state.records) {
-        say(format_args!("warning: {warning}"));
+        warn(Code::NotEnforced, warning);
     }
     Ok(replayed)
 }

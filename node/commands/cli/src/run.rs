@@ -14,13 +14,14 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::responses::Empty;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunVariable};
 use shoal_v1::tasks::TaskExit;
+use shoal_v1::warning::Code;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::flags::RunFlags;
 use crate::job_run::{self, RunJobFlags};
 use crate::limits;
-use crate::output::{OutputForm, print_json, print_text, say};
+use crate::output::{OutputForm, print_json, print_text, say, warn};
 use crate::response::{parse, to_json};
 use crate::tasks::{Log, Piece};
 
@@ -298,7 +299,7 @@ async fn attend_one_off(
     let asked = client.clone();
     let removed = spawn_blocking(move || crate::jobs::remove(&asked, &job));
     if let Err(failure) = removed.await.expect("asking does not panic") {
-        say(format!("warning: {}; {hint}", failure.error));
+        warn(Code::StepFailed, format!("{}; {hint}", failure.error));
     }
     outcome
 }

@@ -16,7 +16,7 @@ use shoal_host::failure::{Exit, Failure};
 
 use crate::exec::Raw;
 use crate::list::{confirm, filtered};
-use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows, printable, say};
+use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows, report_received};
 
 /// `shoal secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -96,9 +96,10 @@ pub fn run(
                     ..failure
                 })?;
             confirm(form, &deleted, &format!("deleted secret {name}\n"))?;
-            for warning in parse::<Stored>(&deleted)?.warnings {
-                say(format!("warning: {}", printable(&warning)));
-            }
+            let Stored {
+                warnings, findings, ..
+            } = parse(&deleted)?;
+            report_received(&warnings, &findings);
             Ok(())
         }
     }
@@ -123,13 +124,15 @@ fn set(
     })?;
     let body = serde_json::to_value(NewValue { value }).expect("the document is plain data");
     let document = client.post(&format!("{}/set", name.route()), &body)?;
-    let Stored { summary, warnings } = parse(&document)?;
+    let Stored {
+        summary,
+        warnings,
+        findings,
+    } = parse(&document)?;
     let version = summary.version;
     let line = format!("stored version {version} of secret {name}\n");
     confirm(form, &document, &line)?;
-    for warning in warnings {
-        say(format!("warning: {}", printable(&warning)));
-    }
+    report_received(&warnings, &findings);
     Ok(())
 }
 

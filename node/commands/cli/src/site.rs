@@ -3,8 +3,8 @@
 use clap::Subcommand;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use shoal_client::client::{Client, UNREACHABLE};
-use shoal_host::failure::{Exit, Failure};
+use shoal_client::client::Client;
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::sites::{OWN_PATH, PATH, SiteService, SiteStatus, Sites};
 
@@ -70,15 +70,15 @@ fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {
 
 /// The site of the node that was asked, if `failure` shows that this node could not answer as a master.
 fn own_site(client: &Client, failure: Failure) -> Result<SiteStatus, Failure> {
-    let has_no_route = failure.exit == Exit::NotFound && failure.error.starts_with("no route");
-    let is_no_master = failure.exit == Exit::NoMaster && !failure.error.starts_with(UNREACHABLE);
+    let has_no_route = failure.code == ErrorCode::NoRoute;
+    let is_no_master = failure.exit == Exit::NoMaster && failure.code != ErrorCode::Unreachable;
     if !has_no_route && !is_no_master {
         return Err(failure);
     }
     get(client, OWN_PATH).map_err(|own| match has_no_route {
-        true if own.error.starts_with("no route") => {
+        true if own.code == ErrorCode::NoRoute => {
             let error = "this node is too old for `shoal site`";
-            Failure::new(Exit::Failed, error, "upgrade it")
+            Failure::too_old(error, "upgrade it")
         }
         true => own,
         false => failure,

@@ -16,10 +16,11 @@ use shoal_spec::site_rollouts::{
     SiteRollouts, SiteState,
 };
 use shoal_v1::responses::Empty;
+use shoal_v1::warning::Code;
 
 use crate::limits::{LISTED_SITES, SITE_ROLLOUT_POLL};
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, optional, printable, say, table};
+use crate::output::{ColumnOf, OutputForm, optional, printable, report_received, table, warn};
 use crate::response::{parse, to_json};
 
 /// How long `--wait` waits, if it is given.
@@ -75,11 +76,9 @@ pub(crate) fn submit(
     let response = client.post(APPLY_PATH, &to_json(&request));
     parse(response.map_err(|failure| match failure.exit {
         Exit::NoMaster => failure,
-        Exit::NotFound => Failure::new(
-            Exit::Failed,
-            "the master is too old for `sites`",
-            "upgrade the cluster",
-        ),
+        Exit::NotFound => {
+            Failure::too_old("the master is too old for `sites`", "upgrade the cluster")
+        }
         _ => {
             let error = format!("cannot apply {}: {}", wanted.name, failure.error);
             Failure { error, ..failure }
@@ -112,13 +111,7 @@ pub(crate) fn start(
     wanted: &MultiSite,
     force: bool,
 ) -> Result<AppliedSites, Failure> {
-    submit(client, wanted, force, None).inspect(warn)
-}
-
-fn warn(applied: &AppliedSites) {
-    for warning in &applied.warnings {
-        say(format!("warning: {}", printable(warning)));
-    }
+    submit(client, wanted, force, None).inspect(|it| report_received(&it.warnings, &it.findings))
 }
 
 /// Reports a rollout that [`start`] began, after waiting for it if asked to.
@@ -133,9 +126,10 @@ pub(crate) fn finish(
     let document = report(wanted, applied, None);
     let sites = applied.create.len() + applied.update.len() + applied.keep.len();
     if sites == 0 && !applied.unchanged {
-        say(format!(
-            "warning: no site matches {name} yet; `shoal site list` lists the sites"
-        ));
+        warn(
+            Code::NothingSelected,
+            format!("no site matches {name} yet; `shoal site list` lists the sites"),
+        );
     }
     let ended = wait.map(|timeout| follow(client, wanted, version, timeout));
     let line = match (ended.transpose()?, applied.unchanged) {
@@ -157,7 +151,8 @@ pub(crate) fn plan(
     force: bool,
     removed: &[String],
 ) -> Result<(Value, String), Failure> {
-    let applied = submit(client, wanted, force, Some(removed)).inspect(warn)?;
+    let applied = submit(client, wanted, force, Some(removed))
+        .inspect(|it| report_received(&it.warnings, &it.findings))?;
     let changes = match find_exact(client, wanted.kind, &wanted.name)? {
         None => "new".to_owned(),
         Some(_) if applied.unchanged => "none".to_owned(),
@@ -249,7 +244,7 @@ fn follow(
         .iter()
         .filter_map(|it| Some((&it.site, it.error.as_ref()?)));
     for (site, error) in failed.take(LISTED_SITES) {
-        say(format!("warning: site {site} failed: {error}"));
+        warn(Code::VersionFailed, format!("site {site} failed: {error}"));
     }
     if rollout.state == RolloutState::Complete {
         return Ok(rollout);
@@ -326,7 +321,9 @@ pub(crate) fn rollback(
     let preview = path(wanted.kind, &wanted.name, "") + "&rollback=true";
     let before = fetch::<SiteRollout>(client, &preview).ok().flatten();
     let (rollout, name) = (post(client, wanted, "rollback")?, &wanted.name);
-    crate::job_warnings::print(before.into_iter().flat_map(|it| it.rollback_warnings));
+    if let Some(before) = before {
+        report_received(&before.rollback_warnings, &before.rollback_findings);
+    }
     let restored = rollout.restores.unwrap_or_default();
     let Some(timeout) = wait else {
         let line = format!("{name}: rollback to version {restored} started\n");
@@ -348,7 +345,7 @@ pub(crate) fn remove(
         && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
     {
         let members = before.sites.into_iter().filter_map(|it| it.member);
-        crate::removal_warnings::print(client, members.collect());
+        crate::services::removal::announce(client, members.collect());
     }
     let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
     let mut line = format!("{name}: removal from its sites started\n");

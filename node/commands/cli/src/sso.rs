@@ -14,10 +14,9 @@ use shoal_v1::sso::{
 
 use crate::flags::ago;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, optional, print_rows};
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, report};
 use crate::response::{read, to_json};
 use crate::tokens::PermissionFlags;
-use crate::trust_warnings;
 
 /// `shoal sso`.
 #[derive(Clone, Debug, Subcommand)]
@@ -138,7 +137,6 @@ const RULE_COLUMNS: [ColumnOf<(String, SsoRule)>; 6] = [
 /// # Errors
 /// A file cannot be read, or the API refuses.
 pub fn run(client: &Client, form: OutputForm, command: &SsoCommand) -> Result<(), Failure> {
-    let warnings = lost_frameworks(client, command);
     let (document, done) = match command {
         SsoCommand::Provider(ProviderCommand::List) => {
             let document = client.get(SETTINGS_PATH)?;
@@ -175,45 +173,18 @@ pub fn run(client: &Client, form: OutputForm, command: &SsoCommand) -> Result<()
             format!("removed rule {name}"),
         ),
     };
-    let SsoChanged { revoked_tokens } = read(&document)?;
+    let SsoChanged {
+        revoked_tokens,
+        findings,
+    } = read(&document)?;
     let line = match revoked_tokens {
         0 => format!("{done}\n"),
         1 => format!("{done}; revoked 1 token\n"),
         count => format!("{done}; revoked {count} tokens\n"),
     };
     confirm(form, &document, &line)?;
-    if revoked_tokens > 0 {
-        for warning in warnings.into_iter().flatten() {
-            trust_warnings::warn(Some(warning));
-        }
-        trust_warnings::after_revocation(client);
-    }
+    report(findings);
     Ok(())
-}
-
-/// The warnings if a command revokes tokens. Call it first, because the caller's own token can be among them.
-fn lost_frameworks(client: &Client, command: &SsoCommand) -> Option<Vec<String>> {
-    let rules_of = |provider: &str| {
-        let SsoSettings { mut rules, .. } = read(&client.get(SETTINGS_PATH).ok()?).ok()?;
-        rules.retain(|_, it| it.provider == provider);
-        Some(Vec::from_iter(rules.into_keys()))
-    };
-    let rules = match command {
-        SsoCommand::Provider(ProviderCommand::List) | SsoCommand::Rule(RuleCommand::List) => {
-            return None;
-        }
-        SsoCommand::Provider(ProviderCommand::Set(flags)) => rules_of(&flags.name)?,
-        SsoCommand::Provider(ProviderCommand::Remove { name }) => rules_of(name)?,
-        SsoCommand::Rule(RuleCommand::Set(flags)) => vec![flags.name.clone()],
-        SsoCommand::Rule(RuleCommand::Remove { name }) => vec![name.clone()],
-    };
-    let tokens = trust_warnings::list_sign_ins(client);
-    let frameworks = trust_warnings::list_frameworks(client);
-    Some(trust_warnings::lost_with_rules(
-        &rules,
-        &tokens,
-        &frameworks,
-    ))
 }
 
 impl ProviderFlags {

@@ -13,13 +13,13 @@ use shoal_v1::tokens::{
     CREATE_PATH, CreatedToken, LIST_PATH, NewToken, RevokedToken, SELF_PATH, TokenExtension,
     TokenInfo, TokenList, extend_path, revoke_path,
 };
+use shoal_v1::warning::Code;
 
 use crate::flags::ago;
 use crate::limits::ADMIN_EXPIRY_WARNING;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, report, say, warn};
 use crate::response::{read, to_json};
-use crate::trust_warnings;
 
 const ADMIN_HINT: &str = "root on a master can create one with `shoal cluster admin-token`";
 
@@ -158,20 +158,23 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
             confirm(form, &document, &line)
         }
         TokenCommand::Revoke { token } => {
-            let frameworks = trust_warnings::list_frameworks(client);
             let document = client.send("POST", &revoke_path(public_part(token)), None)?;
-            let RevokedToken { info, admins_left } = read(&document)?;
+            let RevokedToken {
+                info,
+                admins_left,
+                findings,
+            } = read(&document)?;
             confirm(
                 form,
                 &document,
                 &format!("revoked token {} ({})\n", info.name, info.id),
             )?;
-            trust_warnings::warn(trust_warnings::lost_frameworks(&info.name, &frameworks));
-            trust_warnings::after_revocation(client);
+            report(findings);
             if admins_left == 0 {
-                say(format_args!(
-                    "warning: no valid admin token remains; {ADMIN_HINT}"
-                ));
+                warn(
+                    Code::NoAdminToken,
+                    format!("no valid admin token remains; {ADMIN_HINT}"),
+                );
             }
             Ok(())
         }
@@ -191,9 +194,10 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let lasts = |token: &TokenInfo| token.expires.is_none_or(|at| at as f64 > soon);
     if !tokens.iter().any(|it| it.is_cluster_admin() && lasts(it)) {
         let days = ADMIN_EXPIRY_WARNING.as_secs() / 86_400;
-        say(format_args!(
-            "warning: no admin token is valid for another {days} days; {ADMIN_HINT}"
-        ));
+        warn(
+            Code::NoAdminToken,
+            format!("no admin token is valid for another {days} days; {ADMIN_HINT}"),
+        );
     }
     Ok(())
 }

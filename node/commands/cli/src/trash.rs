@@ -9,12 +9,13 @@ use shoal_client::client::Client;
 use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::warning::Code;
 use shoal_volumes::archive;
 
 use crate::ask;
 use crate::list::confirm;
 use crate::output::{
-    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, printable, say,
+    ColumnOf, OutputForm, calendar, optional, print_json, print_rows, print_text, printable, warn,
 };
 use crate::response::{parse, parse_slow, to_json};
 use crate::top::size;
@@ -175,9 +176,10 @@ fn list(client: &Client, filter: &Filter) -> Result<Listing, Failure> {
     let listing: Listing = parse(client.get(&format!("{PATH}?{query}"))?)?;
     if !listing.unreachable.is_empty() {
         let names = printable(&listing.unreachable.join(", "));
-        say(format_args!(
-            "warning: the trash of these agents is unreachable: {names}"
-        ));
+        warn(
+            Code::Incomplete,
+            format!("the trash of these agents is unreachable: {names}"),
+        );
     }
     Ok(listing)
 }

@@ -13,10 +13,13 @@ use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, STATUS_PATH, UpgradeStatus};
 use shoal_v1::upgrade_rollout::NodeUpgrade;
+use shoal_v1::warning::{self, Severity};
 
 use crate::backup;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, optional, print_text, printable, say, table};
+use crate::output::{
+    ColumnOf, OutputForm, optional, print_text, printable, report_received, say, table,
+};
 use crate::response::{read, to_json};
 
 /// `shoal upgrade`.
@@ -151,9 +154,7 @@ pub fn back_up(client: &Client, status: &UpgradeStatus, file: &Path) -> Result<(
             status.next_step().unwrap_or_default(),
         ));
     }
-    for warning in &status.warnings {
-        say(format_args!("warning: {}", printable(warning)));
-    }
+    report_received(&status.warnings, &status.findings);
     backup::store(client, file)
         .map(drop)
         .map_err(|mut failure| {
@@ -223,8 +224,8 @@ fn describe(status: &UpgradeStatus) -> String {
     for blocker in &status.blockers {
         text += &format!("blocked: {}\n", printable(blocker));
     }
-    for warning in &status.warnings {
-        text += &format!("warning: {}\n", printable(warning));
+    for finding in warning::received(Severity::Warning, &status.warnings, &status.findings) {
+        text += &format!("{}\n", printable(&finding.to_string()));
     }
     let next = status
         .next_step()

@@ -4,9 +4,9 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use shoal_client::client::Client;
-use shoal_host::failure::Failure;
+use shoal_host::failure::{ErrorCode, Failure};
 use shoal_spec::model::{self, Command};
-use shoal_v1::chaos::{BLAST_RADIUS_EXCEEDED, FaultSpec, MASTER_LAGS, TOO_FEW_TARGETS};
+use shoal_v1::chaos::FaultSpec;
 use shoal_v1::experiments::{ExperimentReport, ExperimentSummary, ProbeReport, Verdict};
 
 use crate::file::Experiment;
@@ -140,10 +140,14 @@ impl Runner<'_> {
                 Instant::now(),
                 faults::inject(self.client, &name, spec, false),
             );
-            let transient = [BLAST_RADIUS_EXCEEDED, TOO_FEW_TARGETS, MASTER_LAGS];
+            let transient = [
+                ErrorCode::BlastRadius,
+                ErrorCode::TooFewTargets,
+                ErrorCode::NodeLags,
+            ];
             let may_pass = response
                 .as_ref()
-                .is_err_and(|it| transient.iter().any(|part| it.error.contains(part)));
+                .is_err_and(|it| transient.contains(&it.code));
             if !may_pass || began.elapsed() >= limits::REFUSAL_WAIT {
                 break (sent, response);
             }

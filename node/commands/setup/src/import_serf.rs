@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use shoal_cli::import::files::{finish, read};
-use shoal_cli::output::{OutputForm, print_json, print_text, say};
+use shoal_cli::output::{OutputForm, print_json, print_text, warn};
 use shoal_config::settings::layers::Layers;
 use shoal_config::settings::{Settings, file};
 use shoal_host::failure::{Exit, Failure};
@@ -13,6 +13,7 @@ use shoal_host::text::read_file;
 use shoal_import::Report;
 use shoal_import::limits::FILE_BYTES;
 use shoal_import::serf::{Host, convert};
+use shoal_v1::warning::Code;
 
 use crate::files;
 
@@ -45,23 +46,32 @@ impl SerfFlags {
         let path = std::path::absolute(path).map_err(files::cannot("resolve", path))?;
         let shown = path.display().to_string();
         if keys.is_empty() {
-            say(format!(
-                "warning: Shoal encrypts gossip, and the agent has no usable key; run `shoal keyring generate` once, and store the key in {shown} on every node"
-            ));
+            warn(
+                Code::NodeSettings,
+                format!(
+                    "Shoal encrypts gossip, and the agent has no usable key; run `shoal keyring generate` once, and store the key in {shown} on every node"
+                ),
+            );
         } else if self.gossip_key_file.is_some() {
             store(&path, &(keys.join("\n") + "\n"))?;
         } else {
-            say(format!(
-                "warning: the output omits the gossip keys; add `--gossip-key-file {shown}` to write them to that file"
-            ));
+            warn(
+                Code::NotConverted,
+                format!(
+                    "the output omits the gossip keys; add `--gossip-key-file {shown}` to write them to that file"
+                ),
+            );
         }
         settings.insert("gossip_key_file".to_owned(), shown.into());
         if let Err(problems) = shoal_config::checked(layers(&settings.to_string())) {
             for problem in problems.0 {
-                say(format!(
-                    "warning: a node on this machine would not start: {}; {}",
-                    problem.error, problem.hint
-                ));
+                warn(
+                    Code::NodeSettings,
+                    format!(
+                        "a node on this machine would not start: {}; {}",
+                        problem.error, problem.hint
+                    ),
+                );
             }
         }
         match form {

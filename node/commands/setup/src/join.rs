@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use shoal_api::{HostPort, NodeId};
-use shoal_cli::output::{OutputForm, say};
+use shoal_cli::output::{OutputForm, warn};
 use shoal_config::key::node_name;
 use shoal_config::node::resolve;
 use shoal_gossip_shell::keyring;
@@ -15,6 +15,7 @@ use shoal_host::text;
 use shoal_pki::{CertificateInfo, ClusterKey, TrustStore};
 use shoal_security::enroll::message::{Application, Grant};
 use shoal_security::join_token::JoinToken;
+use shoal_v1::warning::Code;
 
 use crate::enroll::{Enrollment, Rejection};
 use crate::files::{self, cannot, pki_failure};
@@ -214,9 +215,10 @@ pub(crate) fn install(plan: &mut Plan, grant: Grant) -> Result<TrustStore, Failu
     })?;
     let host = plan.node.http.advertise.host.to_ascii_lowercase();
     if !trust.current().info.hosts.contains(&host) {
-        say(format_args!(
-            "warning: the certificate omits {host}, because a master has that address"
-        ));
+        warn(
+            Code::NodeSettings,
+            format!("the certificate omits {host}, because a master has that address"),
+        );
     }
     Ok(trust)
 }

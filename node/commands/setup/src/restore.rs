@@ -9,7 +9,7 @@ use serde::Serialize;
 use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
 use shoal_cli::offline::{ago, contents, failed, finalize_note};
-use shoal_cli::output::{OutputForm, calendar, printable, say};
+use shoal_cli::output::{OutputForm, calendar, printable, warn};
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
@@ -22,6 +22,7 @@ use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
 use shoal_pki::{Authority, Bundle, ClusterKey, TrustStore};
 use shoal_v1::join_tokens::role_names;
+use shoal_v1::warning::Code;
 
 use crate::files::{self, cannot, pki_failure};
 use crate::flags::SetupFlags;
@@ -93,7 +94,9 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
     if !flags.all_machines_lost && nodes.any(|(_, it)| it.site.is_some() && it.evicted.is_none()) {
         let former = Vec::from_iter(state.charter.masters().map(|it| it.peer.to_string()));
         let own = plan.node.peer.advertise.to_string();
-        sites_warning(&former, &own).into_iter().for_each(say);
+        if let Some(message) = sites_warning(&former, &own) {
+            warn(Code::MastersMoved, message);
+        }
     }
     launch.exec(&plan)
 }
@@ -102,7 +105,7 @@ pub fn run(form: OutputForm, flags: &RestoreFlags) -> Result<(), Failure> {
 fn sites_warning(former: &[String], own: &str) -> Option<String> {
     former.iter().all(|it| it != own).then(|| {
         format!(
-            "warning: remote sites dial the former masters ({}), and stay dark until one of these leads to this \
+            "remote sites dial the former masters ({}), and stay dark until one of these leads to this \
              machine; otherwise set `masters = [\"{own}\"]` on each of their agents, and restart it",
             former.join(", ")
         )

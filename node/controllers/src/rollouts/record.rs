@@ -278,6 +278,7 @@ impl Rollout {
             rollback_to: self.earlier.as_ref().map(|version| version.number),
             state: self.state(),
             rollback_warnings: Vec::new(),
+            rollback_findings: Vec::new(),
         }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::warning::Code;
+
 /// A line and a column, both counted from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
@@ -24,13 +26,25 @@ pub struct Diagnostic {
     pub position: Position,
     /// The key, the problem and the fix.
     pub message: String,
+    /// Its kind, if it is reported as a warning.
+    pub code: Code,
 }
 
 impl Diagnostic {
-    /// A problem at `position`.
+    /// A problem at `position`. As a warning, it has [`Code::KeyIgnored`], and so fails `--strict`.
     pub fn new(position: Position, message: impl Into<String>) -> Diagnostic {
         let message = message.into();
-        Diagnostic { position, message }
+        Diagnostic {
+            position,
+            message,
+            code: Code::KeyIgnored,
+        }
+    }
+
+    /// The same problem with another code.
+    #[must_use]
+    pub fn with_code(self, code: Code) -> Diagnostic {
+        Diagnostic { code, ..self }
     }
 
     /// A problem with the value of `key`. The key of the whole document is empty.

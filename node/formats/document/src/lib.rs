@@ -15,6 +15,7 @@ mod schema;
 pub mod sparse;
 mod suggest;
 mod toml;
+pub mod warning;
 mod yaml;
 
 pub use diagnostic::{Diagnostic, Position};

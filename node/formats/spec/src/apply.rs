@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use shoal_document::warning::Warning;
 use shoal_marathon::absolute;
 use shoal_workload::Workload;
 
@@ -68,6 +69,9 @@ pub struct Applied {
     /// The settings that were accepted, but cannot take full effect in this cluster now.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same as `warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// The deployment that rolls out a service. It is an earlier one if the request did not need a new one.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_document::warning::Warning;
 
 use crate::read::MultiSite;
 
@@ -48,6 +49,9 @@ pub struct AppliedSites {
     /// The risks of the change, as sentences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same as `warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// All definitions for many sites that the caller can see.
@@ -78,6 +82,9 @@ pub struct SiteRollout {
     /// The risks of a rollback, if the request has `rollback=true`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
+    /// The same as `rollback_warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollback_findings: Vec<Warning>,
 }
 
 /// The state of a rollout.

@@ -12,16 +12,16 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use shoal_api::agent::HostPort;
 use shoal_auth::credentials::Credential;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_host::progress::Sign;
 use shoal_http::client::Response;
 pub use shoal_http::client::Upgraded;
 
 use crate::access::{Access, Secret};
 use crate::context::Context;
-use crate::limits;
 use crate::stream::Stream;
 use crate::transport::{self, Body, Endpoint, Request, Scheme, Unanswered};
+use crate::{compat, limits};
 
 /// As whom this process calls.
 static SPEAKER: OnceLock<Credential> = OnceLock::new();
@@ -72,6 +72,7 @@ impl Answer {
 /// The body of our own errors.
 #[derive(Debug, Deserialize)]
 struct Problem {
+    code: Option<String>,
     error: String,
     #[serde(default)]
     detail: String,
@@ -501,7 +502,8 @@ impl Client {
                 Exit::NoMaster,
                 format!("the control socket cannot be reached ({causes})"),
                 hint,
-            );
+            )
+            .with_code(ErrorCode::Unreachable);
         }
         let known = silent.iter().find_map(|(_, failed)| failed.hint.clone());
         let context = self.access.context.as_ref();
@@ -510,6 +512,7 @@ impl Client {
             None => crate::contexts::no_master_hint(),
         });
         Failure::new(Exit::NoMaster, format!("{UNREACHABLE} ({causes})"), hint)
+            .with_code(ErrorCode::Unreachable)
     }
 
     /// Checks that an address responds, if another one could be used instead. A frozen machine still accepts
@@ -559,6 +562,7 @@ fn unsure(address: &Endpoint, why: &str) -> Failure {
         format!("{address} received the request but did not answer: {why}"),
         "the request may have been applied: check before you retry",
     )
+    .with_code(ErrorCode::Unanswered)
 }
 
 /// How an error begins if nobody answers.
@@ -589,19 +593,36 @@ fn advised(answer: &Answer, advice: String) -> Failure {
 
 /// What a status of failure means to the caller.
 fn failure_of(answer: &Answer) -> Failure {
+    let problem = serde_json::from_slice::<Problem>(&answer.body).ok();
+    let sent = problem.as_ref().and_then(|it| it.code.as_deref());
+    let sent = sent.map(|it| ErrorCode::named(it).unwrap_or(ErrorCode::of_status(answer.status)));
+    let failure = describe(answer, problem);
+    let code = sent.unwrap_or_else(|| {
+        // Chronos answers 400 for an unknown job.
+        let status = if failure.exit == Exit::NotFound {
+            404
+        } else {
+            answer.status
+        };
+        compat::code_of(status, &failure.error)
+    });
+    failure.with_code(code)
+}
+
+fn describe(answer: &Answer, problem: Option<Problem>) -> Failure {
     let exit = match answer.status {
         404 => Exit::NotFound,
         503 => Exit::NoMaster,
         400 => Exit::Usage,
         _ => Exit::Failed,
     };
-    let (error, hint) = match serde_json::from_slice::<Problem>(&answer.body) {
-        Ok(problem) if problem.detail.is_empty() => (problem.error, problem.hint),
-        Ok(problem) => (
+    let (error, hint) = match problem {
+        Some(problem) if problem.detail.is_empty() => (problem.error, problem.hint),
+        Some(problem) => (
             format!("{}: {}", problem.error, problem.detail),
             problem.hint,
         ),
-        Err(_) => {
+        None => {
             if let Some(told) = of_marathon(&answer.body) {
                 // Source: Chronos, facts 1: it says so of whatever makes no sense to it.
                 let plain =
@@ -757,5 +778,51 @@ mod tests {
             failure.to_string(),
             "task 'x' does not exist\nhint: shoal ps"
         );
+    }
+
+    #[test]
+    fn an_error_has_its_code_or_that_of_its_released_sentence() {
+        for (status, body, code) in [
+            (409, r#"{"code":"locked","error":"x"}"#, ErrorCode::Locked),
+            (
+                404,
+                r#"{"code":"not_found","error":"no route matches"}"#,
+                ErrorCode::NotFound,
+            ),
+            (
+                409,
+                r#"{"code":"of_a_later_release","error":"x"}"#,
+                ErrorCode::Conflict,
+            ),
+            (
+                404,
+                r#"{"error":"no route matches /shoal/v1/a"}"#,
+                ErrorCode::NoRoute,
+            ),
+            (
+                404,
+                r#"{"error":"nothing is at /shoal/v1/a"}"#,
+                ErrorCode::NoRoute,
+            ),
+            (
+                404,
+                r#"{"error":"service /a does not exist"}"#,
+                ErrorCode::NotFound,
+            ),
+            (
+                409,
+                r#"{"message":"App is locked by one or more"}"#,
+                ErrorCode::Locked,
+            ),
+            (400, "This port requires TLS.", ErrorCode::NeedsTls),
+        ] {
+            let (headers, bytes) = (Vec::new(), body.into());
+            let answer = Answer {
+                status,
+                headers,
+                body: bytes,
+            };
+            assert_eq!(failure_of(&answer).code, code, "{body}");
+        }
     }
 }

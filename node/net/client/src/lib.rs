@@ -5,6 +5,7 @@
 
 mod access;
 pub mod client;
+mod compat;
 pub mod context;
 pub mod contexts;
 pub mod copy;

@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use shoal_document::warning::Warning;
 use shoal_http::query::encode;
 use zeroize::Zeroizing;
 
@@ -159,6 +160,9 @@ pub struct Stored {
     /// Problems of the change, such as a route that cannot use the new version.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same as `warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// The secrets that the caller may see.

@@ -12,6 +12,7 @@ use http::{Response, StatusCode};
 use hyper::body::{Body, Frame, SizeHint};
 use serde::Serialize;
 use shoal_auth::authorize::Denied;
+pub use shoal_host::failure::ErrorCode;
 use tokio::sync::mpsc;
 
 /// The body of an answer.
@@ -190,7 +191,22 @@ pub fn forbidden(denied: &Denied) -> Reply {
 
 /// Our own error of a node that cannot answer now and has changed nothing: another one may be asked at once.
 pub fn unchanged(error: impl Into<String>, hint: impl Into<String>) -> Reply {
+    unchanged_as(ErrorCode::Unavailable, error, hint)
+}
+
+/// As [`unchanged`], from a node that is not a master of a running cluster.
+pub fn not_master(hint: impl Into<String>) -> Reply {
+    // Command lines before release 0.5 match this sentence.
+    unchanged_as(
+        ErrorCode::NotMaster,
+        "this node is not a master of a running cluster",
+        hint,
+    )
+}
+
+fn unchanged_as(code: ErrorCode, error: impl Into<String>, hint: impl Into<String>) -> Reply {
     let document = serde_json::json!({
+        "code": code.as_str(),
         "error": error.into(),
         "detail": "",
         "hint": hint.into(),
@@ -199,14 +215,32 @@ pub fn unchanged(error: impl Into<String>, hint: impl Into<String>) -> Reply {
     json(StatusCode::SERVICE_UNAVAILABLE, &document)
 }
 
-/// A refusal in our own form: what, why, and what to do about it.
+/// An error of the native API, with the general code of its status.
 pub fn problem(
     status: StatusCode,
     error: impl Into<String>,
     detail: impl Into<String>,
     hint: impl Into<String>,
 ) -> Reply {
+    coded(
+        ErrorCode::of_status(status.as_u16()),
+        status,
+        error,
+        detail,
+        hint,
+    )
+}
+
+/// As [`problem`], for an error that a client must tell from others with the same status.
+pub fn coded(
+    code: ErrorCode,
+    status: StatusCode,
+    error: impl Into<String>,
+    detail: impl Into<String>,
+    hint: impl Into<String>,
+) -> Reply {
     let document = serde_json::json!({
+        "code": code.as_str(),
         "error": error.into(),
         "detail": detail.into(),
         "hint": hint.into(),

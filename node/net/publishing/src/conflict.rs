@@ -29,6 +29,8 @@ pub struct Conflict {
     pub error: String,
     /// The fix.
     pub hint: &'static str,
+    /// The changed service that causes it, if one does.
+    pub service: Option<ServiceId>,
 }
 
 /// The cluster before a change.
@@ -136,7 +138,11 @@ impl Cluster<'_> {
             };
             let error = format!("{id} cannot use host port {port}: {why}");
             let hint = "use another host port";
-            return Err(Conflict { error, hint });
+            return Err(Conflict {
+                error,
+                hint,
+                service: Some(id.clone()),
+            });
         }
         Ok(())
     }
@@ -242,7 +248,11 @@ impl Cluster<'_> {
             let (service, hostname) = (claim.service, hostname.chars().take(253));
             let hostname: String = hostname.collect();
             let error = format!("{service} cannot use the host name {hostname:?}: {why}");
-            Err(Conflict { error, hint })
+            Err(Conflict {
+                error,
+                hint,
+                service: Some(service.clone()),
+            })
         };
         if hostname
             .split('/')
@@ -301,7 +311,11 @@ impl Claim<'_> {
 
     fn cannot_publish(&self, port: u16, why: &str, hint: &'static str) -> Conflict {
         let error = format!("{} cannot publish port {port}: {why}", self.service);
-        Conflict { error, hint }
+        Conflict {
+            error,
+            hint,
+            service: Some(self.service.clone()),
+        }
     }
 }
 

@@ -35,6 +35,7 @@ pub fn check(
             // While the owner uses the name, the rules of `conflict` decide which services share it.
             if owner.is_some_and(|it| !acts_for(&it) && !uses(state, &it, &host)) {
                 return Err(Conflict {
+                    service: Some(id.clone()),
                     error: format!(
                         "{id} cannot use the host name {host:?}: it belongs to another team"
                     ),
@@ -80,6 +81,7 @@ fn check_room<'a>(
     for id in claimants {
         if !add(id.as_str()) {
             return Err(Conflict {
+                service: Some(id.clone()),
                 error: format!(
                     "{id} cannot add a host name: the limit is {OWNED_HOSTNAMES_PER_DIRECTORY} for a top-level directory, \
                      and {OWNED_HOSTNAMES} for the cluster"

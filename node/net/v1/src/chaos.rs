@@ -16,12 +16,6 @@ pub const HALT_PATH: &str = "/shoal/v1/chaos/halt";
 pub const HEALTH_PATH: &str = "/shoal/v1/chaos/health";
 /// `GET` returns [`Invariants`].
 pub const INVARIANTS_PATH: &str = "/shoal/v1/chaos/invariants";
-/// The start of the error for a fault that would take down too much.
-pub const BLAST_RADIUS_EXCEEDED: &str = "the fault exceeds the blast-radius limit";
-/// The end of the error for a fault with too few candidates.
-pub const TOO_FEW_TARGETS: &str = "are up and under no other fault";
-/// The end of the error for a fault on a master that lags.
-pub const MASTER_LAGS: &str = "it has not caught up with the ledger";
 
 /// Declares an enum of words, with the list of all and the word of each.
 macro_rules! words {

@@ -54,3 +54,33 @@ pub mod upgrade;
 pub mod upgrade_rollout;
 pub mod volumes;
 pub mod why;
+
+pub use shoal_document::warning;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+    use shoal_host::failure::ErrorCode;
+
+    use crate::warning::Code;
+
+    #[test]
+    fn the_reference_lists_exactly_the_codes() {
+        let page = include_str!("../../../../docs/reference/codes.md");
+        let rows = page.lines().filter(|it| it.starts_with("| `"));
+        let listed = rows.map(|it| {
+            it.rsplit_once(" | ")
+                .unwrap()
+                .0
+                .replace(['`', '|', ' '], "")
+        });
+        let errors = ErrorCode::ALL.iter().map(|it| it.as_str().to_owned());
+        let warnings = Code::ALL
+            .iter()
+            .map(|it| format!("{}{}", json!(it), json!(it.class())).replace('"', ""));
+        assert_eq!(
+            Vec::from_iter(listed),
+            Vec::from_iter(errors.chain(warnings))
+        );
+    }
+}

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_document::warning::Warning;
 
 /// `GET` returns a [`ClusterStatus`].
 pub const STATUS_PATH: &str = "/shoal/v1/cluster";
@@ -45,6 +46,9 @@ pub struct ClusterStatus {
     /// Whether agents confine every container that they start.
     #[serde(default)]
     pub confine_images: bool,
+    /// In the response of a rotation of the gossip key, its side effects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// Sets whether agents confine every container that they start.
@@ -71,6 +75,9 @@ pub struct CaStatus {
 pub struct NodeList {
     /// Nodes that were issued a certificate, and live members without one.
     pub nodes: Vec<NodeEntry>,
+    /// The consequences of evicting the node that the parameter `evict` names.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// One node.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+use shoal_document::warning::{self, Severity, Warning};
 use shoal_spec::read::MultiSite;
 use shoal_workload::Workload;
 use shoal_workload::model::{ImageDigest, Inspected, Pid, Volume};
@@ -57,6 +58,9 @@ pub struct ProjectPlan {
     pub warnings: Vec<String>,
     /// The effects that the definitions do not show.
     pub notes: Vec<String>,
+    /// The same as `refusals`, `warnings` and `notes`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// The keys that one container gets from its image.
@@ -132,6 +136,27 @@ impl ProjectRequest {
 }
 
 impl ProjectPlan {
+    /// Adds a finding, and its message to the list of its severity.
+    pub fn add(&mut self, finding: Warning) {
+        let messages = match finding.severity {
+            Severity::Refusal => &mut self.refusals,
+            Severity::Warning => &mut self.warnings,
+            Severity::Note => &mut self.notes,
+        };
+        messages.push(finding.message.clone());
+        self.findings.push(finding);
+    }
+
+    /// The findings of one severity. Those of a master before release 0.5 name no service.
+    pub fn reported(&self, severity: Severity) -> Vec<Warning> {
+        let messages = match severity {
+            Severity::Refusal => &self.refusals,
+            Severity::Warning => &self.warnings,
+            Severity::Note => &self.notes,
+        };
+        warning::received(severity, messages, &self.findings)
+    }
+
     /// Gives each job in `depends_on`, such as a migration, its service's build of their common image.
     pub fn pin_jobs<'a>(all: impl Iterator<Item = (&'a str, &'a mut Workload)>) {
         let (mut references, mut jobs) = (BTreeMap::new(), Vec::new());

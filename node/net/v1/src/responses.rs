@@ -19,6 +19,9 @@ pub struct ErrorBody {
     /// With status 503: nothing has changed, so the request can be sent to another master.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchanged: Option<bool>,
+    /// The kind of the error, such as `not_found`. Later releases add codes.
+    #[serde(default)]
+    pub code: String,
 }
 
 /// The result of an operation that can be slow. After 10 seconds the status is 200, so an error arrives in the body.

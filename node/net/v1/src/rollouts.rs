@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use shoal_document::warning::Warning;
 
 /// `GET` returns the [`Rollouts`] of all services, or with `?deployment=ID` of those in one deployment.
 pub const ROLLOUTS_PATH: &str = "/shoal/v1/rollouts";
@@ -103,4 +104,7 @@ pub struct Version {
     /// The risks of restoring it, if the parameter `rollback` has its number.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub rollback_warnings: Vec<String>,
+    /// The same as `rollback_warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub rollback_findings: Vec<Warning>,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_document::warning::Warning;
 use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::AppliedSites;
@@ -220,4 +221,7 @@ pub struct Plan {
     /// The warnings that applying them would print.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same as `warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_document::warning::Warning;
 use shoal_http::query::encode;
 
 use crate::tokens::CreatedToken;
@@ -141,10 +142,13 @@ pub struct Exchange {
 }
 
 /// The result of signing out.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SignedOut {
     /// False for a token of `shoal token create`, which stays valid.
     pub revoked: bool,
+    /// The side effects of the revocation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// An OpenID Connect provider.
@@ -211,10 +215,13 @@ pub struct SsoSettings {
 }
 
 /// The result of a change to a provider or a rule.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SsoChanged {
     /// How many tokens the change revoked.
     pub revoked_tokens: usize,
+    /// The side effects of those revocations.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 macro_rules! debug_without_secrets {

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_document::warning::Warning;
 use shoal_http::query::encode;
 
 /// `GET` returns a [`TokenList`].
@@ -143,4 +144,7 @@ pub struct RevokedToken {
     pub info: TokenInfo,
     /// How many valid tokens can still manage the cluster.
     pub admins_left: usize,
+    /// The side effects of the revocation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_api::FormatLevel;
+use shoal_document::warning::Warning;
 
 /// `GET` returns an [`UpgradeStatus`].
 pub const STATUS_PATH: &str = "/shoal/v1/upgrade";
@@ -30,6 +31,9 @@ pub struct UpgradeStatus {
     /// One sentence for each side effect that finalizing will have.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
+    /// The same as `warnings`, with codes and objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// The software on one node.

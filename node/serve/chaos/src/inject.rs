@@ -10,21 +10,19 @@ use shoal_auth::audit::{Event, Outcome};
 use shoal_chaos::limits::START_DELAY;
 use shoal_chaos::{Direction, Effect, Key, Network, Order};
 use shoal_host::telemetry::metrics::{catalogue, counter};
-use shoal_http::reply::{self, Reply};
+use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_ledger::records::Transaction;
 use shoal_master::View;
 use shoal_serve_core::chaos::NodeCall;
 use shoal_serve_core::state::Api;
-use shoal_v1::chaos::{
-    BLAST_RADIUS_EXCEEDED, Fault, FaultAction, FaultDirection, FaultSpec, FaultTarget,
-};
+use shoal_v1::chaos::{Fault, FaultAction, FaultDirection, FaultSpec, FaultTarget};
 use tokio::task::JoinSet;
 
 use crate::fleet::{Fleet, Node};
 use crate::ledger::{commit, current};
 use crate::nodes::{Dialer, Failed, Route};
 use crate::record::{FaultRecord, NodeRecord, TaskRecord};
-use crate::replies::{Served, conflict, contended, problem};
+use crate::replies::{Served, conflict, contended, problem, transient};
 use crate::select::{self, Hits, Refusal};
 use crate::{blast_radius, halt, limits};
 
@@ -157,14 +155,15 @@ fn repeated(record: &FaultRecord, mut given: FaultSpec) -> Served {
 }
 
 fn refused(refusal: Refusal) -> Box<Reply> {
+    const DOWN_HINT: &str = "`shoal status` and `shoal chaos list` show what is down";
     match refusal {
         Refusal::Unknown(why) => problem(StatusCode::NOT_FOUND, why, ""),
-        Refusal::NoTarget(why) => conflict(
-            why,
-            "`shoal status` and `shoal chaos list` show what is down",
-        ),
-        Refusal::BlastRadius(why) => conflict(
-            format!("{BLAST_RADIUS_EXCEEDED}: {why}"),
+        Refusal::NoTarget(why) => conflict(why, DOWN_HINT),
+        Refusal::TooFew(why) => transient(ErrorCode::TooFewTargets, why, DOWN_HINT),
+        // Experiments before release 0.5 match the start of this sentence.
+        Refusal::BlastRadius(why) => transient(
+            ErrorCode::BlastRadius,
+            format!("the fault exceeds the blast-radius limit: {why}"),
             "choose fewer targets or wait for recovery; an admin can pass --override-limit (`override_limit` in JSON)",
         ),
     }
@@ -319,6 +318,11 @@ impl Planned {
         let node = &self.record.nodes[at].name;
         match failed {
             Failed::Refused(why) => conflict(format!("node {node} refuses the fault: {why}"), ""),
+            Failed::Lags(why) => transient(
+                ErrorCode::NodeLags,
+                format!("node {node} refuses the fault: {why}"),
+                "",
+            ),
             Failed::Unreached(why) => problem(
                 StatusCode::BAD_GATEWAY,
                 format!("cannot reach node {node}: {why}"),

@@ -1,5 +1,6 @@
 //! Reads the ledger with or without a leader, and commits records.
 
+use http::StatusCode;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, Refused, Request, View};
@@ -9,7 +10,6 @@ use shoal_serve_core::{listing, responses};
 use tokio::time::timeout;
 
 use crate::limits;
-use crate::replies::{conflict, problem};
 
 /// The records that this master has applied.
 pub(crate) fn applied(api: &Api) -> Records {
@@ -48,12 +48,12 @@ pub(crate) async fn best_view(master: &Mailbox) -> Result<View, Box<Reply>> {
 pub(crate) async fn commit(master: &Mailbox, transaction: Transaction) -> Result<bool, Box<Reply>> {
     match master.ask(Request::ChangeRecords(transaction)).await {
         Answer::Refused(Refused::Conflict) => Ok(false),
-        Answer::Refused(refused @ Refused::NeedsLevel(_)) => Err(conflict(refused.to_string(), "")),
-        Answer::Refused(refused) => Err(problem(
-            responses::status_of(&refused),
-            refused.to_string(),
-            "",
-        )),
+        Answer::Refused(refused @ Refused::NeedsLevel(_)) => {
+            Err(responses::refused(StatusCode::CONFLICT, &refused, "").into())
+        }
+        Answer::Refused(refused) => {
+            Err(responses::refused(responses::status_of(&refused), &refused, "").into())
+        }
         _ => Ok(true),
     }
 }

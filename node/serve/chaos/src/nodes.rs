@@ -39,6 +39,8 @@ impl Route {
 pub(crate) enum Failed {
     /// The node has refused, and changed nothing.
     Refused(String),
+    /// The node is a master that has not applied the fault yet, and has changed nothing.
+    Lags(String),
     /// The node did not answer, and may have acted.
     Unreached(String),
 }
@@ -61,6 +63,7 @@ impl Dialer {
         let text = String::from_utf8_lossy(&body[..body.len().min(limits::NODE_REASON_BYTES)]);
         match status {
             204 => Ok(()),
+            425 => Err(Failed::Lags(text.into_owned())),
             404 => Err(Failed::Refused(
                 "its release cannot inject faults; upgrade it".to_owned(),
             )),

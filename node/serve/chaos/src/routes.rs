@@ -15,7 +15,7 @@ use shoal_serve_core::chaos::{self, NodeCall};
 use shoal_serve_core::page;
 use shoal_serve_core::route::chaos::ChaosRoute;
 use shoal_serve_core::state::Api;
-use shoal_v1::chaos::{FaultList, FaultSpec, MASTER_LAGS};
+use shoal_v1::chaos::{FaultList, FaultSpec};
 
 use crate::inject::Injection;
 use crate::ledger::{applied, best_view};
@@ -139,9 +139,9 @@ async fn change(
         ChaosRoute::Reports => {
             reports::store(master, json(&parts, incoming, Bounds::DOCUMENT).await?).await
         }
-        ChaosRoute::Node => Ok(chaos::response(
-            from_master(api, json(&parts, incoming, Bounds::DOCUMENT).await?).await,
-        )),
+        ChaosRoute::Node => {
+            Ok(from_master(api, json(&parts, incoming, Bounds::DOCUMENT).await?).await)
+        }
         ChaosRoute::Guard => {
             Ok(halt::serve_guard(api, json(&parts, incoming, GUARD_BOUNDS).await?).await)
         }
@@ -227,17 +227,22 @@ fn injection(
 }
 
 /// Only masters know the key of a fault, so a key in the ledger proves that the order has passed the limits.
-async fn from_master(api: &Api, call: NodeCall) -> Result<(), String> {
+async fn from_master(api: &Api, call: NodeCall) -> Reply {
     if let NodeCall::Start(order) = &call {
         let mut ledger = api.board.watch_records();
         let caught_up = ledger.wait_for(|it| it.records.revision() >= order.revision);
         let _late =
             tokio::time::timeout(limits::NODE_CALL / 2, async { caught_up.await.map(drop) }).await;
         if applied(api).revision() < order.revision {
-            return Err(MASTER_LAGS.to_owned());
+            // Experiments before release 0.5 match this sentence.
+            return reply::text(
+                StatusCode::TOO_EARLY,
+                "it has not caught up with the ledger",
+            );
         }
-        let record = halt::find(&applied(api), order.key).filter(|record| !record.is_halted);
-        record.ok_or("the fault is not in its ledger")?;
+        if halt::find(&applied(api), order.key).is_none_or(|record| record.is_halted) {
+            return chaos::response(Err("the fault is not in its ledger".to_owned()));
+        }
     }
-    chaos::perform(api, call).await
+    chaos::response(chaos::perform(api, call).await)
 }

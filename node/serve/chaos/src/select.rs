@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::Prng;
 use shoal_chaos::TaskName;
-use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget, TOO_FEW_TARGETS};
+use shoal_v1::chaos::{FaultAction, FaultSpec, FaultTarget};
 
 use crate::fleet::{Fleet, Instance, Node, NodeKey, Service, service_id};
 use crate::limits;
@@ -18,6 +18,8 @@ pub(crate) enum Refusal {
     NoTarget(String),
     /// It exceeds the blast-radius limit.
     BlastRadius(String),
+    /// Too few targets are up and free of other faults.
+    TooFew(String),
 }
 
 /// What faults hit.
@@ -103,8 +105,9 @@ fn candidates(
         (None, None) => BTreeSet::from_iter(&spec.nodes).len(),
     };
     if available < wanted.max(1) {
-        return Err(Refusal::NoTarget(format!(
-            "the fault needs {} of the matching {}, and {available} {TOO_FEW_TARGETS}",
+        // Experiments before release 0.5 match the end of this sentence.
+        return Err(Refusal::TooFew(format!(
+            "the fault needs {} of the matching {}, and {available} are up and under no other fault",
             wanted.max(1),
             spec.target,
         )));

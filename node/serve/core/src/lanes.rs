@@ -100,7 +100,7 @@ fn refused(why: &Refused) -> Box<Reply> {
         true => StatusCode::CONFLICT,
         false => responses::status_of(why),
     };
-    Box::new(reply::problem(status, why.to_string(), "", ""))
+    Box::new(responses::refused(status, why, ""))
 }
 
 /// Adds this master's guard to the lanes that were saved without it, such as before the master had credentials.

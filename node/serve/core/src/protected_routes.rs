@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::Services;
+use shoal_document::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
@@ -39,7 +40,7 @@ pub fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<
 pub fn uncovered(
     services: &Services,
     changes: &BTreeMap<&ServiceId, Option<&ServiceSpec>>,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let found = changes.iter().filter_map(|(id, new)| {
         let others = || {
             let kept = services.services().filter(|it| !changes.contains_key(it.0));
@@ -57,7 +58,7 @@ fn uncovered_by<'a>(
     id: &ServiceId,
     (old, new): (&ServiceSpec, Option<&ServiceSpec>),
     others: impl Fn() -> Vec<&'a ServiceSpec>,
-) -> Option<String> {
+) -> Option<Warning> {
     let is_apart = |other: &ServiceSpec| {
         let sites = old.site().zip(other.site());
         sites.is_some_and(|(own, other)| own.site != other.site)
@@ -76,9 +77,13 @@ fn uncovered_by<'a>(
         }));
         let is_open = |it: &&Route| receiver(&all, &it.location).is_some_and(|it| !it.is_protected);
         let location = &dropped.iter().find(is_open)?.location;
-        Some(format!(
-            "another service will serve {location} in place of {id} without its {kind}"
-        ))
+        let message =
+            format!("another service will serve {location} in place of {id} without its {kind}");
+        Some(
+            Warning::new(Code::RouteUnprotected, message)
+                .about_service(id)
+                .about(Kind::Route, location),
+        )
     })
 }
 
@@ -230,7 +235,9 @@ mod tests {
             (None, vec![open("a.test"), closed("a.test/admin")], false),
         ] {
             let warning = uncovered_by(&id, (&old, new.as_ref()), || others.iter().collect());
-            let start = warning.as_ref().and_then(|it| it.split(" without").next());
+            let start = warning
+                .as_ref()
+                .and_then(|it| it.message.split(" without").next());
             let expected = "another service will serve a.test/admin/ in place of /web";
             assert_eq!(start, warns.then_some(expected), "{others:?}");
         }

@@ -68,6 +68,7 @@ pub fn check_as(
                         change.service
                     ),
                     hint: "route to the service with `hostnames`, or use another port",
+                    service: Some(change.service.clone()),
                 });
             }
         }
@@ -107,6 +108,7 @@ fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict>
             return Err(Conflict {
                 error: format!("a {what} in `hostnames` needs format level {level}"),
                 hint: "upgrade all masters, then run `shoal upgrade finalize`",
+                service: None,
             });
         }
     }
@@ -116,11 +118,20 @@ fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict>
 /// Grants also apply while the ingress is disabled, because an external router serves the same host names.
 fn check_grants(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict> {
     let settings: Settings = state.records.get(Settings::NAME).unwrap_or_default();
-    let refusal = changes
-        .iter()
-        .find_map(|it| settings.refusal(&it.service, it.wanted.spec()?));
+    let refusal = changes.iter().find_map(|it| {
+        Some((
+            settings.refusal(&it.service, it.wanted.spec()?)?,
+            &it.service,
+        ))
+    });
     let hint = "an administrator grants it with `shoal ingress wildcard set` or `shoal ingress issuer set`";
-    refusal.map_or(Ok(()), |error| Err(Conflict { error, hint }))
+    refusal.map_or(Ok(()), |(error, id)| {
+        Err(Conflict {
+            error,
+            hint,
+            service: Some(id.clone()),
+        })
+    })
 }
 
 /// Checks that no node or service uses the ports of the ingress on its agents.
@@ -153,6 +164,7 @@ pub fn check_ingress(api: &Api, state: &State, ingress: &Settings) -> Result<(),
         Err(Conflict {
             error: format!("the ingress cannot use port {port}: {why}"),
             hint: "free the port, or choose other ports or agents for the ingress",
+            service: None,
         })
     })
 }

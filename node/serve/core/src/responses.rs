@@ -2,7 +2,8 @@
 
 use http::header::{ALLOW, CONNECTION, HeaderValue, UPGRADE};
 use http::{Method, StatusCode};
-use shoal_http::reply::{self, Reply, ReplyBody, empty, text};
+use shoal_api::ServiceRefusal;
+use shoal_http::reply::{self, ErrorCode, Reply, ReplyBody, empty, text};
 use shoal_master::{Answer, Refused};
 use shoal_offers::Refusal;
 
@@ -32,6 +33,20 @@ pub fn status_of(refused: &Refused) -> StatusCode {
         true => StatusCode::PAYLOAD_TOO_LARGE,
         false => StatusCode::SERVICE_UNAVAILABLE,
     }
+}
+
+/// A refusal of the master as an error of the native API.
+pub fn refused(status: StatusCode, refused: &Refused, hint: &str) -> Reply {
+    let code = if matches!(refused, Refused::NeedsLevel(_)) {
+        ErrorCode::NeedsFinalize
+    } else if matches!(refused, Refused::Unanswered | Refused::StalledByFullDisk(_)) {
+        ErrorCode::Unanswered
+    } else if matches!(refused, Refused::Service(ServiceRefusal::Locked(_))) {
+        ErrorCode::Locked
+    } else {
+        ErrorCode::of_status(status.as_u16())
+    };
+    reply::coded(code, status, refused.to_string(), "", hint)
 }
 
 /// A method that a path does not take.

@@ -1,7 +1,7 @@
 //! Reads and changes the store for an HTTP request, and turns refusals into responses.
 
 use http::StatusCode;
-use shoal_http::reply::{self, Reply};
+use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_kv::{Action, Done, Error, Kv, Outcome, Write};
 use shoal_master::{KvRequest, Refused};
 use shoal_master_shell::drive::mailbox::Mailbox;
@@ -46,7 +46,12 @@ pub(crate) fn refusal(what: &str, error: Error) -> Box<Reply> {
             "try again, or raise `kv_write_rate`",
         ),
     };
-    Box::new(reply::problem(
+    let code = match error == Error::NodeExists {
+        true => ErrorCode::AlreadyExists,
+        false => ErrorCode::of_status(status.as_u16()),
+    };
+    Box::new(reply::coded(
+        code,
         status,
         format!("cannot {what:.300}: {error}"),
         "",
@@ -70,8 +75,8 @@ pub(crate) async fn read_with_level(master: &Mailbox) -> Served<(Kv, u32)> {
 pub(crate) fn unanswered(refused: Refused) -> Box<Reply> {
     Box::new(match refused {
         Refused::Unavailable | Refused::Busy => reply::unchanged(refused.to_string(), ""),
-        Refused::NeedsLevel(_) => reply::problem(StatusCode::CONFLICT, refused.to_string(), "", ""),
-        _ => reply::problem(responses::status_of(&refused), refused.to_string(), "", ""),
+        Refused::NeedsLevel(_) => responses::refused(StatusCode::CONFLICT, &refused, ""),
+        _ => responses::refused(responses::status_of(&refused), &refused, ""),
     })
 }
 

@@ -11,7 +11,7 @@ use shoal_api::ServiceRefusal;
 use shoal_auth::authorize::Caller;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
-use shoal_http::reply::{self, Reply, ReplyBody};
+use shoal_http::reply::{self, ErrorCode, Reply, ReplyBody};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::changes::LOCKED_HINT;
 use shoal_serve_core::page;
@@ -74,7 +74,12 @@ fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
     let detail = errors.collect::<Vec<_>>().join("; ");
     // Marathon's reader validates the number of instances.
     let detail = detail.replace(" app ", " service ");
-    let (error, hint) = match refusal.extensions().get::<ServiceRefusal>() {
+    let by_ledger = refusal.extensions().get::<ServiceRefusal>();
+    let code = match matches!(by_ledger, Some(ServiceRefusal::Locked(_))) {
+        true => ErrorCode::Locked,
+        false => ErrorCode::of_status(refusal.status().as_u16()),
+    };
+    let (error, hint) = match by_ledger {
         Some(ServiceRefusal::Locked(all)) if !all.is_empty() => (
             format!("service {name:.200} is locked by deployment {}", all[0]),
             LOCKED_HINT,
@@ -85,5 +90,5 @@ fn in_native_form(refusal: Box<Reply>, name: &str) -> Box<Reply> {
         None if body.unchanged => return Box::new(reply::unchanged(body.message, "")),
         None => (body.message, ""),
     };
-    Box::new(reply::problem(refusal.status(), error, detail, hint))
+    Box::new(reply::coded(code, refusal.status(), error, detail, hint))
 }

@@ -73,6 +73,8 @@ pub const JOB_TIMELINES: usize = 100;
 pub const JOB_TIMELINE_RUNS: usize = 50;
 /// Jobs in one response with the dependency graph. The others are only counted.
 pub const JOB_GRAPH_NODES: usize = 200;
+/// Names in a warning about a rotation, an eviction or a revocation. More: it counts the others.
+pub const WARNING_NAMES: usize = 10;
 /// Bytes of the command and the environment of `shoal run` together; more are refused.
 pub const COMMAND_BYTES: usize = 128 * 1024;
 /// Secrets of one run. A run with more is rejected.

@@ -11,6 +11,7 @@ use shoal_client::secrets::SecretValue;
 use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request};
 use shoal_document::{Diagnostic, Position};
 use shoal_spec::read::{self, Variables};
+use shoal_v1::warning::Warning;
 
 use super::report::Report;
 use super::{Definition, native};
@@ -243,7 +244,12 @@ pub(crate) fn volume_name(project: &str, source: &str) -> String {
 fn describe(found: &shoal_compose::Report, report: &mut Report) {
     let line = |it: &Diagnostic| format!("{}: {}", origin(found, it.position), it.message);
     report.errors.extend(found.errors.iter().map(line));
-    report.warnings.extend(found.warnings.iter().map(line));
+    report.warnings.extend(
+        found
+            .warnings
+            .iter()
+            .map(|it| Warning::new(it.code, line(it))),
+    );
 }
 
 fn origin(found: &shoal_compose::Report, position: Position) -> String {

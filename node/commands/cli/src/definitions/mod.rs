@@ -28,6 +28,7 @@ use shoal_marathon::{App, Problem};
 use shoal_spec::model::{Lane, Service};
 use shoal_spec::read::{MultiSite, Variables, is_native};
 use shoal_spec::store;
+use shoal_v1::warning::{Code, Warning};
 use shoal_workload::{KeyError, Workload};
 
 use crate::output::text_at;
@@ -251,9 +252,10 @@ fn read(
     let is_all_native = !own.is_empty() && documents.is_empty();
     let mut definitions = native::read(file, own, variables, &mut findings);
     if is_all_native && definitions.is_empty() && findings.errors.is_empty() {
+        let message = format!("{file}: the file defines no service or job");
         report
             .warnings
-            .push(format!("{file}: the file defines no service or job"));
+            .push(Warning::new(Code::KeyIgnored, message));
     }
     let mut nodes = Vec::new();
     for document in &documents {

@@ -2,16 +2,17 @@
 
 use shoal_document::Diagnostic;
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::warning::{Code, Warning};
 
 use crate::limits::DIAGNOSTICS;
-use crate::output::say;
+use crate::output::{report, warn};
 
 /// What to do about warnings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Warnings {
     /// Print them and continue.
     Print,
-    /// Treat them as errors.
+    /// Treat those with [`Code::fails_strict`] as errors, and print the others.
     Refuse,
 }
 
@@ -26,43 +27,46 @@ pub(super) struct Findings {
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) errors: Vec<String>,
-    pub(super) warnings: Vec<String>,
+    pub(super) warnings: Vec<Warning>,
 }
 
 impl Report {
-    pub(super) fn add(&mut self, file: &str, findings: Findings) {
-        for (mut found, lines) in [
-            (findings.errors, &mut self.errors),
-            (findings.warnings, &mut self.warnings),
-        ] {
+    pub(super) fn add(&mut self, file: &str, mut findings: Findings) {
+        for found in [&mut findings.errors, &mut findings.warnings] {
             found.sort();
             found.dedup();
-            lines.extend(found.iter().map(|one| format!("{file}:{one}")));
         }
+        let line = |one: &Diagnostic| format!("{file}:{one}");
+        self.errors.extend(findings.errors.iter().map(line));
+        self.warnings.extend(
+            findings
+                .warnings
+                .iter()
+                .map(|it| Warning::new(it.code, line(it))),
+        );
     }
 
     /// Prints the warnings, and fails if there is an error.
     pub(super) fn finish(mut self, warnings: Warnings) -> Result<(), Failure> {
-        match warnings {
-            Warnings::Refuse => self.errors.append(&mut self.warnings),
-            Warnings::Print if self.warnings.is_empty() => {}
-            Warnings::Print => say(format!("warning: {}", join(self.warnings, "\nwarning: "))),
+        let is_refused = |it: &mut Warning| warnings == Warnings::Refuse && it.code.fails_strict();
+        let refused = self.warnings.extract_if(.., is_refused);
+        self.errors.extend(refused.map(|it| it.message));
+        let more = self.warnings.len().saturating_sub(DIAGNOSTICS);
+        report(self.warnings.into_iter().take(DIAGNOSTICS));
+        if more > 0 {
+            warn(Code::Incomplete, format!("and {more} more"));
         }
         match self.errors.is_empty() {
             true => Ok(()),
-            false => Err(Failure::new(
-                Exit::Usage,
-                join(self.errors, "\nshoal: "),
-                "",
-            )),
+            false => Err(Failure::new(Exit::Usage, join(self.errors), "")),
         }
     }
 }
 
-fn join(mut lines: Vec<String>, separator: &str) -> String {
+fn join(mut lines: Vec<String>) -> String {
     if lines.len() > DIAGNOSTICS {
         let more = lines.drain(DIAGNOSTICS..).count();
         lines.push(format!("and {more} more"));
     }
-    lines.join(separator)
+    lines.join("\nshoal: ")
 }

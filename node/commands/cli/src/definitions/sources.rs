@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use shoal_document::Format;
 use shoal_host::text;
+use shoal_v1::warning::Code;
 
 use super::report::Report;
 use crate::limits::DEFINITION_FILE_BYTES;
-use crate::output::say;
+use crate::output::note;
 
 const STDIN: &str = "-";
 
@@ -34,10 +35,13 @@ pub(super) fn expand(paths: &[PathBuf], skipped: &[PathBuf], report: &mut Report
 fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
     // The other files beside a Compose file belong to its application.
     if let Some(file) = super::compose::file_in(directory) {
-        say(format!(
-            "note: using the Compose file {}, and no other definition in its directory",
-            file.display()
-        ));
+        note(
+            Code::InputIgnored,
+            format!(
+                "using the Compose file {}, and no other definition in its directory",
+                file.display()
+            ),
+        );
         return Ok(vec![file]);
     }
     let mut files = Vec::new();
@@ -48,10 +52,10 @@ fn files_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
             continue;
         }
         if path.is_dir() {
-            say(format!(
-                "note: skipping the subdirectory {}",
-                path.display()
-            ));
+            note(
+                Code::InputIgnored,
+                format!("skipping the subdirectory {}", path.display()),
+            );
         } else if Format::of_path(&path).is_some() {
             files.push(path);
         }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use shoal_document::{Content, Format, nearest};
 use shoal_spec::read::{Variables, env_file};
+use shoal_v1::warning::{Code, Warning};
 
 use super::report::Report;
 use super::sources;
@@ -88,7 +89,10 @@ impl VariableFlags {
                 let hint = hint(&known).unwrap_or_default();
                 report.errors.push(format!("--var: {problem}{hint}"));
             } else if let Some(hint) = hint(&unset) {
-                report.warnings.push(format!("--var-file: {problem}{hint}"));
+                let message = format!("--var-file: {problem}{hint}");
+                report
+                    .warnings
+                    .push(Warning::new(Code::KeyIgnored, message));
             }
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_v1::rollouts::{History, Version};
 use shoal_v1::services::{ScaleService, ServiceDetails};
 use shoal_v1::session::Session;
@@ -18,12 +18,19 @@ use crate::response::{parse, read};
 /// Marathon's message for an instance of a pod whose agent is unreachable.
 const UNREACHABLE: &str = "pod instance has become unreachable";
 
-/// Whether a request failed because the node does not know its route. Release 0.1 has the second wording.
+/// Whether a request failed because the node does not know its route.
 pub fn lacks_route(failure: &Failure) -> bool {
-    failure.exit == Exit::NotFound
-        && ["no route matches", "nothing is at"]
-            .iter()
-            .any(|it| failure.error.starts_with(it))
+    failure.code == ErrorCode::NoRoute
+}
+
+/// Whether an older node refused a request because it does not know a field.
+pub fn lacks_field(failure: &Failure, field: &str) -> bool {
+    failure.error.contains(&format!("unknown field `{field}`"))
+}
+
+/// Whether a drain was refused because the cluster is still at the format level of release 0.1.
+pub fn is_at_level_1(failure: &Failure) -> bool {
+    failure.error == shoal_v1::drain::NEEDS_UPGRADE
 }
 
 pub(super) fn check_route(failure: Failure) -> Result<(), Failure> {
@@ -178,15 +185,6 @@ fn of_pod(pod: &Value, deployed: &[&Value]) -> ServiceDetails {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_an_unknown_route_means_an_old_master() {
-        let lacks = |error: &str| lacks_route(&Failure::new(Exit::NotFound, error, ""));
-        assert!(
-            lacks("nothing is at /shoal/v1/services") && lacks("no route matches /shoal/v1/groups")
-        );
-        assert!(!lacks("service /a does not exist"));
-    }
 
     #[test]
     fn the_instances_of_a_pod_are_counted() {

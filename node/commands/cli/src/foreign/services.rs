@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_marathon::{absolute, with_defaults};
 
@@ -63,12 +63,13 @@ pub(super) fn change(
     let mark = if path.contains('?') { '&' } else { '?' };
     let made = client.deploy(method, &format!("{path}{mark}force={force}"), body);
     // Marathon's message names its query parameter.
-    made.map_err(|failure| match failure.error.starts_with("App is locked") {
+    made.map_err(|failure| match failure.code == ErrorCode::Locked {
         true => Failure::new(
             failure.exit,
             "the service is locked by a deployment in progress",
             "wait until it ends, or cancel it with --force; `shoal deployments` lists it",
-        ),
+        )
+        .with_code(failure.code),
         false => failure,
     })
 }

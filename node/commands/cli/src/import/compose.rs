@@ -5,11 +5,12 @@ use std::path::PathBuf;
 use clap::Args;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::export::Specs;
+use shoal_v1::warning::Code;
 use shoal_workload::Workload;
 
 use crate::definitions::compose::Project;
 use crate::definitions::{self, ComposeFlags, VariableFlags, Warnings};
-use crate::output::{OutputForm, print_json, print_text, say};
+use crate::output::{OutputForm, note, print_json, print_text, warn};
 
 /// `shoal import compose`.
 #[derive(Clone, Debug, Args)]
@@ -54,21 +55,30 @@ pub(super) fn import(form: OutputForm, flags: &ProjectFlags) -> Result<(), Failu
         }
     }
     for name in project.iter().flat_map(|it| it.secrets.keys()) {
-        say(format!(
-            "note: the output omits the value of a secret; store it with `shoal secret set {name}`"
-        ));
+        note(
+            Code::NotConverted,
+            format!(
+                "the output omits the value of a secret; store it with `shoal secret set {name}`"
+            ),
+        );
     }
     for (volume, path) in project.iter().flat_map(|it| &it.data) {
         let path = path.display();
-        say(format!(
-            "warning: the output omits the data in {path}; to copy it into the volume {volume}, apply the Compose file first"
-        ));
+        warn(
+            Code::NotConverted,
+            format!(
+                "the output omits the data in {path}; to copy it into the volume {volume}, apply the Compose file first"
+            ),
+        );
     }
     for path in project.iter().flat_map(|it| it.bundles.values()) {
-        say(format!(
-            "warning: the output omits the files of {}; to upload them, apply the Compose file first",
-            path.display()
-        ));
+        warn(
+            Code::NotConverted,
+            format!(
+                "the output omits the files of {}; to upload them, apply the Compose file first",
+                path.display()
+            ),
+        );
     }
     print_text(&match form {
         OutputForm::Table => specs.to_toml(),

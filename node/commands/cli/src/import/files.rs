@@ -7,9 +7,10 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
 use shoal_import::Report;
 use shoal_import::limits::FILE_BYTES;
+use shoal_v1::warning::Code;
 
 use crate::limits::DIAGNOSTICS;
-use crate::output::say;
+use crate::output::warn;
 
 /// The name and the text of each file. A directory stands for its `.json` files by name, and `-` for standard input.
 ///
@@ -63,7 +64,7 @@ pub fn finish(mut report: Report) -> Result<(), Failure> {
         ));
     }
     for warning in report.warnings {
-        say(format!("warning: {warning}"));
+        warn(Code::NotConverted, warning);
     }
     Ok(())
 }

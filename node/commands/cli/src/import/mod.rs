@@ -9,7 +9,7 @@ pub mod marathon;
 use clap::Subcommand;
 use serde_json::{Value, json};
 use shoal_client::client::{Client, UNREACHABLE};
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 
 use crate::output::{Column, OutputForm, print_list, text_at};
 use chronos::ChronosFlags;
@@ -69,9 +69,10 @@ pub fn source(source: &str, paths: &[&str]) -> Result<Value, Failure> {
 
 /// Who does not answer there is no master of ours.
 fn unanswered(source: &str, failure: Failure) -> Failure {
-    let Some(why) = failure.error.strip_prefix(UNREACHABLE) else {
+    if failure.code != ErrorCode::Unreachable {
         return failure;
-    };
+    }
+    let why = failure.error.trim_start_matches(UNREACHABLE);
     let hint = "pass the URL of a running scheduler, http://HOST:PORT, or a file with its response";
     Failure::new(Exit::Failed, format!("{source} does not answer{why}"), hint)
 }

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
-use shoal_kv::{Error, path};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
+use shoal_kv::path;
 use shoal_v1::kv::{KvImport, KvNode};
 
 use crate::kv::preflight::{self, Findings};
@@ -159,7 +159,7 @@ fn write(client: &Client, mut nodes: &[KvNode], zxid: i64) -> Result<(), Failure
             },
         ) {
             Ok(()) => nodes = rest,
-            Err(failure) if failure.error.ends_with(&Error::RateExceeded.to_string()) => {
+            Err(failure) if failure.code == ErrorCode::RateLimited => {
                 std::thread::sleep(limits::KV_RETRY)
             }
             Err(failure) => return Err(failure),

@@ -10,7 +10,7 @@ use crate::say;
 use clap::Args;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use shoal_client::client::Client;
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_kv::limits::{TIMEOUT_MAX, TIMEOUT_MIN};
 use shoal_v1::kv::{KvOpen, KvPut, KvSession, KvSessionKey, KvValue, KvWritten};
 use tokio::signal::unix::{SignalKind, signal};
@@ -112,9 +112,7 @@ impl LockFlags {
                 return Ok(None);
             }
             let Some(node) = list.as_ref().map_err(Failure::clone)?.nodes.first() else {
-                if let Some(failure) = refusal
-                    .filter(|it| !it.error.ends_with(&shoal_kv::Error::NodeExists.to_string()))
-                {
+                if let Some(failure) = refusal.filter(|it| it.code != ErrorCode::AlreadyExists) {
                     return Err(failure);
                 }
                 // The next read shows the outcome.

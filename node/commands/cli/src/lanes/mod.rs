@@ -10,12 +10,13 @@ use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_client::lanes::{LaneRow, Lanes, PATH};
-use shoal_host::failure::{Exit, Failure};
+use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
+use shoal_v1::warning::Code;
 
 use crate::limits::LANE_POLL;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, print_rows, printable, say, text_at};
+use crate::output::{ColumnOf, OutputForm, print_rows, printable, text_at, warn};
 use crate::response::{parse, to_json};
 
 /// The commands of lanes, apart from `shoal run --lane`.
@@ -85,7 +86,7 @@ fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     ];
     print_rows(form, &to_json(&lanes), &lanes.lanes, &columns)?;
     for warning in &lanes.warnings {
-        say(format!("warning: {warning}"));
+        warn(Code::Incomplete, warning);
     }
     Ok(())
 }
@@ -98,12 +99,8 @@ fn fetch(client: &Client) -> Result<Lanes, Failure> {
 }
 
 fn too_old(failure: Failure) -> Failure {
-    match failure.exit == Exit::NotFound && failure.error.starts_with("no route matches") {
-        true => Failure::new(
-            Exit::Failed,
-            "this node is too old for lanes",
-            "upgrade the cluster",
-        ),
+    match failure.code == ErrorCode::NoRoute {
+        true => Failure::too_old("this node is too old for lanes", "upgrade the cluster"),
         false => failure,
     }
 }

@@ -8,10 +8,11 @@ use shoal_v1::sso::{
     DEVICE_POLL_PATH, DEVICE_START_PATH, DeviceFlow, DevicePoll, DeviceProgress, DeviceStart,
 };
 use shoal_v1::tokens::CreatedToken;
+use shoal_v1::warning::Code;
 
 use super::{LoginFlags, timed_out};
 use crate::limits::LOGIN_WAIT;
-use crate::output::say;
+use crate::output::{say, warn};
 use crate::response::{parse, to_json};
 
 /// Source: RFC 8628, section 3.5.
@@ -47,7 +48,7 @@ pub(super) fn sign_in(client: &Client, flags: &LoginFlags) -> Result<CreatedToke
             Ok(_) => {}
             Err(failure) if is_final => return Err(failure),
             Err(failure) => {
-                say(format_args!("warning: {}; trying again", failure.error));
+                warn(Code::StepFailed, format!("{}; trying again", failure.error));
                 interval += SLOW_DOWN;
             }
         }

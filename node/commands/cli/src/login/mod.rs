@@ -16,12 +16,13 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
 use shoal_v1::sso::{EXCHANGE_PATH, Exchange, SIGN_OUT_PATH, SignedOut};
 use shoal_v1::tokens::{CreatedToken, TokenInfo};
+use shoal_v1::warning::Code;
 
 use crate::list::confirm;
-use crate::output::{OutputForm, escaped, say};
+use crate::output::{OutputForm, escaped, report, warn};
 use crate::response::{parse, to_json};
 use crate::tokens::summary;
-use crate::trust_warnings;
+
 use destination::Destination;
 
 const ID_TOKEN_VARIABLE: &str = "SHOAL_ID_TOKEN";
@@ -119,10 +120,13 @@ fn login(target: &Target, form: OutputForm, flags: &LoginFlags) -> Result<(), Fa
     context.save(&located.path)?;
     let previous = previous.filter(Context::is_signed_in);
     if previous.is_some_and(|it| revoke(&located, &it).is_err()) {
-        say(format_args!(
-            "warning: cannot revoke the previous token of context {}; it may stay valid until it expires",
-            located.label
-        ));
+        warn(
+            Code::TokenStillValid,
+            format!(
+                "cannot revoke the previous token of context {}; it may stay valid until it expires",
+                located.label
+            ),
+        );
     }
 
     let default = contexts.default_context();
@@ -132,14 +136,18 @@ fn login(target: &Target, form: OutputForm, flags: &LoginFlags) -> Result<(), Fa
     }
     let name = &located.label;
     if target.token.is_some() {
-        say(format_args!(
-            "warning: {TOKEN_VARIABLE} overrides the token of context {name} while it is set"
-        ));
+        warn(
+            Code::OtherContext,
+            format!("{TOKEN_VARIABLE} overrides the token of context {name} while it is set"),
+        );
     }
     if target.located().unwrap_or_default().as_ref() != Some(&located) {
-        say(format_args!(
-            "warning: commands use another context; pass `--context {name}`, or run `shoal context use {name}`"
-        ));
+        warn(
+            Code::OtherContext,
+            format!(
+                "commands use another context; pass `--context {name}`, or run `shoal context use {name}`"
+            ),
+        );
     }
     let line = format!("signed in: context {name} has {}\n", summary(&info));
     let context = located.label;
@@ -173,13 +181,13 @@ fn logout(target: &Target, form: OutputForm, name: Option<&str>) -> Result<(), F
         Some(name) => Some(Contexts::of_user().find(name)?),
         None => target.located()?,
     };
-    let signed_out = |revoked, line: &str| confirm(form, &to_json(&SignedOut { revoked }), line);
+    let signed_out = |result: &SignedOut, line: &str| confirm(form, &to_json(result), line);
     let Some(located) = located else {
-        return signed_out(false, "not signed in\n");
+        return signed_out(&SignedOut::default(), "not signed in\n");
     };
     let (name, mut context) = (&located.label, Context::load(&located.path)?);
     if context.token.is_none() {
-        return signed_out(false, "not signed in\n");
+        return signed_out(&SignedOut::default(), "not signed in\n");
     }
     if !context.is_signed_in() {
         let error = format!("the token of context {name} is not from `shoal login`");
@@ -187,29 +195,28 @@ fn logout(target: &Target, form: OutputForm, name: Option<&str>) -> Result<(), F
             "`shoal token revoke` revokes a token, and `shoal context remove` deletes a context";
         return Err(Failure::new(Exit::Failed, error, hint));
     }
-    let client = sign_in_client(&located, &context).ok();
-    let warning = client.and_then(|it| trust_warnings::lost_with_own_token(&it));
-    let revoked = revoke(&located, &context).map_err(|failure| Failure {
+
+    let result = revoke(&located, &context).map_err(|failure| Failure {
         hint: format!("the token may still be valid; try again, or discard it with `shoal context remove {name}`"),
         ..failure
     })?;
-    trust_warnings::warn(warning);
+    report(result.findings.clone());
     (context.token, context.login_id) = (None, None);
     context.save(&located.path)?;
     signed_out(
-        revoked,
+        &result,
         &escaped(&format!("signed out of context {name}\n")),
     )
 }
 
-/// Revokes a context's token at that context's masters. Returns whether it was still valid.
-fn revoke(located: &Located, context: &Context) -> Result<bool, Failure> {
+/// Revokes a context's token at that context's masters. The result says whether it was still valid.
+fn revoke(located: &Located, context: &Context) -> Result<SignedOut, Failure> {
     let client = sign_in_client(located, context)?;
     let answer = client.request("POST", SIGN_OUT_PATH, None)?;
     match answer.status {
         // The token has expired, or is already revoked.
-        401 => Ok(false),
-        _ => parse::<SignedOut>(answer.into_json()?).map(|it| it.revoked),
+        401 => Ok(SignedOut::default()),
+        _ => parse(answer.into_json()?),
     }
 }
 

@@ -106,7 +106,7 @@ pub(super) fn start_restart(
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
     let id = absolute("", &flags.service);
     let notes = removal::notes(client, &flags.service);
-    crate::removal_warnings::print(client, vec![id.clone()]);
+    super::removal::announce(client, vec![id.clone()]);
     let made = remove(client, &id, flags.change.force)?;
     let (started, done) = (format!("{id}: removal started"), format!("{id} is removed"));
     let finished = await_deployment(client, flags.change, &made, Some(&flags.service))

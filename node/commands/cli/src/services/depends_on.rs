@@ -7,12 +7,13 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::apply::dependency_path;
 use shoal_spec::export::{self, Specs};
+use shoal_v1::warning::Code;
 use shoal_workload::Workload;
 
 use super::FileFlags;
 use crate::definitions::{Definition, Kind};
 use crate::jobs;
-use crate::output::say;
+use crate::output::warn;
 use crate::response::{found, parse};
 
 /// Prints a warning for each such name. With `--strict`, the first is an error.
@@ -39,7 +40,7 @@ pub(super) fn check(
                     "name a service, a group or a job without a schedule, and apply its file too";
                 return Err(Failure::new(Exit::Usage, why, hint));
             }
-            say(format!("warning: {why}, so it is ignored"));
+            warn(Code::KeyIgnored, format!("{why}, so it is ignored"));
         }
     }
     Ok(())

@@ -14,6 +14,7 @@ use shoal_spec::export::{self, Specs};
 use shoal_spec::model::Service;
 use shoal_spec::store;
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
+use shoal_v1::warning::Code;
 use shoal_workload::compile;
 
 use super::history::{previous, timestamp};
@@ -21,7 +22,7 @@ use super::project::Preparation;
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind, VariableFlags};
 use crate::foreign::{self, plan::stored_apps};
-use crate::output::{Column, OutputForm, print_list, say, text_at};
+use crate::output::{Column, OutputForm, print_list, text_at, warn};
 use crate::response::{found, parse, to_json};
 
 /// What `--hide-values` prints for a value.
@@ -93,7 +94,10 @@ pub fn diff(client: &Client, form: OutputForm, flags: &DiffFlags) -> Result<(), 
             }
         }
         if foreign.iter().any(|one| one.kind == Kind::Job) {
-            say("warning: `shoal diff` does not compare jobs in Chronos' format; use `shoal plan`");
+            warn(
+                Code::Incomplete,
+                "`shoal diff` does not compare jobs in Chronos' format; use `shoal plan`",
+            );
         }
     } else {
         rows = version_rows(client, form, flags)?;

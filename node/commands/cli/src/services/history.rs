@@ -167,7 +167,9 @@ pub(super) fn start_rollback(
         &RollBackService { version, force },
     )
     .or_else(|failure| old_master::rollback(client, failure, service, &target.version, force))?;
-    crate::job_warnings::print(versions.flat_map(|it| it.rollback_warnings));
+    versions.for_each(|it| {
+        crate::output::report_received(&it.rollback_warnings, &it.rollback_findings)
+    });
     let started = format!("{service}: rollback to version {number} started");
     let done = match made["unchanged"] == true {
         true => format!(

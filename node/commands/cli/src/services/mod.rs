@@ -20,7 +20,7 @@ mod project;
 mod project_actions;
 mod project_plan;
 mod refresh;
-mod removal;
+pub(crate) mod removal;
 mod resume;
 pub mod scaling;
 mod stop_order;
@@ -169,7 +169,7 @@ pub struct PlanFlags {
 /// The input of `shoal apply`, `plan` and `validate`.
 #[derive(Args, Clone, Debug)]
 pub struct FileFlags {
-    /// Treat warnings, such as unknown keys, as errors. `plan` also fails if an instance would not fit.
+    /// Treat warnings about unknown or ignored keys, lost data and exposed private keys as errors. `plan` also fails if an instance would not fit.
     #[arg(long)]
     pub strict: bool,
     /// The variables of the files.
@@ -284,7 +284,7 @@ fn check_indexes(client: &Client, definitions: &[Definition]) -> Result<(), Fail
     }
     wait::rollouts(client, None)?.map(drop).ok_or_else(|| {
         let why = "the master is too old for --indexes";
-        Failure::new(Exit::Failed, why, "upgrade the cluster first")
+        Failure::too_old(why, "upgrade the cluster first")
     })
 }
 

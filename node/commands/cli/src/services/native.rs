@@ -10,7 +10,7 @@ use shoal_v1::published::{self, Published, PublishedPort};
 use super::ApplyFlags;
 use crate::definitions::{Definition, Kind};
 use crate::limits::LISTED_ADDRESSES;
-use crate::output::{print_text, printable, say};
+use crate::output::{print_text, printable, report_received, say};
 use crate::response::{parse, to_json};
 
 /// Groups the native services that depend on each other.
@@ -64,9 +64,7 @@ pub(super) fn submit(
         }
         response => parse(response.map_err(|failure| refused(batch, failure))?)?,
     };
-    for warning in &applied.warnings {
-        say(format!("warning: {}", printable(warning)));
-    }
+    report_received(&applied.warnings, &applied.findings);
     let output = |Definition { kind, name, .. }: &Definition| {
         let (key, outcomes) = match kind {
             Kind::Job => ("job", &applied.jobs),
@@ -98,7 +96,7 @@ pub(super) fn request<'a>(definitions: impl Iterator<Item = &'a Definition>) -> 
 
 /// Whether an older master refused a request because it does not know a field.
 pub(super) fn lacks_field(failure: &Failure, field: &str) -> bool {
-    failure.exit == Exit::Usage && failure.error.contains(&format!("unknown field `{field}`"))
+    failure.exit == Exit::Usage && crate::foreign::old_master::lacks_field(failure, field)
 }
 
 /// One step of `--canaries`.
@@ -117,7 +115,7 @@ fn refused(batch: &[&Definition], failure: Failure) -> Failure {
     if failure.exit == Exit::NotFound {
         let error = format!("{}: the master is too old for this format", batch[0].origin);
         let hint = "upgrade the cluster, or use a Marathon or Chronos definition";
-        return Failure::new(Exit::Failed, error, hint);
+        return Failure::too_old(error, hint);
     }
     let names = match batch {
         [first, _, _, _, ..] => format!("{} and {} more", first.name, batch.len() - 1),

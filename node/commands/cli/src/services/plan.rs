@@ -17,7 +17,9 @@ use super::{PlanFlags, fit, list, many_sites, native};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
 use crate::foreign::plan::{LEGACY, gather};
-use crate::output::{Column, OutputForm, print_json, print_text, printable, say, table, text_at};
+use crate::output::{
+    Column, OutputForm, print_json, print_text, report_received, say, table, text_at,
+};
 use crate::placement::effect;
 use crate::{foreign, jobs, lanes, site_rollouts};
 
@@ -63,6 +65,7 @@ impl Rows {
             forecast,
             changes,
             warnings,
+            findings,
         }) = plan
         else {
             request.apply = None;
@@ -70,9 +73,7 @@ impl Rows {
             rows.placement = fit::ask(client, &request)?.map(|it| it.forecast);
             return Ok(rows);
         };
-        for warning in &warnings {
-            say(format!("warning: {}", printable(warning)));
-        }
+        report_received(&warnings, &findings);
         let changes =
             BTreeMap::from_iter(changes.iter().map(|it| ((it.kind == "lane", &it.name), it)));
         for one in own {
@@ -116,7 +117,7 @@ impl Rows {
             "lanes": self.lanes,
             "sites": self.sites,
             "placement": self.placement,
-            "refusal": refusal.map(|it| json!({ "error": it.error, "hint": it.hint })),
+            "refusal": refusal.map(Failure::to_json),
         }));
         verdict.and(printed)
     }

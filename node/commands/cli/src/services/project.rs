@@ -131,7 +131,7 @@ pub(super) fn stop(
     };
     // With rollouts, each service is stopped and warns by itself.
     if group.rollouts.is_empty() {
-        crate::removal_warnings::print(client, services.iter().map(ToString::to_string).collect());
+        super::removal::announce(client, services.iter().map(ToString::to_string).collect());
     }
     let stopped = super::stop_order::stop_dependents(client, form, group, flags)?;
     let services = Vec::from_iter(

@@ -10,13 +10,14 @@ use shoal_http::query::encode;
 use shoal_v1::deployments::{Deployment, DeploymentList, PATH};
 use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 use shoal_v1::traffic::{self, ServiceTraffic};
+use shoal_v1::warning::Code;
 
 use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
 use crate::limits::{
     CRASH_ROUND, FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT,
 };
-use crate::output::{printable, say};
+use crate::output::{printable, say, warn};
 use crate::response::parse;
 use crate::tasks::Log;
 
@@ -96,9 +97,12 @@ fn warn_of_unconfirmed_limits(client: &Client, deployment: &str) {
         let path = format!("{}/{}", traffic::PATH, encode(service));
         let found = client.get(&path).and_then(parse::<ServiceTraffic>);
         if let Some(why) = found.map_or_else(|it| Some(it.error), |it| it.unconfirmed) {
-            say(format!(
-                "warning: {service} was updated, but its max_error_rate of {limit}% is unconfirmed: {why}"
-            ));
+            warn(
+                Code::ErrorRateUnmeasured,
+                format!(
+                    "{service} was updated, but its max_error_rate of {limit}% is unconfirmed: {why}"
+                ),
+            );
         }
     }
 }

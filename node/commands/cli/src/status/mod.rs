@@ -167,11 +167,7 @@ fn too_old(failure: Failure) -> Failure {
     }
     let hint =
         "upgrade the masters; until then use `shoal services`, `shoal jobs` and `shoal agents`";
-    Failure::new(
-        Exit::Failed,
-        "this master is too old for `shoal status`",
-        hint,
-    )
+    Failure::too_old("this master is too old for `shoal status`", hint)
 }
 
 fn has_leader(problems: &[Problem]) -> bool {

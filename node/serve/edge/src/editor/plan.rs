@@ -12,6 +12,7 @@ use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::export::Specs;
 use shoal_spec::read::{MultiSite, Object};
 use shoal_v1::services::{FilePlan, PlannedChange, SpecError, TomlPlan};
+use shoal_v1::warning::{Kind, Warning};
 
 use super::file;
 use super::slot::Slot;
@@ -105,7 +106,7 @@ fn plan_objects(
     // A lock is no error of the file: the editor offers to override it when the request is refused.
     let plan = plan(false).or_else(|_| plan(true));
     let plan = plan.map_err(|refusal| locate(objects, refusal))?;
-    warnings.extend(plan.warnings.iter().map(|it| locate_warning(objects, it)));
+    warnings.extend(plan.findings.iter().map(|it| locate_warning(objects, it)));
     let has_request = !plan.changes.is_empty();
     changes.extend(plan.changes);
     changes.sort_by_cached_key(|it| index_of(objects, (&it.kind, &it.name)));
@@ -123,18 +124,23 @@ fn index_of(objects: &[Object], (kind, name): (&str, &str)) -> Option<usize> {
 }
 
 fn locate(objects: &[Object], refusal: Refusal) -> Diagnostic {
-    let index = match &refusal.subject {
-        Some((kind, name)) => index_of(objects, (kind, name)),
-        None => (objects.iter()).rposition(|it| refusal.message.contains(&it.name)),
-    };
+    let index = (refusal.subject.as_ref()).and_then(|(kind, name)| index_of(objects, (kind, name)));
     Diagnostic::new(objects[index.unwrap_or(0)].position, refusal.message)
 }
 
-/// Places a warning at the first definition that it names.
-fn locate_warning(objects: &[Object], message: &str) -> Diagnostic {
-    let mut words = message.split([' ', ':']).filter(|it| it.starts_with('/'));
-    let own = words.find_map(|word| objects.iter().find(|it| it.name == word));
-    Diagnostic::new(own.unwrap_or(&objects[0]).position, message.to_owned())
+/// Places a warning at the first definition that it is about.
+fn locate_warning(objects: &[Object], warning: &Warning) -> Diagnostic {
+    let kinds = [
+        (Kind::Service, "service"),
+        (Kind::Job, "job"),
+        (Kind::Lane, "lane"),
+    ];
+    let index = kinds.iter().find_map(|(kind, table)| {
+        warning
+            .names(*kind)
+            .find_map(|name| index_of(objects, (table, name)))
+    });
+    Diagnostic::new(objects[index.unwrap_or(0)].position, &warning.message).with_code(warning.code)
 }
 
 #[cfg(test)]
@@ -145,8 +151,10 @@ mod tests {
     fn a_warning_has_the_line_of_its_service() {
         let text = "[service.a]\ncommand = 'true'\n[service.ab]\ncommand = 'true'\n";
         let (objects, _) = file::read(text, &Default::default(), &mut Vec::new()).unwrap();
-        for (message, line) in [("/ab: why", 3), ("a route of /ab fails", 3), ("why", 1)] {
-            assert_eq!(locate_warning(&objects, message).position.line, line);
+        for (service, line) in [("/ab", 3), ("/a", 1), ("/other", 1)] {
+            let warning =
+                Warning::new(shoal_v1::warning::Code::Other, "/ab: why").about_service(service);
+            assert_eq!(locate_warning(&objects, &warning).position.line, line);
         }
     }
 }

@@ -59,7 +59,7 @@ pub async fn answer(
 async fn delete(api: &Api, caller: &Caller, lane: &str) -> Outcome {
     let master = api.master.get().ok_or_else(|| {
         let hint = "only a master can delete a lane";
-        reply::unchanged("this node is not a master of a running cluster", hint)
+        reply::not_master(hint)
     })?;
     lanes::delete(api, caller, master, lane).await?;
     Ok(reply::empty(StatusCode::NO_CONTENT))

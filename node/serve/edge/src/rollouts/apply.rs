@@ -110,10 +110,14 @@ fn check_selection(request: &ApplySites, applied: &AppliedSites) -> Result<(), B
         let error = format!(
             "`sites` matches no site, so {kind} {name} would be removed from all its sites"
         );
-        return Err(conflict(
+        let hint = "correct `sites`, or confirm with --force (`\"force\": true` in the request)";
+        return Err(Box::new(reply::coded(
+            reply::ErrorCode::NeedsForce,
+            StatusCode::CONFLICT,
             error,
-            "correct `sites`, or confirm with --force (`\"force\": true` in the request)",
-        ));
+            "",
+            hint,
+        )));
     }
     let canaries = wanted.sites().canaries;
     if matched().next().is_some()
@@ -197,7 +201,8 @@ fn compare(
         .filter(|_| wanted.kind == Kind::Service);
     let ids = services.filter_map(|site| ServiceId::new(&wanted.member(site)).ok());
     changes.extend(ids.map(removal));
-    applied.warnings = site_warnings(permit.api, view, &wanted.name, &changes);
+    applied.findings = site_warnings(permit.api, view, &changes);
+    applied.warnings = shoal_v1::warning::messages(&applied.findings);
     Ok(applied)
 }
 

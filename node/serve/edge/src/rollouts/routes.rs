@@ -111,10 +111,9 @@ async fn commit(master: &Mailbox, call: Arc<Call>) -> Result<Reply, Box<Reply>> 
         if matches!(refused, Refused::NeedsLevel(_)) {
             return Err(conflict(refused.to_string(), ""));
         } else if refused != Refused::Conflict {
-            return Ok(reply::problem(
+            return Ok(responses::refused(
                 responses::status_of(&refused),
-                refused.to_string(),
-                "",
+                &refused,
                 "",
             ));
         }
@@ -152,7 +151,9 @@ impl Call {
                 let (rollout, target) = self.find(&view.state, name)?;
                 let mut described = rollout.describe(target);
                 if query(self.query.as_deref(), "rollback").as_deref() == Some("true") {
-                    described.rollback_warnings = rollback::of_sites(&self.api, view, &rollout);
+                    described.rollback_findings = rollback::of_sites(&self.api, view, &rollout);
+                    described.rollback_warnings =
+                        shoal_v1::warning::messages(&described.rollback_findings);
                 }
                 Ok((json(&described), None))
             }

@@ -58,10 +58,7 @@ pub(super) fn unknown(name: &str) -> Box<Reply> {
 pub(super) async fn ledger(api: &Api, is_stale: bool) -> Result<View, Box<Reply>> {
     let no_master = || {
         let hint = "send the request to a master; an agent reports its own site at /shoal/v1/site";
-        Box::new(reply::unchanged(
-            "this node is not a master of a running cluster",
-            hint,
-        ))
+        Box::new(reply::not_master(hint))
     };
     let request = match is_stale {
         true => shoal_master::Request::ReadStale,

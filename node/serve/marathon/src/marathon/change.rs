@@ -198,7 +198,10 @@ impl Call<'_> {
         });
         let found = uncovered(&view.state.services, &changes.collect()).pop();
         found.map_or(Ok(()), |it| {
-            let why = format!("after this change, {it}; use `shoal apply` or `shoal stop`");
+            let why = format!(
+                "after this change, {}; use `shoal apply` or `shoal stop`",
+                it.message
+            );
             Err(refused(&Problem::Text(why)))
         })
     }

@@ -134,7 +134,14 @@ pub(super) fn check_level(state: &State, command: &DrainCommand) -> Result<(), B
         ..=2 => NEEDS_UPGRADE,
         3.. => "moving volumes needs format level 3",
     };
-    Err(conflict(error.to_owned(), "", hint))
+    let code = reply::ErrorCode::NeedsFinalize;
+    Err(Box::new(reply::coded(
+        code,
+        StatusCode::CONFLICT,
+        error,
+        "",
+        hint,
+    )))
 }
 
 pub(super) fn agent_name(state: &State, agent: AgentId) -> String {

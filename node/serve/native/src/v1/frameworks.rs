@@ -82,7 +82,7 @@ impl Call<'_> {
     }
 }
 
-fn framework(state: &State, id: &FrameworkId, row: &FrameworkRow) -> FrameworkSummary {
+pub(super) fn framework(state: &State, id: &FrameworkId, row: &FrameworkRow) -> FrameworkSummary {
     let status = match row.stream() {
         Some(_) => "connected",
         None => "disconnected",

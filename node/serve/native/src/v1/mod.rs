@@ -72,7 +72,7 @@ use shoal_serve_core::route::orders::{ImageRoute, VolumeRoute};
 use shoal_serve_core::route::security::SecurityRoute;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{audit, page};
+use shoal_serve_core::{audit, page, responses};
 use shoal_v1::responses::Empty;
 
 pub use images::leader::{run as run_image_inspections, run_images};
@@ -412,7 +412,7 @@ pub fn refusal(refused: &Refused) -> Reply {
         Refused::Offers(_) | Refused::Quorum(_) | Refused::TaskEnded(_) => StatusCode::CONFLICT,
         Refused::NeedsLevel(_) | Refused::Conflict | Refused::Kv(_) => StatusCode::CONFLICT,
     };
-    reply::problem(status, refused.to_string(), "", hint)
+    responses::refused(status, refused, hint)
 }
 
 /// How an answer without content looks.

@@ -126,7 +126,8 @@ impl Call<'_> {
         let (api, number, past) = (Arc::clone(self.api), asked.number, asked.spec.clone());
         self.written(view, move |view| {
             if let Some(own) = history.iter_mut().find(|it| it.number == number) {
-                own.rollback_warnings = rollback::of_service(&api, view, &id, past);
+                own.rollback_findings = rollback::of_service(&api, view, &id, past);
+                own.rollback_warnings = shoal_v1::warning::messages(&own.rollback_findings);
             }
             History { versions, history }
         })

@@ -11,6 +11,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::upgrade::{Blocker, Process, VERSION_TAG};
 use shoal_master::{Request, State, View};
 use shoal_v1::upgrade::{FINALIZE_PATH, NodeVersion, UpgradeStatus};
+use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::{Call, Outcome, listing};
 
@@ -106,8 +107,8 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
     masters.sort();
     agents.sort();
     blockers.sort();
-    let mut warnings = pending_host_ports(&view.state);
-    warnings.extend(backup_warning(level));
+    let mut findings = pending_host_ports(&view.state);
+    findings.extend(backup_warning(level).map(|it| Warning::new(Code::NeedsUpgrade, it)));
     UpgradeStatus {
         level,
         target_level: FormatLevel::NEWEST,
@@ -115,7 +116,8 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
         agents,
         blockers,
         rollout: super::upgrade_rollout::describe(view),
-        warnings,
+        warnings: shoal_v1::warning::messages(&findings),
+        findings,
     }
 }
 
@@ -127,30 +129,34 @@ pub(super) fn backup_warning(level: FormatLevel) -> Option<String> {
 }
 
 /// Names the definitions that wait for a host port which only the next level offers. No port grant was checked for them.
-fn pending_host_ports(state: &State) -> Vec<String> {
+fn pending_host_ports(state: &State) -> Vec<Warning> {
     if state.level().supports(Feature::HostPorts) {
         return Vec::new();
     }
     let mut wanted = Vec::new();
     for (id, row) in state.services.services() {
-        wanted.extend(FixedPorts::of(&row.spec).map(|port| (format!("service {id}"), port)));
+        wanted.extend(
+            FixedPorts::of(&row.spec)
+                .map(|port| ((Kind::Service, "service", id.to_string()), port)),
+        );
     }
     for (name, row) in state.jobs.jobs() {
         let ranges = host_ports::ranges(&row.spec.task.resources, "ports");
         let ports =
             ranges.flat_map(|it| (it.begin..=it.end).map_while(|port| u16::try_from(port).ok()));
-        wanted.extend(ports.map(|port| (format!("job {name}"), port)));
+        wanted.extend(ports.map(|port| ((Kind::Job, "job", name.to_string()), port)));
     }
     wanted.retain(|(_, port)| {
         let mut agents = state.offers.agents();
         !host_ports::is_dynamic(*port)
             && !agents.any(|(_, row)| host_ports::includes(&row.info.resources, "ports", *port))
     });
-    let warn = |(subject, port)| {
-        format!(
-            "{subject} waits for host port {port}, and may open it on every address of an agent after \
+    let warn = |((kind, noun, name), port)| {
+        let message = format!(
+            "{noun} {name} waits for host port {port}, and may open it on every address of an agent after \
              finalizing; remove the port if it must stay closed"
-        )
+        );
+        Warning::new(Code::HostPortOpens, message).about(kind, name)
     };
     wanted.into_iter().map(warn).collect()
 }

@@ -11,10 +11,12 @@ use shoal_controllers::offsite::TargetRecord;
 use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_lanes::LaneRecord;
 use shoal_master::State;
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 use shoal_workload::defaults::{SNAPSHOTS_KEPT, volume_name};
 use shoal_workload::model::Service;
 
+use super::warnings::about;
 use crate::v1::volume_data::select;
 
 /// Host paths that need no backup.
@@ -29,7 +31,7 @@ const SYSTEM_PATHS: [&str; 7] = [
 ];
 
 /// The warnings for replacing the definition of a service with `new`.
-pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<String> {
+pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<Warning> {
     let old = state.services.service(id).map(|row| &*row.spec);
     let Some(old) = old.filter(|it| it.has_volumes() && it.definition != new.definition) else {
         return Vec::new();
@@ -37,17 +39,23 @@ pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<
     let [Some(before), Some(after)] = [old, new].map(|it| Service::stored(&it.definition)) else {
         return Vec::new();
     };
-    let mut all = shrunk(&before, &after);
+    let mut all = Vec::from_iter(
+        shrunk(&before, &after)
+            .into_iter()
+            .map(|it| (Code::VolumeShrinks, it)),
+    );
     // The plan of a Compose project has its own note about unused volumes.
     if after.project.is_none() {
-        all.extend(replaced(old, new, |name| {
+        let found = replaced(old, new, |name| {
             state.services.volumes.named.get(name).is_some()
-        }));
+        });
+        all.extend(found.into_iter().map(|it| (Code::VolumeReplaced, it)));
     }
-    all.extend(fewer_snapshots(&before, &after, || {
-        most_snapshots(state, id)
-    }));
-    all.iter().map(|it| format!("{id}: {it}")).collect()
+    let fewer = fewer_snapshots(&before, &after, || most_snapshots(state, id));
+    all.extend(fewer.map(|it| (Code::SnapshotsPruned, it)));
+    all.iter()
+        .map(|(code, why)| about(id, *code, why))
+        .collect()
 }
 
 /// The size of each sized volume in MiB, by its name.
@@ -155,42 +163,43 @@ pub fn external_mounts(demands: &[Demand]) -> BTreeSet<&str> {
 }
 
 /// Warns once of each mount that the service's snapshots or the cluster's backups will omit.
-pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) -> Option<String> {
+pub(super) fn not_backed_up(state: &State, id: &ServiceId, new: &ServiceSpec) -> Option<Warning> {
     let old = state.services.service(id).map(|row| &*row.spec);
     let paths = newly_omitted(old, new, TargetRecord::of(&state.records).is_some());
     (!paths.is_empty()).then(|| {
-        format!(
-            "{id}: snapshots and off-site backups omit host and NFS mounts; back up {paths:.300} separately"
-        )
+        let why = format!("snapshots and off-site backups omit host and NFS mounts; back up {paths:.300} separately");
+about(id, Code::NotBackedUp, &why)
     })
 }
 
 /// As [`not_backed_up`], for a job.
-pub(super) fn job_not_backed_up(state: &State, name: &JobName, new: &[Demand]) -> Option<String> {
+pub(super) fn job_not_backed_up(state: &State, name: &JobName, new: &[Demand]) -> Option<Warning> {
     let old = state
         .jobs
         .job(name)
         .map(|row| state.jobs.demands_of(row.number));
     omitted_mounts(state, &format!("job {name}"), old.unwrap_or_default(), new)
+        .map(|it| it.about(Kind::Job, name))
 }
 
 /// As [`not_backed_up`], for a lane.
-pub(super) fn lane_not_backed_up(state: &State, name: &str, new: &[Demand]) -> Option<String> {
+pub(super) fn lane_not_backed_up(state: &State, name: &str, new: &[Demand]) -> Option<Warning> {
     let old = state
         .records
         .get::<LaneRecord>(name)
         .and_then(|it| it.spec());
     let old = old.map(|it| it.demands).unwrap_or_default();
-    omitted_mounts(state, &format!("lane {name}"), &old, new)
+    omitted_mounts(state, &format!("lane {name}"), &old, new).map(|it| it.about(Kind::Lane, name))
 }
 
-fn omitted_mounts(state: &State, subject: &str, old: &[Demand], new: &[Demand]) -> Option<String> {
+fn omitted_mounts(state: &State, subject: &str, old: &[Demand], new: &[Demand]) -> Option<Warning> {
     TargetRecord::of(&state.records)?;
     let paths = added_mounts(old, new);
     (!paths.is_empty()).then(|| {
-        format!(
+        let message = format!(
             "{subject}: off-site backups omit host and NFS mounts; back up {paths:.300} separately"
-        )
+        );
+        Warning::new(Code::NotBackedUp, message)
     })
 }
 

@@ -10,6 +10,7 @@ use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_builtin::services::{Others, ServiceChange, Wanted, job_named};
 use shoal_builtin::{Services, ServicesCommand};
+use shoal_http::reply::ErrorCode;
 use shoal_marathon::{App, Subscription, parse_indexes};
 use shoal_master::Refused;
 use shoal_master::batch::Step;
@@ -47,7 +48,8 @@ impl Planner {
             let outcome = Outcome::of(change.known.map(|_| is_same));
             if draft.outcomes.services.insert(id, outcome).is_some() {
                 let error = format!("service {} is defined twice", change.service);
-                return Err(Refusal::new(StatusCode::BAD_REQUEST, &error, ""));
+                let refusal = Refusal::new(StatusCode::BAD_REQUEST, &error, "");
+                return Err(about("service", change.service.as_str())(refusal));
             }
             draft.services.push(change);
         }
@@ -57,8 +59,7 @@ impl Planner {
             wanted: Wanted::Nothing,
         });
         let all = Vec::from_iter(removals.chain(draft.services.iter().cloned()));
-        publishing::check(&self.api, &self.caller, state, &all)
-            .map_err(|it| Refusal::new(StatusCode::UNPROCESSABLE_ENTITY, &it.error, it.hint))?;
+        publishing::check(&self.api, &self.caller, state, &all)?;
         for mut changes in self.deployments(request, draft)? {
             // A deployment that begins after the view gives its services new versions, so the ledger never cancels it.
             let (subject, others) = (("service", changes[0].service.to_string()), Others::Cancel);
@@ -228,7 +229,8 @@ impl Planner {
         }
         match errors.is_empty() {
             true => Ok(superseded),
-            false => Err(Refusal::new(
+            false => Err(Refusal::coded(
+                ErrorCode::Locked,
                 StatusCode::CONFLICT,
                 &errors.join("; "),
                 LOCKED_HINT,

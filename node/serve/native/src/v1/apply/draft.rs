@@ -134,7 +134,7 @@ impl Planner {
                 .filter(|it| it.left != Some(0));
             if let Some((old, new)) = old.zip(staged.jobs.job(name)) {
                 let warning = super::warnings::enabled_again(name.as_str(), &old.spec, &new.spec);
-                draft.outcomes.warnings.extend(warning);
+                draft.outcomes.findings.extend(warning);
             }
         }
         for change in &mut draft.services {
@@ -152,7 +152,8 @@ impl Planner {
             removed,
             || Some(staged.services.clone()),
         );
-        draft.outcomes.warnings.extend(warnings);
+        draft.outcomes.findings.extend(warnings);
+        draft.outcomes.warnings = shoal_v1::warning::messages(&draft.outcomes.findings);
         Ok(draft)
     }
 
@@ -184,7 +185,7 @@ impl Planner {
             draft.steps.extend(step);
         }
         let omitted = super::data::job_not_backed_up(&self.view.state, &job.name, &job.demands);
-        draft.outcomes.warnings.extend(omitted);
+        draft.outcomes.findings.extend(omitted);
         draft.outcomes.jobs.insert(name, outcome);
         draft.jobs.push(job);
         Ok(())
@@ -223,7 +224,7 @@ impl Planner {
                 subject = Some(("lane", name.clone()));
             }
             let omitted = super::data::lane_not_backed_up(&self.view.state, name, &spec.demands);
-            draft.outcomes.warnings.extend(omitted);
+            draft.outcomes.findings.extend(omitted);
             draft.outcomes.lanes.insert(name.clone(), outcome);
         }
         let step = subject.map(|it| (it, Step::Records(Proto(writes))));

@@ -4,10 +4,13 @@ use std::collections::BTreeSet;
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_master::{State, listeners};
+use shoal_v1::warning::{Code, Warning};
 use shoal_workload::Decoded;
 
+use super::warnings::about;
+
 /// The warnings for replacing the definition of a service that has instances with `new`.
-pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<String> {
+pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<Warning> {
     let services = &state.services;
     let Some(row) = services.service(id) else {
         return Vec::new();
@@ -18,13 +21,15 @@ pub(super) fn warnings(state: &State, id: &ServiceId, new: &ServiceSpec) -> Vec<
     }
     let indexes = instances().filter_map(|it| services.index_of(it.0));
     let all = [
-        moved(&row.spec, new),
-        other_header(&row.spec, new),
-        renumbered(&row.spec, new, &indexes.collect()),
+        (Code::SiteChanged, moved(&row.spec, new)),
+        (Code::ProxyProtocolChanged, other_header(&row.spec, new)),
+        (
+            Code::InstancesRenumbered,
+            renumbered(&row.spec, new, &indexes.collect()),
+        ),
     ];
-    all.iter()
-        .flatten()
-        .map(|it| format!("{id}: {it}"))
+    all.into_iter()
+        .filter_map(|(code, why)| Some(about(id, code, &why?)))
         .collect()
 }
 

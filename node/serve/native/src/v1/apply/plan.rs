@@ -94,6 +94,7 @@ impl Planner {
             forecast,
             changes,
             warnings: outcomes.warnings,
+            findings: outcomes.findings,
         })
     }
 

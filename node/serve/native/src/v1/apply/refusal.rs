@@ -4,8 +4,9 @@ use std::fmt::Display;
 
 use http::StatusCode;
 use shoal_auth::authorize::Denied;
-use shoal_http::reply::{self, Reply};
+use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::Refused;
+use shoal_proxy::conflict::Conflict;
 
 /// The table of a definition, such as `service`, and its id or name.
 pub(super) type Subject = (&'static str, String);
@@ -22,10 +23,14 @@ pub struct Refusal {
 
 impl Refusal {
     pub(super) fn new(status: StatusCode, error: &str, hint: &str) -> Refusal {
+        Refusal::coded(ErrorCode::of_status(status.as_u16()), status, error, hint)
+    }
+
+    pub(super) fn coded(code: ErrorCode, status: StatusCode, error: &str, hint: &str) -> Refusal {
         let separator = if hint.is_empty() { "" } else { "; " };
         Refusal::of(
             format!("{error}{separator}{hint}"),
-            reply::problem(status, error, "", hint),
+            reply::coded(code, status, error, "", hint),
         )
     }
 
@@ -49,6 +54,19 @@ pub(super) fn about<E: Into<Refusal>>(table: &'static str, name: &str) -> impl F
     move |error| Refusal {
         subject: Some((table, name.to_owned())),
         ..error.into()
+    }
+}
+
+impl From<Conflict> for Refusal {
+    fn from(conflict: Conflict) -> Refusal {
+        Refusal {
+            subject: conflict.service.map(|id| ("service", id.to_string())),
+            ..Refusal::new(
+                StatusCode::UNPROCESSABLE_ENTITY,
+                &conflict.error,
+                conflict.hint,
+            )
+        }
     }
 }
 

@@ -15,35 +15,38 @@ use shoal_master::View;
 use shoal_secrets::references::service_uses;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{protected_routes, releases};
+use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::warnings;
 
 /// The warnings for restoring the definition `past`.
-pub fn of_service(api: &Api, view: &View, id: &ServiceId, past: ServiceSpec) -> Vec<String> {
+pub fn of_service(api: &Api, view: &View, id: &ServiceId, past: ServiceSpec) -> Vec<Warning> {
     let Some(row) = view.state.services.service(id) else {
         return Vec::new();
     };
     let mut all = missing(
         api,
         view,
-        id.as_str(),
+        (Kind::Service, id.as_str()),
         &secrets(&past) - &secrets(&row.spec),
     );
     let lost = protection::lost(id, &row.spec, &past);
     let repeated = protected_routes::opened(id, &row.spec, &past).filter(|_| lost.is_some());
-    all.extend(lost.map(|it| format!("this rollback {it}")));
+    all.extend(lost.map(|it| {
+        Warning::new(Code::RouteUnprotected, format!("this rollback {it}")).about_service(id)
+    }));
     let change = ServiceChange {
         service: id.clone(),
         known: Some(row.version),
         wanted: Wanted::Kept(Box::new(past)),
     };
     all.extend(warnings::of_changes(api, view, &[change]));
-    all.retain(|it| Some(it) != repeated.as_ref());
+    all.retain(|it| Some(&it.message) != repeated.as_ref());
     all
 }
 
 /// The warnings for restoring the earlier version of a definition with `sites`.
-pub fn of_sites(api: &Api, view: &View, rollout: &Rollout) -> Vec<String> {
+pub fn of_sites(api: &Api, view: &View, rollout: &Rollout) -> Vec<Warning> {
     let Some(past) = rollout.earlier.as_ref().and_then(|it| it.read()) else {
         return Vec::new();
     };
@@ -67,16 +70,21 @@ pub fn of_sites(api: &Api, view: &View, rollout: &Rollout) -> Vec<String> {
             }
         }
     }
-    let mut all = missing(api, view, &past.name, &needed - &used);
-    all.extend(dropped(&past.name, rollout, |it| selected.contains_key(it)));
-    all.extend(warnings::site_warnings(api, view, &past.name, &changes));
+    let kind = match past.kind == shoal_spec::read::Kind::Service {
+        true => Kind::Service,
+        false => Kind::Job,
+    };
+    let mut all = missing(api, view, (kind, &past.name), &needed - &used);
+    let dropped = dropped(&past.name, rollout, |it| selected.contains_key(it));
+    all.extend(dropped.map(|it| Warning::new(Code::SitesRemoved, it).about(kind, &past.name)));
+    all.extend(warnings::site_warnings(api, view, &changes));
     all
 }
 
 /// Warns of the visible services whose rollback needs a secret that was deleted.
 ///
 /// Masters, sites and Marathon's clients also roll back, and have no place for a warning of their own.
-pub fn without_secret(view: &View, sight: &Sight, name: &SecretName) -> Option<String> {
+pub fn without_secret(view: &View, sight: &Sight, name: &SecretName) -> Option<Warning> {
     let services = &view.state.services;
     let mut found = BTreeSet::new();
     for (id, row) in services.services() {
@@ -93,11 +101,12 @@ pub fn without_secret(view: &View, sight: &Sight, name: &SecretName) -> Option<S
         });
         found.extend(needing.map(|(id, _)| id.as_str()));
     }
-    let names = Vec::from_iter(found).join(", ");
+    let found = Vec::from_iter(found);
+    let names = found.join(", ");
     (!names.is_empty()).then(|| {
-        format!(
-            "the previous version of {names:.300} uses secret {name}, so a rollback fails until you set it again"
-        )
+        let message = format!(
+"the previous version of {names:.300} uses secret {name}, so a rollback fails until you set it again");
+Warning::new(Code::SecretMissing, message).about(Kind::Secret, name).about_all(Kind::Service, found)
     })
 }
 
@@ -110,7 +119,12 @@ fn dropped(name: &str, rollout: &Rollout, is_selected: impl Fn(&str) -> bool) ->
 }
 
 /// `needed` omits the secrets in use. Those cannot be deleted by accident, so they are probably files on the agents.
-fn missing(api: &Api, view: &View, name: &str, mut needed: BTreeSet<String>) -> Vec<String> {
+fn missing(
+    api: &Api,
+    view: &View,
+    (kind, name): (Kind, &str),
+    mut needed: BTreeSet<String>,
+) -> Vec<Warning> {
     // Without a key, all secrets are files on the agents.
     if api.secrets_key().is_none() {
         return Vec::new();
@@ -119,10 +133,13 @@ fn missing(api: &Api, view: &View, name: &str, mut needed: BTreeSet<String>) -> 
         needed.remove(&stored.name.to_string());
     }
     let warning = |secret| {
-        format!(
+        let message = format!(
             "the earlier version of {name} cannot start without the secret {secret}; \
              unless the agents have it in `secrets_dir`, run `shoal secret set {secret}`"
-        )
+        );
+        Warning::new(Code::SecretMissing, message)
+            .about(kind, name)
+            .about(Kind::Secret, secret)
     };
     needed.iter().map(warning).collect()
 }

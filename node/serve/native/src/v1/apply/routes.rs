@@ -11,6 +11,7 @@ use shoal_master::State;
 use shoal_pki::ClusterKey;
 use shoal_secrets::references::password_files;
 use shoal_serve_core::protected_routes::{opened, rerouted};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 
 /// The warnings about new definitions. `staged` returns the services after the change.
@@ -19,7 +20,7 @@ pub(super) fn warnings<'a>(
     staged: impl FnOnce() -> Option<Services>,
     key: Option<&ClusterKey>,
     services: impl Iterator<Item = (&'a ServiceId, &'a ServiceSpec)>,
-) -> Vec<String> {
+) -> Vec<Warning> {
     // An inventory decrypts every key, which most requests do not need.
     let inventory = LazyCell::new(|| {
         let mut after = state.clone();
@@ -32,8 +33,15 @@ pub(super) fn warnings<'a>(
         if old.is_some_and(|old| old.definition == new.definition) {
             continue;
         }
-        all.extend(old.and_then(|old| opened(id, old, new)));
-        all.extend(old.and_then(|old| rerouted(id, old, new)));
+        let of_service = |code, message: String| Warning::new(code, message).about_service(id);
+        let changed = old
+            .into_iter()
+            .flat_map(|old| [opened(id, old, new), rerouted(id, old, new)]);
+        all.extend(
+            changed
+                .flatten()
+                .map(|it| of_service(Code::RouteUnprotected, it)),
+        );
         let files = BTreeSet::from_iter(password_files(new));
         let has_tls = Decoded::of(new).exposures().iter().any(|(_, it)| it.tls);
         if (has_tls || !files.is_empty())
@@ -42,13 +50,16 @@ pub(super) fn warnings<'a>(
             let errors = files
                 .iter()
                 .filter_map(|name| inventory.passwords.error(new, name));
-            all.extend(errors.map(|why| format!("a route of {id} answers 503: {why}")));
-            all.extend(
-                inventory
-                    .hosts
-                    .iter()
-                    .find_map(|it| missing_certificate(id, it)),
-            );
+            all.extend(errors.map(|why| {
+                of_service(
+                    Code::RouteUnavailable,
+                    format!("a route of {id} answers 503: {why}"),
+                )
+            }));
+            all.extend(inventory.hosts.iter().find_map(|it| {
+                let message = missing_certificate(id, it)?;
+                Some(of_service(Code::CertificateMissing, message).about(Kind::Route, &it.name))
+            }));
         }
     }
     all

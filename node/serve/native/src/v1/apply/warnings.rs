@@ -10,6 +10,7 @@ use shoal_master::batch::Step;
 use shoal_master::{State, View};
 use shoal_serve_core::protected_routes::uncovered;
 use shoal_serve_core::state::Api;
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::{Job, Service};
 
 use super::{data, outages, routes};
@@ -22,35 +23,46 @@ pub(super) fn all(
     services: &[(&ServiceId, &ServiceSpec)],
     removed: &[ServiceId],
     staged: impl FnOnce() -> Option<Services>,
-) -> Vec<String> {
+) -> Vec<Warning> {
     let mut all = Vec::new();
     for (id, new) in services {
         all.extend(data::warnings(state, id, new));
         all.extend(data::not_backed_up(state, id, new));
         all.extend(outages::warnings(state, id, new));
-        all.extend(unmeasured(state, id, new));
+        let message = unmeasured(state, id, new);
+        all.extend(message.map(|it| Warning::new(Code::ErrorRateUnmeasured, it).about_service(id)));
         let old = state.services.service(id).map(|row| &*row.spec);
         if old.and_then(ServiceSpec::private_networks) != new.private_networks() {
             let others = || state.services.services().map(|(_, row)| &*row.spec);
-            all.extend(not_internal(new, others).map(|it| format!("{id}: {it}")));
+            all.extend(
+                not_internal(new, others).map(|it| about(id, Code::NetworkNotInternal, &it)),
+            );
         }
     }
     let written = services.iter().map(|(id, new)| (*id, Some(*new)));
     let changes = removed.iter().map(|id| (id, None)).chain(written);
     let opened = uncovered(&state.services, &changes.collect()).into_iter();
-    all.extend(opened.map(|it| it + "; if that is unintended, protect that service's route too"));
+    all.extend(opened.map(|mut it| {
+        it.message += "; if that is unintended, protect that service's route too";
+        it
+    }));
     let services = services.iter().copied();
     all.extend(routes::warnings(state, staged, api.secrets_key(), services));
     all
 }
 
-/// The warnings about the definition `name` with `sites`, whose rollout will make these changes.
-pub fn site_warnings(api: &Api, view: &View, name: &str, changes: &[ServiceChange]) -> Vec<String> {
-    merged(name, &of_changes(api, view, changes))
+/// A warning whose message starts with the id of its service.
+pub(super) fn about(id: &ServiceId, code: Code, why: &str) -> Warning {
+    Warning::new(code, format!("{id}: {why}")).about_service(id)
+}
+
+/// The warnings about a definition with `sites`, whose rollout will make these changes.
+pub fn site_warnings(api: &Api, view: &View, changes: &[ServiceChange]) -> Vec<Warning> {
+    merged(of_changes(api, view, changes))
 }
 
 /// The warnings about changes that are not staged yet.
-pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> Vec<String> {
+pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> Vec<Warning> {
     let written = || changes.iter().filter(|it| it.wanted.spec().is_some());
     let staged = || {
         let mut now = Moment::new(view.time, shoal_host::clock::calendar());
@@ -68,29 +80,42 @@ pub(super) fn of_changes(api: &Api, view: &View, changes: &[ServiceChange]) -> V
     all(api, &view.state, &Vec::from_iter(specs), &removed, staged)
 }
 
-/// Keeps the first of the warnings that differ only in the site's service.
-fn merged(name: &str, warnings: &[String]) -> Vec<String> {
-    let (prefix, mut groups) = (format!("{name}/"), BTreeMap::new());
+/// Merges the warnings of different sites that have the same code and the same other objects. The first site's message stays.
+fn merged(warnings: Vec<Warning>) -> Vec<Warning> {
+    let (mut seen, mut groups) = (BTreeMap::new(), BTreeMap::<_, Warning>::new());
     for warning in warnings {
-        let words = Vec::from_iter(warning.split(' ').filter(|it| !it.starts_with(&prefix)));
-        groups.entry(words).or_insert((warning, 0)).1 += 1;
+        let (services, others): (Vec<_>, Vec<_>) =
+            (warning.objects.iter().cloned()).partition(|it| it.kind == Kind::Service);
+        // One site can have several, for example one for each volume.
+        let position = seen
+            .entry((warning.code, others.clone(), services.clone()))
+            .or_insert(0);
+        *position += 1;
+        groups
+            .entry((warning.code, others, *position))
+            .and_modify(|first| first.objects.extend(services))
+            .or_insert(warning);
     }
-    let all = groups.into_values().map(|(first, count)| match count {
-        1 => first.clone(),
-        _ => format!("{first} ({count} sites have this warning)"),
+    let all = groups.into_values().map(|mut first| {
+        let count = first.names(Kind::Service).count();
+        if count > 1 {
+            first.message += &format!(" ({count} sites have this warning)");
+        }
+        first
     });
     all.collect()
 }
 
 /// Warns if `new` enables a job that was disabled by something other than its file.
-pub(super) fn enabled_again(name: &str, old: &JobSpec, new: &JobSpec) -> Option<String> {
+pub(super) fn enabled_again(name: &str, old: &JobSpec, new: &JobSpec) -> Option<Warning> {
     let is_enabled = old.switch == Switch::Off && new.switch == Switch::On;
     if !is_enabled || Job::stored(&old.definition).is_some_and(|it| it.disabled) {
         return None;
     }
-    Some(format!(
+    let message = format!(
         "this file enables the disabled job {name}; to keep it disabled, set `disabled = true`"
-    ))
+    );
+    Some(Warning::new(Code::JobEnabled, message).about(Kind::Job, name))
 }
 
 /// In Docker, `internal` belongs to a network. Here each member declares it.
@@ -130,10 +155,26 @@ mod tests {
 
     #[test]
     fn sites_share_a_warning() {
-        let all = ["/db/a: one", "/db/b: one", "/db/b: two"].map(str::to_owned);
+        let of = |id, code, why| about(&ServiceId::new(id).unwrap(), code, why);
+        let all = merged(vec![
+            of("/db/a", Code::VolumeShrinks, "one"),
+            of("/db/b", Code::VolumeShrinks, "one"),
+            of("/db/b", Code::VolumeShrinks, "two"),
+            of("/db/a", Code::CertificateMissing, "a").about(Kind::Route, "a.test"),
+            of("/db/b", Code::CertificateMissing, "b").about(Kind::Route, "b.test"),
+        ]);
         assert_eq!(
-            merged("/db", &all),
-            ["/db/a: one (2 sites have this warning)", "/db/b: two"]
+            shoal_v1::warning::messages(&all),
+            [
+                "/db/a: one (2 sites have this warning)",
+                "/db/b: two",
+                "/db/a: a",
+                "/db/b: b"
+            ]
+        );
+        assert_eq!(
+            Vec::from_iter(all[0].names(Kind::Service)),
+            ["/db/a", "/db/b"]
         );
     }
 
@@ -152,6 +193,7 @@ mod tests {
         assert!(
             enabled_again("a", &switched, &on)
                 .unwrap()
+                .message
                 .contains("job a;")
         );
         assert_eq!(enabled_again("a", &switched, &off), None);

@@ -189,6 +189,7 @@ fn gone_reply(asked: Position, gone: Gone) -> Box<Reply> {
     let detail =
         "a master retains only recent events, in memory, and none from before its last snapshot";
     let problem = ErrorBody {
+        code: reply::ErrorCode::Gone.as_str().to_owned(),
         error: format!(
             "position {asked} was requested, but events before {oldest} are no longer retained"
         ),

@@ -3,6 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::job::JobName;
+use shoal_auth::authorize::Sight;
+use shoal_builtin::Jobs;
+use shoal_builtin::jobs::JobRow;
 use shoal_serve_core::visibility::sees;
 use shoal_v1::jobs::JobGraph;
 
@@ -21,12 +24,7 @@ impl Call<'_> {
         };
         self.written(view, move |view| {
             let jobs = &view.state.jobs;
-            let is_visible =
-                |name: &JobName| jobs.job(name).is_some_and(|row| sees(&sight, name, row));
-            let edges = jobs
-                .jobs()
-                .flat_map(|(name, row)| row.parents().iter().map(move |parent| (parent, name)));
-            let graph = Graph::of(edges.filter(|(from, to)| is_visible(from) && is_visible(to)));
+            let graph = Graph::visible(jobs, &sight);
             let names = match &focus {
                 Some(name) => graph.lineage(name),
                 None => graph.workflows(|name| search.matches(&[name.as_str()])),
@@ -42,6 +40,18 @@ impl Call<'_> {
     }
 }
 
+/// A job with its visible ancestors and descendants, the nearest first.
+pub(super) fn lineage<'a>(
+    jobs: &'a Jobs,
+    sight: &Sight,
+    job: &'a JobName,
+) -> Vec<(&'a JobName, &'a JobRow)> {
+    let names = Graph::visible(jobs, sight).lineage(job).into_iter();
+    names
+        .filter_map(|name| Some((name, jobs.job(name)?)))
+        .collect()
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Direction {
     Parent,
@@ -52,6 +62,14 @@ enum Direction {
 struct Graph<'a>(BTreeMap<&'a JobName, Vec<(Direction, &'a JobName)>>);
 
 impl<'a> Graph<'a> {
+    fn visible(jobs: &'a Jobs, sight: &Sight) -> Graph<'a> {
+        let is_visible = |name: &JobName| jobs.job(name).is_some_and(|row| sees(sight, name, row));
+        let edges = jobs
+            .jobs()
+            .flat_map(|(name, row)| row.parents().iter().map(move |parent| (parent, name)));
+        Graph::of(edges.filter(|(from, to)| is_visible(from) && is_visible(to)))
+    }
+
     /// Each edge is a parent and its child.
     fn of(edges: impl Iterator<Item = (&'a JobName, &'a JobName)>) -> Graph<'a> {
         let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();

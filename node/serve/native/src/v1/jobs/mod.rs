@@ -5,6 +5,7 @@
 pub(super) mod describe;
 mod graph;
 mod list;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,12 +75,11 @@ impl Call<'_> {
             (&job, &row.spec),
             view.state.jobs.demands_of(row.number),
         ))?;
+        let (jobs, mut findings) = (&view.state.jobs, Vec::new());
         let command = match verb {
             JobVerb::Run => {
                 let arguments = run_arguments(self.json()?, row)?;
-                return self
-                    .run_job(&view.state.jobs, job, row.number, arguments)
-                    .await;
+                return self.run_job(jobs, job, row.number, arguments).await;
             }
             JobVerb::Enable => JobsCommand::Turn {
                 job,
@@ -91,22 +91,26 @@ impl Call<'_> {
             },
             JobVerb::Kill => JobsCommand::Stop(job),
             JobVerb::Remove => {
-                allowed(authorization::remove_job(
-                    self.caller,
-                    &view.state.jobs,
-                    &job,
-                ))?;
+                allowed(authorization::remove_job(self.caller, jobs, &job))?;
+                findings = warnings::of_removal(&job, &graph::lineage(jobs, &self.sight(), &job));
                 JobsCommand::Remove(job)
             }
             JobVerb::Backfill => {
-                let times = self.missing(&view.state.jobs, row)?;
+                let request: BackfillJob = self.json()?;
+                let (times, lineage) = (
+                    missing(jobs, row, &request)?,
+                    graph::lineage(jobs, &self.sight(), &job),
+                );
+                findings = warnings::of_backfill(jobs, (&job, row), &lineage, &times, !request.all);
                 JobsCommand::Backfill { job, times }
             }
             JobVerb::Rerun => {
                 let RerunJob { due } = self.json()?;
-                let known = view.state.jobs.ended_of(row.number).map(|(_, run)| run.due);
+                let known = jobs.ended_of(row.number).map(|(_, run)| run.due);
                 let due = due.map(|seconds| known_time(known, seconds));
-                let times = vec![due.map_or_else(|| last_bad(&view.state.jobs, &job, row), Ok)?];
+                let times = vec![due.map_or_else(|| last_bad(jobs, &job, row), Ok)?];
+                let ended = jobs.ended_of(row.number).map(|it| it.1);
+                findings.extend(warnings::of_rerun((&job, row), ended, times[0]));
                 JobsCommand::Backfill { job, times }
             }
         };
@@ -119,7 +123,14 @@ impl Call<'_> {
             _ => Vec::new(),
         };
         done(&self.master.ask(Request::ChangeJobs(command)).await)?;
-        Ok(reply::json(StatusCode::OK, &Ordered { times, run: None }))
+        Ok(reply::json(
+            StatusCode::OK,
+            &Ordered {
+                times,
+                run: None,
+                findings,
+            },
+        ))
     }
 
     /// Starts a run, and identifies it unless it was skipped.
@@ -145,36 +156,9 @@ impl Call<'_> {
         let ordered = Ordered {
             times: Vec::from_iter(found.map(|(_, run)| run.due.as_seconds())),
             run: found.map(|(id, _)| id.number),
+            findings: Vec::new(),
         };
         Ok(reply::json(StatusCode::OK, &ordered))
-    }
-
-    /// The times that are to be made up for.
-    fn missing(&self, jobs: &Jobs, row: &JobRow) -> Result<Vec<Timestamp>, Box<Reply>> {
-        let BackfillJob { from, to, all } = self.json()?;
-        let Trigger::Schedule(schedule) = &row.spec.trigger else {
-            return Err(bad(
-                "the job runs after other jobs and has no schedule".to_owned()
-            ));
-        };
-        let mut times = calendar::between(schedule, time(from), time(to), TIMES + 1);
-        if times.len() > TIMES {
-            return Err(bad(format!(
-                "the range contains more than {TIMES} scheduled times: choose a shorter range"
-            )));
-        }
-        let done = jobs.ended_of(row.number);
-        let done = done.filter(|(_, run)| run.fate == Fate::Succeeded);
-        let done = done.map(|(_, run)| run.due);
-        let open = jobs.runs_of(row.number).map(|(_, run)| run.due);
-        let there: Vec<Timestamp> = done.chain(open).collect();
-        times.retain(|at| all || !there.contains(at));
-        match times.is_empty() {
-            true => Err(bad(
-                "the range contains no scheduled time that is left to run".to_owned(),
-            )),
-            false => Ok(times),
-        }
     }
 
     fn job_named<'a>(
@@ -196,6 +180,34 @@ impl Call<'_> {
                     "`shoal jobs` lists jobs",
                 ))
             })
+    }
+}
+
+/// The times that are to be made up for.
+fn missing(jobs: &Jobs, row: &JobRow, request: &BackfillJob) -> Result<Vec<Timestamp>, Box<Reply>> {
+    let &BackfillJob { from, to, all } = request;
+    let Trigger::Schedule(schedule) = &row.spec.trigger else {
+        return Err(bad(
+            "the job runs after other jobs and has no schedule".to_owned()
+        ));
+    };
+    let mut times = calendar::between(schedule, time(from), time(to), TIMES + 1);
+    if times.len() > TIMES {
+        return Err(bad(format!(
+            "the range contains more than {TIMES} scheduled times: choose a shorter range"
+        )));
+    }
+    let done = jobs.ended_of(row.number);
+    let done = done.filter(|(_, run)| run.fate == Fate::Succeeded);
+    let done = done.map(|(_, run)| run.due);
+    let open = jobs.runs_of(row.number).map(|(_, run)| run.due);
+    let there: Vec<Timestamp> = done.chain(open).collect();
+    times.retain(|at| all || !there.contains(at));
+    match times.is_empty() {
+        true => Err(bad(
+            "the range contains no scheduled time that is left to run".to_owned(),
+        )),
+        false => Ok(times),
     }
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use shoal_v1::projects::{ContainerAddition, ProjectPlan, ProjectRequest, completed};
+use shoal_v1::warning::{Code, Severity, Warning};
 use shoal_workload::model::{Container, Image, Inspected, Pid, Service, Volume};
 use shoal_workload::{KeyError, compile};
 
@@ -100,10 +101,11 @@ pub(super) fn warn_of_discarded(
         let open = open.filter(|it| !is_mounted(own, it) && !has_mount(*it) && !is_kernel_path(it));
         let paths = Vec::from_iter(open).join(", ");
         if !paths.is_empty() {
-            plan.warnings.push(format!(
+            let message = format!(
                 "{id} has no volume for its image's VOLUME {paths:.300}, so every restart erases that data; mount \
                  a volume there, or accept it with `image.keep_volumes = false`"
-            ));
+            );
+            plan.add(Warning::new(Code::ImageVolumeDiscarded, message).about_service(id));
         }
     }
 }
@@ -257,19 +259,50 @@ impl Change<'_> {
             .iter()
             .filter(|it| obstacle.is_some() || old.iter().all(|old| old.source != it.source));
         let paths = Vec::from_iter(new.map(|it| it.path.as_str())).join(", ");
-        plan.notes.extend((!paths.is_empty()).then(|| match obstacle {
-            Some(why) => format!("{id}: each instance has its own VOLUME {paths}, which an update or a move empties, because {why}; mount a volume there to keep the data"),
-            None => format!("{id} keeps its image's VOLUME {paths} in an anonymous volume, which pins it to one agent; to discard that data at each update, {OPT_OUT}"),
-        }));
+        if paths.is_empty() {
+            return;
+        }
+        let (code, message) = match obstacle {
+            Some(why) => (
+                Code::ImageVolumeDiscarded,
+                format!(
+                    "{id}: each instance has its own VOLUME {paths}, which an update or a move empties, because {why}; mount a volume there to keep the data"
+                ),
+            ),
+            None => (
+                Code::ImageVolumeKept,
+                format!(
+                    "{id} keeps its image's VOLUME {paths} in an anonymous volume, which pins it to one agent; to discard that data at each update, {OPT_OUT}"
+                ),
+            ),
+        };
+        plan.add(Warning::note(code, message).about_service(self.id));
     }
 
     fn report_unknown(&self, may_lose: bool, plan: &mut ProjectPlan) {
         let (id, name) = (self.id, &self.image.name);
-        match self.answer(Version::Wanted).and_then(Result::err) {
-            None => plan.notes.push(format!("{id}: this token cannot deploy, so {name} was not inspected; `shoal apply` may add volumes")),
-            Some(why) if may_lose => plan.refusals.push(format!("{id}: the update could erase a VOLUME of the running container, because {name} cannot be inspected: {why}; retry later, or to discard such data, {OPT_OUT}")),
-            Some(why) => plan.warnings.push(format!("{id}: the user and the volumes of {name} are unknown: {why}; apply the file again when the image is available")),
-        }
+        let (severity, message) = match self.answer(Version::Wanted).and_then(Result::err) {
+            None => (
+                Severity::Note,
+                format!(
+                    "{id}: this token cannot deploy, so {name} was not inspected; `shoal apply` may add volumes"
+                ),
+            ),
+            Some(why) if may_lose => (
+                Severity::Refusal,
+                format!(
+                    "{id}: the update could erase a VOLUME of the running container, because {name} cannot be inspected: {why}; retry later, or to discard such data, {OPT_OUT}"
+                ),
+            ),
+            Some(why) => (
+                Severity::Warning,
+                format!(
+                    "{id}: the user and the volumes of {name} are unknown: {why}; apply the file again when the image is available"
+                ),
+            ),
+        };
+        let finding = Warning::new(Code::ImageUninspected, message).with_severity(severity);
+        plan.add(finding.about_service(id));
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::{Feature, ServiceId};
 use shoal_master::State;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest, clear_contents};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::{Image, ImageDigest, Instances, Pid, Pull, Service};
 
 use super::inspect::{Answer, NO_AGENT};
@@ -137,13 +138,16 @@ impl Resolver {
         }
         for Image { name, .. } in service.images().filter(|it| it.pin == Some(false)) {
             if self.deployed.get(name).is_some_and(Option::is_some) {
-                plan.warnings.push(format!("{id}: without its digest, {name} may return to an older build that an agent has cached"));
+                let message = format!(
+                    "{id}: without its digest, {name} may return to an older build that an agent has cached"
+                );
+                plan.add(Warning::new(Code::BuildsDiffer, message).about_service(id));
             }
         }
         if self.pulls && self.is_disabled {
-            plan.refusals.push(format!(
-                "{id}: --pull needs upgraded agents and `shoal upgrade finalize`"
-            ));
+            let message =
+                format!("{id}: --pull needs upgraded agents and `shoal upgrade finalize`");
+            plan.add(Warning::refusal(Code::NeedsUpgrade, message).about_service(id));
         }
         plan.digests.insert(id.to_owned(), digests);
         moved
@@ -161,8 +165,8 @@ impl Resolver {
         let found = match answer {
             Ok(found) => found,
             Err(why) if self.pulls || need == Need::Pull && old.is_some() && why != NO_AGENT => {
-                plan.refusals
-                    .push(format!("{id}: cannot resolve {name}: {why}"));
+                let message = format!("{id}: cannot resolve {name}: {why}");
+                plan.add(Warning::refusal(Code::ImageUnresolved, message).about_service(id));
                 return None;
             }
             Err(why) => {
@@ -170,7 +174,10 @@ impl Resolver {
                     Some(_) => "a newer build may be missed",
                     None => "agents may run different builds",
                 };
-                plan.warnings.push(format!("{id}: cannot resolve {name}, so {result}: {why}; apply the file with --pull later"));
+                let message = format!(
+                    "{id}: cannot resolve {name}, so {result}: {why}; apply the file with --pull later"
+                );
+                plan.add(Warning::new(Code::ImageUnresolved, message).about_service(id));
                 return None;
             }
         };
@@ -185,7 +192,7 @@ impl Resolver {
                 && found.matches_cache,
         };
         let short = format!("{:.19}", new.digest);
-        plan.notes.push(match old {
+        let message = match old {
             Some(old) if old.digest == new.digest => return Some(old.clone()),
             Some(old) => {
                 plan.moved.insert(id.to_owned());
@@ -193,11 +200,15 @@ impl Resolver {
             }
             None if new.adopted => format!("{id}: {name} is {short}, which already runs"),
             None if need == Need::Adopt => {
-                plan.warnings.push(format!("{id}: {name} has moved since it was pulled, so new instances may run another build; --pull deploys {short}"));
+                let message = format!(
+                    "{id}: {name} has moved since it was pulled, so new instances may run another build; --pull deploys {short}"
+                );
+                plan.add(Warning::new(Code::BuildsDiffer, message).about_service(id));
                 return None;
             }
             None => format!("{id}: {name} is {short}"),
-        });
+        };
+        plan.add(Warning::note(Code::ImageResolved, message).about_service(id));
         Some(new)
     }
 }
@@ -228,14 +239,19 @@ pub(super) fn written(service: &Service) -> serde_json::Value {
 
 /// Warns of services that share a tag but not its build.
 pub(super) fn check(plan: &mut ProjectPlan) {
-    let mut builds = BTreeMap::<_, BTreeSet<_>>::new();
-    for (name, own) in plan.digests.values().flatten() {
-        builds.entry(name).or_default().insert(&own.digest);
+    let mut builds = BTreeMap::<_, (BTreeSet<_>, Vec<_>)>::new();
+    for (id, digests) in plan.digests.clone() {
+        for (name, own) in digests {
+            let (digests, services) = builds.entry(name).or_default();
+            digests.insert(own.digest);
+            services.push(id.clone());
+        }
     }
-    for (name, _) in builds.iter().filter(|(_, it)| it.len() > 1) {
-        plan.warnings.push(format!(
+    for (name, (_, services)) in builds.iter().filter(|(_, it)| it.0.len() > 1) {
+        let message = format!(
             "these services run different builds of {name}; --pull gives all of them the newest"
-        ));
+        );
+        plan.add(Warning::new(Code::BuildsDiffer, message).about_all(Kind::Service, services));
     }
 }
 

@@ -26,6 +26,7 @@ use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
+use shoal_v1::warning::{Code, Warning};
 
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
@@ -132,10 +133,18 @@ pub fn plan(
         match rules {
             Rules::Docker => additions::plan(subject, &found, &mut plan),
             Rules::OldAgent => {
-                plan.refusals.extend(nfs::on_old_agent(subject));
                 plan.earlier.push(subject.id.to_owned());
-                plan.refusals
-                    .extend(additions::loss_on_old_agent(subject, &found));
+                for (code, why) in [
+                    (Code::NeedsUpgrade, nfs::on_old_agent(subject)),
+                    (
+                        Code::ImageVolumeDiscarded,
+                        additions::loss_on_old_agent(subject, &found),
+                    ),
+                ] {
+                    if let Some(why) = why {
+                        plan.add(Warning::refusal(code, why).about_service(subject.id));
+                    }
+                }
             }
             Rules::Unchanged | Rules::NotFinalized => plan.earlier.push(subject.id.to_owned()),
         }

@@ -9,6 +9,7 @@ use shoal_api::Feature;
 use shoal_auth::authorize::Sight;
 use shoal_master::State;
 use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::Volume;
 
 use super::subject::{Definition, Subject, containers, split};
@@ -57,7 +58,14 @@ pub(super) fn keep_local(
         if !state.level().supports(Feature::Nfs) {
             plan.local_volumes.insert(name.clone());
         } else if (is_in_use || exists && !is_remote) && plan.local_volumes.insert(name.clone()) {
-            plan.notes.push(format!("the volume {full} already exists, so it stays local and its NFS options are ignored; to use the export, copy the data there and rename the volume"));
+            let message = format!(
+                "the volume {full} already exists, so it stays local and its NFS options are ignored; to use the export, copy the data there and rename the volume"
+            );
+            plan.add(
+                Warning::note(Code::VolumeStaysLocal, message)
+                    .about_service(id)
+                    .about(Kind::Volume, full),
+            );
         }
     }
     for (_, is_global, name, volume) in wanted

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::InstanceId;
 use shoal_master::State;
 use shoal_v1::projects::{Orphan, ProjectPlan, ProjectRequest};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::Service;
 
 use super::additions;
@@ -88,7 +89,9 @@ pub(super) fn plan(
 ) {
     let writers = new_writers(subjects, plan);
     plan.orphans = find(request, deployed, &writers);
-    plan.refusals.extend(stopping(state, &writers));
+    if let Some(refusal) = stopping(state, &writers) {
+        plan.add(refusal);
+    }
     let used = BTreeSet::from_iter(
         subjects
             .iter()
@@ -107,16 +110,22 @@ pub(super) fn plan(
             if let Storage::Named(name) = own
                 && (old.sites.is_some() || state.services.volumes.named.get(&name).is_some())
             {
-                plan.notes.push(format!(
-                    "the volume {name} of {id} is unused by the project {fate}, and keeps its data; to use the data, mount the volume `{}`", split(&name).1
-                ));
+                let message = format!(
+                    "the volume {name} of {id} is unused by the project {fate}, and keeps its data; to use the data, mount the volume `{}`",
+                    split(&name).1
+                );
+                plan.add(
+                    Warning::note(Code::VolumeUnused, message)
+                        .about_service(id)
+                        .about(Kind::Volume, name),
+                );
             }
         }
     }
 }
 
 /// Refuses a new writer while a task of another, removed service may still write to its volume.
-fn stopping(state: &State, writers: &BTreeMap<Storage, &str>) -> Option<String> {
+fn stopping(state: &State, writers: &BTreeMap<Storage, &str>) -> Option<Warning> {
     let mut live = state
         .offers
         .tasks()
@@ -135,7 +144,8 @@ fn stopping(state: &State, writers: &BTreeMap<Storage, &str>) -> Option<String> 
             // After a restore, a service takes its own tasks back.
             let own = spec.id.as_str().strip_prefix(&writer.trim_start_matches('/').replace('/', "_"));
             (is_removed && !own.is_some_and(|it| it.starts_with(['.', '_']))).then(|| {
-                format!("{writer}: a task of a removed service still uses the volume {name}; retry when it has stopped")
+                let message = format!("{writer}: a task of a removed service still uses the volume {name}; retry when it has stopped");
+                Warning::refusal(Code::SecondWriter, message).about_service(writer).about(Kind::Volume, name)
             })
         })
     })

@@ -2,6 +2,7 @@
 
 use shoal_api::{Feature, FormatLevel};
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::compile;
 use shoal_workload::model::{Instances, Service};
 
@@ -107,29 +108,41 @@ pub(super) fn explain(
             .iter()
             .zip(rules)
             .filter(|(it, own)| **own == wanted && is_news(it));
-        Some(Vec::from_iter(all.map(|(it, _)| it.id)).join(", ")).filter(|it| !it.is_empty())
+        Some(Vec::from_iter(all.map(|(it, _)| it.id))).filter(|it| !it.is_empty())
+    };
+    let mut note = |message: String, ids: &[&str]| {
+        plan.add(Warning::note(Code::ContainerRules, message).about_all(Kind::Service, ids));
     };
     let (switched, kept) = (ids(Rules::Docker), ids(Rules::Unchanged));
-    plan.notes.extend(
-        switched
-            .iter()
-            .map(|ids| format!("this update gives Docker's rules to {ids}")),
-    );
-    plan.notes.extend(kept.iter().map(|ids| format!("the earlier container rules stay for {ids}, until an update or `shoal apply --docker-rules`")));
-    plan.notes.extend(
-        switched
-            .or(kept)
-            .map(|_| format!("Docker's rules add: {DIFFERENCES}")),
-    );
+    if let Some(ids) = &switched {
+        note(
+            format!("this update gives Docker's rules to {}", ids.join(", ")),
+            ids,
+        );
+    }
+    if let Some(ids) = &kept {
+        let names = ids.join(", ");
+        let message = format!(
+            "the earlier container rules stay for {names}, until an update or `shoal apply --docker-rules`"
+        );
+        note(message, ids);
+    }
+    if switched.or(kept).is_some() {
+        note(format!("Docker's rules add: {DIFFERENCES}"), &[]);
+    }
     for (rules, fix) in [
         (Rules::NotFinalized, "run `shoal upgrade finalize`"),
         (Rules::OldAgent, "upgrade the agents"),
     ] {
-        let list = if request.docker_rules {
-            &mut plan.refusals
-        } else {
-            &mut plan.warnings
+        let Some(ids) = ids(rules) else { continue };
+        let names = ids.join(", ");
+        let message = format!(
+            "Docker's rules, with confinement and image volumes, are not available for {names}; {fix} first"
+        );
+        let finding = match request.docker_rules {
+            true => Warning::refusal(Code::NeedsUpgrade, message),
+            false => Warning::new(Code::NeedsUpgrade, message),
         };
-        list.extend(ids(rules).map(|ids| format!("Docker's rules, with confinement and image volumes, are not available for {ids}; {fix} first")));
+        plan.add(finding.about_all(Kind::Service, ids));
     }
 }

@@ -26,6 +26,7 @@ use shoal_serve_core::route::security::ClusterRoute;
 use shoal_v1::lifecycle::{
     CaStatus, ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList, NodeTrust,
 };
+use shoal_v1::warning::Warning;
 
 use super::{Call, Outcome, pki_problem, problem, refusal};
 use crate::v1::listing;
@@ -41,12 +42,16 @@ impl Call<'_> {
     pub(super) async fn cluster(&self, route: ClusterRoute) -> Outcome {
         let (_, key) = self.trust()?;
         match route {
-            ClusterRoute::Status => return self.cluster_status(&self.view().await?, key),
+            ClusterRoute::Status => {
+                return self.cluster_status(&self.view().await?, key, Vec::new());
+            }
             ClusterRoute::Nodes => {
                 let view = self.view().await?;
-                let mut nodes = nodes(&view.state.records, &self.api.board.members());
-                add_remote_status(&view, &mut nodes);
-                return Ok(listing(&view, &NodeList { nodes }));
+                let evicted = self.parameter("evict");
+                let findings =
+                    evicted.map_or_else(Vec::new, |it| self.eviction_warnings(&view, &it));
+                let nodes = self.node_entries(&view);
+                return Ok(listing(&view, &NodeList { nodes, findings }));
             }
             ClusterRoute::Evict(node) => return self.evict(&node, key).await,
             ClusterRoute::RotateCa => {
@@ -57,16 +62,27 @@ impl Call<'_> {
                 })
                 .await?;
             }
-            ClusterRoute::RotateGossipKey => self.rotate_gossip_key(key).await?,
+            ClusterRoute::RotateGossipKey => {
+                self.rotate_gossip_key(key).await?;
+                let view = self.stale().await?;
+                return self.cluster_status(&view, key, self.rotation_warnings(&view));
+            }
             ClusterRoute::Enforce => self.enforce(key).await?,
             ClusterRoute::ConfineImages => self.confine_images().await?,
         }
-        self.cluster_status(&self.stale().await?, key)
+        self.cluster_status(&self.stale().await?, key, Vec::new())
     }
 
-    fn cluster_status(&self, view: &View, key: &ClusterKey) -> Outcome {
-        let status = status(view, &self.api.board.members(), key);
-        Ok(listing(view, &status.map_err(pki_problem)?))
+    /// All nodes, including the status of those in remote sites.
+    pub(super) fn node_entries(&self, view: &View) -> Vec<NodeEntry> {
+        let mut nodes = nodes(&view.state.records, &self.api.board.members());
+        add_remote_status(view, &mut nodes);
+        nodes
+    }
+
+    fn cluster_status(&self, view: &View, key: &ClusterKey, findings: Vec<Warning>) -> Outcome {
+        let status = status(view, &self.api.board.members(), key).map_err(pki_problem)?;
+        Ok(listing(view, &ClusterStatus { findings, ..status }))
     }
 
     async fn rotate_gossip_key(&self, key: &ClusterKey) -> Result<(), Box<Reply>> {
@@ -211,6 +227,7 @@ fn status(view: &View, members: &[Member], key: &ClusterKey) -> Result<ClusterSt
         nodes: certified.count() - bundle.evicted.len(),
         evicted: bundle.evicted.len(),
         without_certificate: without_certificate(&nodes),
+        findings: Vec::new(),
     })
 }
 

@@ -10,6 +10,7 @@ mod secrets;
 pub(super) mod sso;
 mod teams;
 mod tokens;
+mod warnings;
 
 use http::StatusCode;
 use shoal_controllers::offsite::TargetRecord;

@@ -25,6 +25,7 @@ use shoal_secrets::references::{
 };
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
+use shoal_v1::warning::{Code, Kind, Warning};
 use tokio::task::spawn_blocking;
 
 use super::super::allowed;
@@ -104,7 +105,10 @@ impl Call<'_> {
             Ok(stored)
         });
         let summary = stored.await?;
-        let mut warnings = Vec::from_iter(unprotected(&view.state.records, name));
+        let open = unprotected(&view.state.records, name);
+        let mut warnings = Vec::from_iter(
+            open.map(|it| Warning::new(Code::NotEnforced, it).about(Kind::Secret, name)),
+        );
         warnings.extend(self.hiding_files(&view.state, name));
         let is_for_ingress = view
             .state
@@ -115,31 +119,39 @@ impl Call<'_> {
         if is_for_ingress && let Ok(after) = self.ask_for_view(Request::Read).await {
             warnings.extend(self.ingress_warnings(&after.state, key, name));
         }
-        Ok(document(&Stored { summary, warnings }))
+        Ok(document(&Stored {
+            summary,
+            warnings: shoal_v1::warning::messages(&warnings),
+            findings: warnings,
+        }))
     }
 
     /// Warns of the agents that have reported a file of this name.
-    fn hiding_files(&self, state: &State, name: &SecretName) -> Option<String> {
+    fn hiding_files(&self, state: &State, name: &SecretName) -> Option<Warning> {
         let reports = self.api.routes.secret_files.by_node();
         let agents = reports.iter().filter_map(|(node, files)| {
             let row = state.offers.agent(state.offers.agent_of(*node)?)?;
             Some((row.info.name.as_str(), &files[..]))
         });
-        hidden_on(agents, name)
+        Some(Warning::new(Code::SecretHidden, hidden_on(agents, name)?).about(Kind::Secret, name))
     }
 
     /// Why visible hosts and routes cannot use the latest version of a secret.
-    fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<String> {
+    fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<Warning> {
         let (sight, passwords) = (self.sight(), Passwords::of(state, Some(key)));
         let hosts = ingress::hosts(Inventory::of(state, Some(key), now()), state, &sight);
-        let certificates = hosts.iter().filter_map(|it| rejected_certificate(it, name));
+        let certificates = hosts.iter().filter_map(|it| {
+            let message = rejected_certificate(it, name)?;
+            Some(Warning::new(Code::CertificateMissing, message).about(Kind::Route, &it.name))
+        });
         let services = state.services.services();
         let visible = services.filter(|(id, row)| sight.service(id, &row.spec));
         let routes = visible.filter_map(|(id, row)| {
             let files = references::password_files(&row.spec);
             let mut own = files.iter().filter(|it| is_name(it, name));
             let why = own.find_map(|it| passwords.error(&row.spec, it))?;
-            Some(format!("a route of {id} answers 503: {why}"))
+            let message = format!("a route of {id} answers 503: {why}");
+            Some(Warning::new(Code::RouteUnavailable, message).about_service(id))
         });
         routes.chain(certificates).collect()
     }
@@ -163,7 +175,11 @@ impl Call<'_> {
         // This reads the history of every service.
         let rollbacks = spawn_blocking(move || rollback::without_secret(&view, &sight, &name));
         warnings.extend(rollbacks.await.unwrap_or_default());
-        Ok(document(&Stored { summary, warnings }))
+        Ok(document(&Stored {
+            summary,
+            warnings: shoal_v1::warning::messages(&warnings),
+            findings: warnings,
+        }))
     }
 }
 

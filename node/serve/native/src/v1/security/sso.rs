@@ -12,7 +12,7 @@ use shoal_host::stop::Stop;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::{Records, Transaction};
-use shoal_master::Refused;
+use shoal_master::{Refused, Request};
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::ApiTokenRecord;
 use shoal_pki::token::Token;
@@ -144,10 +144,31 @@ impl Call<'_> {
         &self,
         change: impl Fn(&Records, &mut Transaction) -> Result<usize, SsoError>,
     ) -> Outcome {
+        let before = self.view().await?;
         let revoked_tokens = self
             .update_records(|all, writes| change(all, writes).map_err(explain))
             .await?;
-        Ok(ok(&SsoChanged { revoked_tokens }))
+        // The change is committed, so a failed read only omits the warnings.
+        let mut findings = Vec::new();
+        if revoked_tokens > 0
+            && let Ok(after) = self.ask_for_view(Request::Read).await
+        {
+            let now = to_seconds(clock::calendar());
+            let revoked = before
+                .state
+                .records
+                .list::<ApiTokenRecord>()
+                .filter(|(id, it)| {
+                    it.sso_rule.is_some()
+                        && !tokens::describe(it, now).expired
+                        && after.state.records.get::<ApiTokenRecord>(id).is_none()
+                });
+            findings = self.revocation_warnings(&before, &revoked.map(|it| it.1.name).collect());
+        }
+        Ok(ok(&SsoChanged {
+            revoked_tokens,
+            findings,
+        }))
     }
 
     async fn sign_in(&self, step: SignInRoute) -> Outcome {
@@ -223,14 +244,19 @@ impl Call<'_> {
 
     async fn sign_out(&self) -> Outcome {
         let Some(grant) = self.caller.grant.as_ref().filter(|it| it.is_sso) else {
-            return Ok(ok(&SignedOut { revoked: false }));
+            return Ok(ok(&SignedOut::default()));
         };
+        let findings =
+            self.framework_warnings(&self.stale().await?, &[grant.name.to_string()].into());
         self.update_records(|_, writes| {
             writes.delete::<ApiTokenRecord>(&grant.id);
             Ok(())
         })
         .await?;
-        Ok(ok(&SignedOut { revoked: true }))
+        Ok(ok(&SignedOut {
+            revoked: true,
+            findings,
+        }))
     }
 }
 

@@ -71,7 +71,10 @@ impl Call<'_> {
             TokenRoute::Revoke(name) => {
                 let revoke =
                     |records: &_, transaction: &mut _| revoke(records, transaction, &name, now);
-                let revoked = self.update_records(revoke).await?;
+                let before = self.stale().await?;
+                let mut revoked = self.update_records(revoke).await?;
+                revoked.findings =
+                    self.revocation_warnings(&before, &[revoked.info.name.clone()].into());
                 tracing::info!(
                     id = revoked.info.id,
                     name = revoked.info.name,
@@ -261,7 +264,11 @@ fn revoke(
         .iter()
         .filter(|it| it.can_create_tokens() && it.id != info.id);
     let admins_left = admins.count();
-    Ok(RevokedToken { info, admins_left })
+    Ok(RevokedToken {
+        info,
+        admins_left,
+        findings: Vec::new(),
+    })
 }
 
 /// The token with this id, or the only one with this name. The error does not quote it: it could be a whole token.

@@ -44,6 +44,7 @@ impl Call<'_> {
                 forecast: planner.forecast(all),
                 changes: Vec::new(),
                 warnings: Vec::new(),
+                findings: Vec::new(),
             }),
         };
         let mut reply = aside(self.api, plan).await?;

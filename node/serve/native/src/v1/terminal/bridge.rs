@@ -7,6 +7,7 @@ use futures_core::Stream as _;
 use futures_sink::Sink as _;
 use shoal_client::exec::{self, Frame, Frames, Outcome};
 use shoal_client::limits::{EXEC_ALIVE, EXEC_FRAME_BYTES, EXEC_PIECES, EXEC_SILENCE};
+use shoal_host::failure::ErrorCode;
 use shoal_v1::responses::ErrorBody;
 use shoal_v1::tasks::{TaskExit, TerminalControl, TerminalEnd};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -146,6 +147,7 @@ pub(super) fn agent_lost() -> TerminalEnd {
 pub(super) fn error(error: String) -> TerminalEnd {
     TerminalEnd::Error(ErrorBody {
         error,
+        code: ErrorCode::Failed.as_str().to_owned(),
         ..ErrorBody::default()
     })
 }

@@ -117,6 +117,9 @@ async fn end_of(refusal: Reply) -> TerminalEnd {
         ErrorBody {
             error: format!("the command was refused with status {status}"),
             detail: text.trim().to_owned(),
+            code: reply::ErrorCode::of_status(status.as_u16())
+                .as_str()
+                .to_owned(),
             ..ErrorBody::default()
         }
     }))

@@ -39,7 +39,7 @@ fn describe(view: &View, name: &str, agent: AgentId, used_by: Vec<String>) -> Na
 }
 
 impl Call<'_> {
-    pub(super) fn named_volumes(&self, view: &View) -> NamedVolumeList {
+    pub(in crate::v1) fn named_volumes(&self, view: &View) -> NamedVolumeList {
         let (state, sight) = (&view.state, self.sight());
         let (named, mut users) = (&state.services.volumes.named, state.all_volume_users());
         let sees =

@@ -65,7 +65,7 @@ export function JobPage({ name }) {
 function Problems({ problems, job }) {
   const placement = job?.placement?.feasible === 0 ? job.placement : null;
   return html`
-    <${ProblemNotices} problems=${problems.filter(({ message }) => !placement || !message.includes(" cannot be placed: "))} />
+    <${ProblemNotices} problems=${problems.filter(({ condition }) => !placement || condition !== "job_unplaceable")} />
     ${placement && html`
       <${Notice} tone=${placement.permanent ? "bad" : "warning"} title="No agent can start a run${placement.permanent ? "" : " now"}">
         ${placement.agents === 0 && html`<p>The cluster has no agents.</p>`}

@@ -150,7 +150,7 @@ function Workspace({ original, draftKey }) {
 function Refusal({ error, canForce, onForce }) {
   return html`
     <${ErrorNotice} error=${error} />
-    ${canForce && error.body.hint?.includes("--force") && html`
+    ${canForce && ["locked", "needs_force"].includes(error.body.code ?? "") && html`
       <div class="row end">
         <${Action} label="Apply with force" kind="danger" needs="POST apply" confirm="Apply with force?" run=${onForce}>
           <p>This overrides the following refusal. If that is a deployment in progress, it is cancelled.</p>

@@ -1,0 +1,199 @@
+//! The table of warning codes, by class.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// What a warning puts at risk.
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
+)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "WarningClass")]
+pub enum Class {
+    /// Stored data.
+    Data,
+    /// The ability of clients and services to reach each other.
+    Connections,
+    /// The protection of a port, a route or a key.
+    Exposure,
+    /// What a service or a node needs to run.
+    Needs,
+    /// The meaning of a file.
+    Definition,
+    /// Anything else. A class of a later release is read as this one.
+    #[serde(other)]
+    Advice,
+}
+
+macro_rules! codes {
+    ($($class:ident { $($(#[$doc:meta])* $variant:ident,)* })*) => {
+        /// The kind of a warning. A released name never changes.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        #[serde(rename_all = "snake_case")]
+        pub enum Code {
+            $($($(#[$doc])* $variant,)*)*
+            /// A code of a later release, or a warning of a release without codes.
+            #[serde(other)]
+            Other,
+        }
+
+        impl Code {
+            /// Every code but [`Code::Other`].
+            pub const ALL: &[Code] = &[$($(Code::$variant,)*)*];
+
+            /// The class of all warnings with this code.
+            pub fn class(self) -> Class {
+                match self {
+                    $($(Code::$variant)|* => Class::$class,)*
+                    Code::Other => Class::Advice,
+                }
+            }
+        }
+    };
+}
+
+codes! {
+    Data {
+        /// A mount is a copy of a directory that another service writes to.
+        StaleCopy,
+        /// A volume gets smaller.
+        VolumeShrinks,
+        /// A path gets a new, empty volume.
+        VolumeReplaced,
+        /// A volume keeps its data, but no service mounts it.
+        VolumeUnused,
+        /// An existing volume ignores its new NFS options.
+        VolumeStaysLocal,
+        /// Volumes are deleted, or lost with their agent.
+        VolumesLost,
+        /// Two services would write to one volume.
+        SecondWriter,
+        /// The data in an image's `VOLUME` does not last.
+        ImageVolumeDiscarded,
+        /// Instances restart under other indexes, without their data.
+        InstancesRenumbered,
+        /// The next snapshot deletes older ones.
+        SnapshotsPruned,
+        /// Snapshots or backups omit a mount.
+        NotBackedUp,
+        /// Local files or edits do not reach their destination.
+        FilesNotCopied,
+    }
+    Connections {
+        /// Other agents will serve a service's ports and host names.
+        SiteChanged,
+        /// A new gossip key cuts agents off from their site.
+        SiteSplit,
+        /// Remote sites dial addresses that no master has.
+        MastersMoved,
+        /// Running instances expect another `proxy_protocol`.
+        ProxyProtocolChanged,
+        /// A route answers 503.
+        RouteUnavailable,
+        /// A host name lacks its certificate.
+        CertificateMissing,
+        /// An agent cannot publish a port.
+        PortNotPublished,
+    }
+    Exposure {
+        /// A definition contains a private key in the clear.
+        PrivateKeyInDefinition,
+        /// A route loses its authentication or its allowlist.
+        RouteUnprotected,
+        /// A service on internal networks publishes a port.
+        InternalPortPublished,
+        /// A service can reach the outside from a network that others declare internal.
+        NetworkNotInternal,
+        /// A port opens on the addresses of agents.
+        HostPortOpens,
+        /// A revoked or replaced token may still be accepted.
+        TokenStillValid,
+        /// The cluster does not enforce TLS and tokens.
+        NotEnforced,
+    }
+    Needs {
+        /// A version needs a secret that the cluster lacks.
+        SecretMissing,
+        /// A file on an agent takes precedence over a secret.
+        SecretHidden,
+        /// An image's tag cannot be resolved.
+        ImageUnresolved,
+        /// An image's user and volumes are unknown.
+        ImageUninspected,
+        /// A feature needs upgraded nodes or command lines.
+        NeedsUpgrade,
+        /// Frameworks lose their tasks without a revoked token.
+        FrameworksLoseTasks,
+        /// No admin token is valid, or will be soon.
+        NoAdminToken,
+        /// A selector misses the agents or sites that it seems to name.
+        NothingSelected,
+        /// A node's settings are incomplete, or probably wrong.
+        NodeSettings,
+    }
+    Definition {
+        /// A file has an unknown key, or one that Shoal ignores or treats differently.
+        KeyIgnored,
+        /// A mount is writable, because `ro` in `driver_opts` is ignored.
+        MountWritable,
+        /// A file, a directory, a variable or standard input is not read.
+        InputIgnored,
+        /// An import or an export omits or changes something.
+        NotConverted,
+        /// A Compose service gets Docker's container rules, or keeps the earlier ones.
+        ContainerRules,
+        /// A deployed service is not in its Compose file.
+        Orphan,
+    }
+    Advice {
+        /// An image's tag has this digest.
+        ImageResolved,
+        /// Instances may run different builds of one tag.
+        BuildsDiffer,
+        /// An image's `VOLUME` becomes an anonymous volume.
+        ImageVolumeKept,
+        /// Local files are copied to the cluster.
+        FilesCopied,
+        /// A Compose project stores a secret.
+        SecretStored,
+        /// `update.max_error_rate` misses requests.
+        ErrorRateUnmeasured,
+        /// A version has failed, earlier or in a site.
+        VersionFailed,
+        /// A rollback removes a definition from sites.
+        SitesRemoved,
+        /// A service may outlast its dependencies.
+        StopOrder,
+        /// A command leaves an object as it is.
+        Unchanged,
+        /// A file enables a disabled job.
+        JobEnabled,
+        /// A job runs without a removed parent.
+        JobLosesParent,
+        /// A backfill may repeat runs that have succeeded.
+        RunsRepeated,
+        /// Some runs of a backfill may be skipped or cancelled.
+        RunsDropped,
+        /// A rerun uses the default parameters.
+        ParametersLost,
+        /// Commands use another token or context than the new one.
+        OtherContext,
+        /// The output is incomplete, or a check was not made.
+        Incomplete,
+        /// A step has failed, and the command continues.
+        StepFailed,
+    }
+}
+
+impl Code {
+    /// Whether `--strict` refuses a file with this warning. The list is closed, because a longer one would fail
+    /// pipelines that pass today.
+    pub fn fails_strict(self) -> bool {
+        [
+            Code::KeyIgnored,
+            Code::StaleCopy,
+            Code::PrivateKeyInDefinition,
+        ]
+        .contains(&self)
+    }
+}
