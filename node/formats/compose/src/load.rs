@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use shoal_document::warning::Code;
 use shoal_document::{Node, Position};
 
 use crate::files::{Entry, Files, join};
@@ -274,7 +275,8 @@ impl Loader<'_> {
             );
         }
         if request.environment.contains_key("COMPOSE_ENV_FILES") && request.env_files.is_empty() {
-            self.report.warn(
+            self.report.warn_as(
+                Code::InputIgnored,
                 START,
                 "COMPOSE_ENV_FILES",
                 "ignored; name each file with `--env-file`",

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use shoal_document::warning::Code;
 use shoal_document::{Diagnostic, Node, Position};
 
 use crate::limits::{DIAGNOSTICS, EXPANSION_BYTES};
@@ -45,8 +46,17 @@ impl Report {
         add(&mut self.errors, Diagnostic::of_key(at, key, why));
     }
 
+    /// Warns of a key that is ignored or treated differently, which fails `--strict`.
     pub(crate) fn warn(&mut self, at: Position, key: &str, why: &str) {
-        add(&mut self.warnings, Diagnostic::of_key(at, key, why));
+        self.warn_as(Code::KeyIgnored, at, key, why);
+    }
+
+    /// Any other warning. A new one about a file that a release has accepted must not fail `--strict`.
+    pub(crate) fn warn_as(&mut self, code: Code, at: Position, key: &str, why: &str) {
+        add(
+            &mut self.warnings,
+            Diagnostic::of_key(at, key, why).with_code(code),
+        );
     }
 
     /// Reports an error, for a caller that cannot continue.
@@ -101,5 +111,8 @@ fn add(all: &mut Vec<Diagnostic>, mut new: Diagnostic) {
     }
     if all.len() <= DIAGNOSTICS && !all.iter().any(|it| it.message == new.message) {
         all.push(new);
+    } else if let Some(rest) = all.get_mut(DIAGNOSTICS).filter(|_| new.code.fails_strict()) {
+        // The last line stands for all that are omitted.
+        rest.code = new.code;
     }
 }

@@ -99,4 +99,5 @@ fn environment_files_from_a_variable_are_reported() {
     let mut report = Report::default();
     assert!(load(&request, &files, &mut report).is_some());
     assert!(report.warnings[0].message.contains("`--env-file`"));
+    assert!(!report.warnings[0].code.fails_strict());
 }

@@ -18,6 +18,7 @@ mod runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use shoal_document::warning::Code;
 use shoal_document::{Content, Node, Position};
 
 use crate::context::{Context, Outline, Rules};
@@ -159,6 +160,11 @@ impl Service<'_> {
     fn warn(&mut self, at: &Node, key: &str, why: &str) {
         self.report
             .warn(at.position, &format!("services.{}.{key}", self.name), why);
+    }
+
+    fn warn_as(&mut self, code: Code, at: &Node, key: &str, why: &str) {
+        let key = format!("services.{}.{key}", self.name);
+        self.report.warn_as(code, at.position, &key, why);
     }
 
     fn refuse(&mut self, at: &Node, key: &str, why: &str) {

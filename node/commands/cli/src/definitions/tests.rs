@@ -147,6 +147,54 @@ fn an_error_names_the_line_and_the_key() {
 }
 
 #[test]
+fn strict_refuses_lost_data_and_exposed_keys_but_no_advice() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    std::fs::create_dir(directory.path().join("d")).unwrap();
+    std::fs::write(directory.path().join("d/a.db"), "x").unwrap();
+    let bound = "volumes: {v: {driver_opts: {type: none, o: 'bind,ro', device: ./empty}}}";
+    std::fs::create_dir(directory.path().join("empty")).unwrap();
+    for (keys, rest, refusal) in [
+        (
+            "ports: ['80:80'], networks: [n]",
+            "networks: {n: {internal: true}}",
+            None,
+        ),
+        ("volumes: ['v:/t']", bound, None),
+        (
+            "environment: {K: '-----BEGIN PRIVATE KEY-----'}",
+            "",
+            Some("contains a private key"),
+        ),
+        (
+            "volumes: ['./d:/w']",
+            " b: {image: i, volumes: ['./d/a.db:/t:ro']}",
+            Some("never shows"),
+        ),
+        ("oom_kill_disable: true", "", Some("ignored")),
+    ] {
+        let text = format!("name: p\nservices:\n a: {{image: i, {keys}}}\n{rest}");
+        std::fs::write(&file, text).unwrap();
+        let load = |warnings| {
+            load(
+                std::slice::from_ref(&file),
+                &VariableFlags::default(),
+                warnings,
+            )
+        };
+        load(Warnings::Print).unwrap();
+        let error = load(Warnings::Refuse).err().map(|it| it.error);
+        assert_eq!(error.is_some(), refusal.is_some(), "{keys}: {error:?}");
+        assert!(
+            error
+                .unwrap_or_default()
+                .contains(refusal.unwrap_or_default()),
+            "{keys}"
+        );
+    }
+}
+
+#[test]
 fn other_unknown_keys_are_warnings_unless_strict() {
     for (text, warning) in [
         (

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
+use shoal_document::warning::Code;
 use shoal_document::{Node, Position};
 
 use super::{LocalData, Translation, names};
@@ -78,7 +79,8 @@ pub(super) fn file(bytes: &[u8], mode: u32) -> Value {
 /// Warns if a part of the definition, which every viewer can read, contains a private key.
 pub(super) fn check_private_key(part: &Value, at: Position, key: &str, report: &mut Report) {
     if part.to_string().contains("PRIVATE KEY-----") {
-        report.warn(
+        report.warn_as(
+            Code::PrivateKeyInDefinition,
             at,
             key,
             "contains a private key, which is stored in the definition in the clear; use `secrets`",
@@ -231,7 +233,7 @@ fn stale_copies(project: &Project, local: &Local, files: &dyn Files, report: &mu
                 .find(|it| overlaps(it) && !own.contains_key(**it))
             {
                 let volume = relative(&project.directory, volume);
-                report.warn(*at, &relative(&project.directory, path), &format!("is a copy, which never shows what services write to {volume}; to read that data, mount {volume} itself"));
+                report.warn_as(Code::StaleCopy, *at, &relative(&project.directory, path), &format!("is a copy, which never shows what services write to {volume}; to read that data, mount {volume} itself"));
             }
         }
     }

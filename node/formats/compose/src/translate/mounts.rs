@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use shoal_document::Node;
+use shoal_document::warning::Code;
 
 use super::local::{self, Local};
 use super::{Service, names, nfs, size};
@@ -128,7 +129,7 @@ fn volume(service: &mut Service<'_>, owner: &str, mount: &Node, local: &Local) -
         let declared = project.find("volumes", mount.str("source"));
         let options = declared.map_or("", |it| it.str("driver_opts.o"));
         if options.split(',').any(|it| it.trim() == "ro") && !mount.is("read_only") {
-            service.warn(mount, "volumes", &format!("{target} is writable, because `ro` in `driver_opts` is ignored; add `:ro` to the mount"));
+            service.warn_as(Code::MountWritable, mount, "volumes", &format!("{target} is writable, because `ro` in `driver_opts` is ignored; add `:ro` to the mount"));
         }
         return match local.get(&(path.clone(), service.rules)) {
             Some(keys) => service.report.copy(keys),

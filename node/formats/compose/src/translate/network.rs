@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::json;
 use shoal_document::Node;
+use shoal_document::warning::Code;
 
 use super::{Service, names};
 use crate::context::Rules;
@@ -139,7 +140,7 @@ fn port(service: &mut Service<'_>, rest: &mut Node) {
     let is_internal = !networks.is_empty() && networks.iter().all(|it| it.is("internal"));
     // Swarm's routing mesh publishes such a port too.
     if is_internal && (!service.is_stack || item.str("mode") == "host") {
-        service.warn(&item, "ports", "published although all networks of the service are internal, unlike in Docker; remove `ports` to keep the service private");
+        service.warn_as(Code::InternalPortPublished, &item, "ports", "published although all networks of the service are internal, unlike in Docker; remove `ports` to keep the service private");
     }
     let mut native = json!({ "container": target, "protocol": (protocol == "udp").then_some(protocol), "publish_address": address });
     let mut name = format!("{protocol}-{number}");
