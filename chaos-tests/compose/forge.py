@@ -36,7 +36,8 @@ class Forge(Application):
         headers = {"Authorization": f"Basic {password}", "Content-Type": "application/json"}
         connection = http.client.HTTPConnection(self.address, 3000)
         try:
-            connection.request("POST" if body else "GET", f"/api/v1/{path}", body and json.dumps(body), headers)
+            method, content = ("POST", json.dumps(body)) if body else ("GET", None)
+            connection.request(method, f"/api/v1/{path}", content, headers)
             response = connection.getresponse()
             text = response.read()
         except (OSError, http.client.HTTPException) as error:
