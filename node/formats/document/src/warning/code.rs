@@ -142,6 +142,8 @@ codes! {
         NotConverted,
         /// A Compose service gets Docker's container rules, or keeps the earlier ones.
         ContainerRules,
+        /// The token or an agent forbids `pid: host`.
+        HostPidForbidden,
         /// A deployed service is not in its Compose file.
         Orphan,
     }
@@ -164,8 +166,12 @@ codes! {
         SitesRemoved,
         /// A service may outlast its dependencies.
         StopOrder,
+        /// A service does not wait for a dependency's health check.
+        StartOrder,
         /// A command leaves an object as it is.
         Unchanged,
+        /// A service that exited with 0 does not run again.
+        NotRepeated,
         /// A file enables a disabled job.
         JobEnabled,
         /// A job runs without a removed parent.

@@ -7,6 +7,7 @@ use shoal_api::task::Demand;
 use shoal_api::{Feature, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_auth::workload::Workload;
+use shoal_v1::warning::{Code, Warning};
 use shoal_workload::model::{Pid, Service};
 
 use super::subject::{Subject, containers, is_same};
@@ -21,15 +22,16 @@ pub(super) enum Dropped {
 }
 
 impl Dropped {
-    pub fn warning(self, id: &str) -> String {
+    pub fn warning(self, id: &str) -> Warning {
         let why = match self {
             Dropped::Token => "the token lacks --allow-root",
             Dropped::Agents => "no eligible agent permits it, which needs `allow_privileged`",
             Dropped::Unchanged => "it was dropped before, and the definition has not changed",
         };
-        format!(
+        let message = format!(
             "{id}: `pid: host` is ignored, because {why}; to require it, set `x-shoal.pid: host`"
-        )
+        );
+        Warning::new(Code::HostPidForbidden, message).about_service(id)
     }
 }
 

@@ -26,7 +26,7 @@ use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
-use shoal_v1::warning::{Code, Warning};
+use shoal_v1::warning::{Code, Kind, Warning};
 
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
@@ -68,12 +68,12 @@ impl Call<'_> {
             let plan = plan(&api, &caller, &master, &state, &request, Freshness::Current);
             let mut plan = plan.map_err(invalid)?;
             seeds.retain(|it| !plan.earlier.contains(it));
-            plan.notes.extend((!seeds.is_empty()).then(|| {
-                format!(
+            if !seeds.is_empty() {
+let message = format!(
                     "`expose` and `x-shoal.restart.on_apply` need a newer command line to repeat {} at every apply",
-                    seeds.join(", ")
-                )
-            }));
+                    seeds.join(", "));
+plan.add(Warning::note(Code::NotRepeated, message).about_all(Kind::Service, seeds));
+}
             Ok(plan)
         })
         .await
@@ -112,10 +112,11 @@ pub fn plan(
     };
     let is_granted = host_pid::is_granted(caller);
     for (subject, rules) in subjects.iter_mut().zip(&rules) {
-        if *rules == Rules::Docker && is_compose(subject) {
-            let dropped = host_pid::decide(subject, is_granted, state.level());
-            plan.warnings
-                .extend(dropped.map(|it| it.warning(subject.id)));
+        if *rules == Rules::Docker
+            && is_compose(subject)
+            && let Some(dropped) = host_pid::decide(subject, is_granted, state.level())
+        {
+            plan.add(dropped.warning(subject.id));
         }
     }
     let mut resolvers = Vec::new();

@@ -1,6 +1,7 @@
 //! Names the keys that select another result than the default of a Compose service.
 
 use shoal_v1::projects::ProjectPlan;
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::{Instances, Pid};
 
 use super::subject::{Subject, containers, is_same};
@@ -32,24 +33,27 @@ pub(super) fn add(all: &[&Subject<'_>], plan: &mut ProjectPlan) {
                 .any(|it| it.pid == Some(Pid::Host))
             && let count @ 1.. = forbidding.count()
         {
-            plan.notes.push(format!(
+            let message = format!(
                 "{id} skips {count} of its agents, which forbid `pid: host`; to run everywhere without it, set \
                  `x-shoal.pid: private`"
-            ));
+            );
+            plan.add(Warning::note(Code::HostPidForbidden, message).about_service(id));
         }
     }
     if !finished.is_empty() {
-        plan.notes.push(format!(
+        let message = format!(
             "{} exited with 0, and will run again only after a change; to repeat a service at every apply, set \
              `x-shoal.restart.on_apply: true`",
             finished.join(", ")
-        ));
+        );
+        plan.add(Warning::note(Code::NotRepeated, message).about_all(Kind::Service, finished));
     }
     if !early.is_empty() {
-        plan.notes.push(format!(
+        let message = format!(
             "{} will not wait for the health check of a dependency, and will start again after failing before it \
              passes; to wait, set `condition: service_healthy` in `depends_on`",
             early.join(", ")
-        ));
+        );
+        plan.add(Warning::note(Code::StartOrder, message).about_all(Kind::Service, early));
     }
 }
