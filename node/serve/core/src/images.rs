@@ -47,5 +47,5 @@ pub struct Findings {
     /// The volumes of the images that running services use, for `shoal status`.
     pub running: BTreeMap<Need, Vec<String>>,
     /// Recent answers for the editor, which plans repeatedly, by the digest of their question.
-    pub recent: BTreeMap<Vec<u8>, (Instant, Result<InspectedImage, String>)>,
+    pub recent: BTreeMap<Vec<u8>, (Instant, InspectedImage)>,
 }

@@ -8,7 +8,7 @@ use shoal_v1::projects::{ProjectPlan, ProjectRequest, clear_contents};
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::{Image, ImageDigest, Instances, Pid, Pull, Service};
 
-use super::inspect::{Answer, NO_AGENT};
+use super::inspect::{Answer, Unanswered};
 use super::rules::Rules;
 use super::subject::Subject;
 
@@ -164,7 +164,10 @@ impl Resolver {
         let (name, need, old) = (&image.name, self.need(image), self.recorded(image));
         let found = match answer {
             Ok(found) => found,
-            Err(why) if self.pulls || need == Need::Pull && old.is_some() && why != NO_AGENT => {
+            Err(why)
+                if self.pulls
+                    || need == Need::Pull && old.is_some() && *why != Unanswered::NoAgent =>
+            {
                 let message = format!("{id}: cannot resolve {name}: {why}");
                 plan.add(Warning::refusal(Code::ImageUnresolved, message).about_service(id));
                 return None;
@@ -265,7 +268,7 @@ mod tests {
     fn outcome(
         recorded: Option<&str>,
         trigger: &str,
-        answer: Result<bool, &str>,
+        answer: Result<bool, Unanswered>,
     ) -> (String, usize, usize) {
         let pull = if trigger == "always" {
             "always"
@@ -286,13 +289,11 @@ mod tests {
             has_instance: true,
             is_disabled: false,
         };
-        let answer = answer
-            .map_err(str::to_owned)
-            .map(|matches_cache| InspectedImage {
-                manifest: Some("new".to_owned()),
-                matches_cache,
-                ..InspectedImage::default()
-            });
+        let answer = answer.map(|matches_cache| InspectedImage {
+            manifest: Some("new".to_owned()),
+            matches_cache,
+            ..InspectedImage::default()
+        });
         let asked = service
             .images()
             .filter(|it| resolver.need(it) != Need::Nothing);
@@ -313,21 +314,22 @@ mod tests {
 
     #[test]
     fn a_tag_moves_only_with_an_edit_or_a_pull() {
+        let down = || Unanswered::Failed("down".to_owned());
         for (recorded, trigger, answer, digest, warnings, refusals) in [
             (Some("old"), "", Ok(false), "old", 0, 0),
             (Some("old"), "edit", Ok(false), "new", 0, 0),
             (Some("old"), "always", Ok(false), "new", 0, 0),
             (Some("old"), "--pull", Ok(true), "new", 0, 0),
-            (Some("old"), "edit", Err("down"), "old", 1, 0),
-            (Some("old"), "always", Err("down"), "old", 0, 1),
-            (Some("old"), "always", Err(NO_AGENT), "old", 1, 0),
-            (Some("old"), "--pull", Err(NO_AGENT), "old", 0, 1),
+            (Some("old"), "edit", Err(down()), "old", 1, 0),
+            (Some("old"), "always", Err(down()), "old", 0, 1),
+            (Some("old"), "always", Err(Unanswered::NoAgent), "old", 1, 0),
+            (Some("old"), "--pull", Err(Unanswered::NoAgent), "old", 0, 1),
             (None, "", Ok(true), "new=", 0, 0),
             (None, "", Ok(false), "", 1, 0),
             (None, "--pull", Ok(false), "new", 0, 0),
         ] {
             assert_eq!(
-                outcome(recorded, trigger, answer),
+                outcome(recorded, trigger, answer.clone()),
                 (digest.to_owned(), warnings, refusals),
                 "{recorded:?} {trigger} {answer:?}"
             );

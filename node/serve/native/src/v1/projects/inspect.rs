@@ -1,6 +1,7 @@
 //! Asks agents for the configuration of images. A caller that may not deploy causes no request.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,11 +32,26 @@ use crate::limits::{
     INSPECTION_AGENTS, INSPECTION_REUSE, INSPECTIONS, INSPECTIONS_KEPT, INSPECTIONS_WAIT,
 };
 
-/// The error of a question without agents, as in a dark site.
-pub(super) const NO_AGENT: &str = "no agent that can inspect it is connected";
+/// Why an image was not inspected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Unanswered {
+    /// There is no agent to ask, as in a dark site.
+    NoAgent,
+    /// The last agent's error, or a timeout.
+    Failed(String),
+}
+
+impl fmt::Display for Unanswered {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Unanswered::NoAgent => "no agent that can inspect it is connected",
+            Unanswered::Failed(why) => why,
+        })
+    }
+}
 
 /// What an agent found, or why none could answer.
-pub(super) type Answer = Result<InspectedImage, String>;
+pub(super) type Answer = Result<InspectedImage, Unanswered>;
 
 /// An image, and the agents to ask in turn.
 pub(super) type Question = (Inspection, Vec<AgentId>);
@@ -182,7 +198,8 @@ impl<'a> Inspections<'a> {
         let mut known = BTreeMap::new();
         (self.api.image_findings().recent).retain(|_, it| it.0.elapsed() < INSPECTION_REUSE);
         if freshness == Freshness::Recent {
-            known = self.api.image_findings().recent.clone();
+            let recent = self.api.image_findings().recent.clone().into_iter();
+            known.extend(recent.map(|(key, (_, image))| (key, Ok(image))));
         }
         let open = Vec::from_iter(
             self.questions
@@ -191,19 +208,18 @@ impl<'a> Inspections<'a> {
                 .cloned(),
         );
         for (question, answer) in open.iter().zip(ask_all(&copier, open.clone()).await) {
-            let (recent, entry) = (
-                &mut self.api.image_findings().recent,
-                (Instant::now().into_std(), answer),
-            );
-            if recent.len() < INSPECTIONS_KEPT && entry.1.is_ok() {
-                recent.insert(key(question), entry.clone());
+            let recent = &mut self.api.image_findings().recent;
+            if let Ok(image) = &answer
+                && recent.len() < INSPECTIONS_KEPT
+            {
+                recent.insert(key(question), (Instant::now().into_std(), image.clone()));
             }
-            known.insert(key(question), entry);
+            known.insert(key(question), answer);
         }
         self.answers = self
             .questions
             .iter()
-            .map(|it| known[&key(it)].1.clone())
+            .map(|it| known[&key(it)].clone())
             .collect();
     }
 
@@ -221,7 +237,8 @@ impl<'a> Inspections<'a> {
     pub fn results(&self, id: &str, moved: &[String]) -> Answers {
         let mut all = Answers::new();
         for (_, version, sidecar, at) in self.uses.iter().filter(|it| it.0 == id) {
-            let answer = self.answers[*at].clone().map(|it| Inspected {
+            let answer = self.answers[*at].clone().map_err(|it| it.to_string());
+            let answer = answer.map(|it| Inspected {
                 digest: it.id,
                 user: it.user,
                 volumes: it.volumes,
@@ -267,7 +284,8 @@ fn inspection(service: &Service, own: &Image) -> Inspection {
 
 /// The answers, in the order of the questions.
 pub(super) async fn ask_all(copier: &Copier, questions: Vec<Question>) -> Vec<Answer> {
-    let mut answers = vec![Err("no agent answered in time".to_owned()); questions.len()];
+    let late = Unanswered::Failed("no agent answered in time".to_owned());
+    let mut answers = vec![Err(late); questions.len()];
     let (slots, mut running) = (Arc::new(Semaphore::new(INSPECTIONS)), JoinSet::new());
     for (at, question) in questions.into_iter().enumerate() {
         let (slots, copier) = (Arc::clone(&slots), copier.clone());
@@ -289,14 +307,14 @@ pub(super) async fn ask_all(copier: &Copier, questions: Vec<Question>) -> Vec<An
 
 async fn ask(copier: &Copier, (inspection, agents): Question) -> Answer {
     let body = Bytes::from(serde_json::to_vec(&inspection).expect("it is plain data"));
-    let mut why = NO_AGENT.to_owned();
+    let mut why = Unanswered::NoAgent;
     for agent in agents {
         match copier
             .send(agent, Order::InspectImage, Full::new(body.clone()))
             .await
         {
             Ok(found) => return Ok(found),
-            Err(error) => why = error.message,
+            Err(error) => why = Unanswered::Failed(error.message),
         }
     }
     Err(why)

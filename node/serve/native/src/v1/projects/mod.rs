@@ -26,7 +26,7 @@ use shoal_master::State;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
-use shoal_v1::warning::{Code, Kind, Warning};
+use shoal_v1::warning::{Code, Warning};
 
 use self::digests::Resolver;
 pub use self::inspect::Freshness;
@@ -69,11 +69,8 @@ impl Call<'_> {
             let mut plan = plan.map_err(invalid)?;
             seeds.retain(|it| !plan.earlier.contains(it));
             if !seeds.is_empty() {
-let message = format!(
-                    "`expose` and `x-shoal.restart.on_apply` need a newer command line to repeat {} at every apply",
-                    seeds.join(", "));
-plan.add(Warning::note(Code::NotRepeated, message).about_all(Kind::Service, seeds));
-}
+                plan.add(old_client::note(&seeds));
+            }
             Ok(plan)
         })
         .await

@@ -12,10 +12,20 @@ use shoal_master::State;
 use shoal_serve_core::forward::PASSED_ON;
 use shoal_serve_core::state::Api;
 use shoal_v1::projects::{Keys, ProjectRequest};
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::{Pid, Service};
 
 use super::host_pid;
 use super::subject::{self, Subject, containers};
+
+/// The note about the services whose `restart.on_apply` was cleared.
+pub(super) fn note(seeds: &[String]) -> Warning {
+    let message = format!(
+        "`expose` and `x-shoal.restart.on_apply` need a newer command line to repeat {} at every apply",
+        seeds.join(", ")
+    );
+    Warning::note(Code::NotRepeated, message).about_all(Kind::Service, seeds)
+}
 
 /// The sender of a request, which is a command line that names no version.
 #[derive(Clone, Copy, Debug)]
