@@ -86,6 +86,7 @@ documents! {
     volumes: "docs/how-to/volumes.md",
     watch: "docs/how-to/watch.md",
     tutorial: "docs/tutorial.md",
+    transcript_codes: "chaos-tests/transcripts/codes.md",
     transcript_disk: "chaos-tests/transcripts/disk.md",
     transcript_edge: "chaos-tests/transcripts/edge.md",
     transcript_find_out: "chaos-tests/transcripts/find-out.md",
