@@ -23,7 +23,7 @@ from testbed import spawn, until, workspace
 SHOAL, TOOLS = Path(sys.argv[1]), Path(sys.argv[2])
 PATIENCE = 120
 MASTERS, AGENT = ("m1", "m2", "m3"), "a1"
-RESOURCES = "cpus:2;mem:1024;disk:1024"
+RESOURCES = "cpus:2;mem:1024;disk:1024;ports:0"
 GATEWAY = "127.0.30.10:5055"
 PRINCIPAL, SECRET = "batch", "correct horse"
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use http::Uri;
 use shoal_agent::Share;
 use shoal_api::agent::HostPort;
-use shoal_api::{FaultDomain, Name, Resources};
+use shoal_api::{FaultDomain, Name};
 use shoal_auth::acls::Acls;
 use shoal_auth::credentials::Realm;
 use shoal_auth::rate_limits::RateLimits;
@@ -24,6 +24,7 @@ use shoal_telemetry::settings::{HttpUrl, SyslogUrl};
 use crate::attributes::Attributes;
 use crate::gossip::{Few, GossipProfile, Millis};
 use crate::limits;
+use crate::resources::ConfiguredResources;
 
 mod bind;
 mod forwarding;
@@ -206,13 +207,6 @@ pub fn node_name(text: &str) -> Result<Name, String> {
     }
 }
 
-fn parse_resources(text: &str) -> Result<Resources, String> {
-    if text.trim_start().starts_with('[') {
-        return shoal_mesos::resources::parse(text);
-    }
-    Resources::parse(text).map_err(|error| error.to_string())
-}
-
 fn host_address(text: &str) -> Result<Ipv4Addr, String> {
     let is_special = |it: &Ipv4Addr| {
         it.is_unspecified() || it.is_loopback() || it.is_multicast() || it.is_broadcast()
@@ -242,8 +236,8 @@ texts! {
         Seconds::parse;
     RemovalLimit: Text, "AGENTS/TIME", "a number of agents, `/`, and a Mesos duration: `1/10mins`, `2/3hrs`",
         RemovalLimit::parse;
-    Resources: Text, "RESOURCES", "`cpus:N;mem:MB;disk:MB;ports:[BEGIN-END]`, three decimals; `NAME(ROLE):…` is reserved for a role; or a JSON list of Mesos' Resource messages",
-        parse_resources;
+    ConfiguredResources: Text, "RESOURCES", "`cpus:N;mem:MB;disk:MB;ports:[BEGIN-END]`, three decimals; `NAME(ROLE):…` is reserved for a role; or a JSON list of Mesos' Resource messages",
+        ConfiguredResources::parse;
     Attributes: Text, "NAME:VALUE;…", "`name:value;…`, a value is a number, `[BEGIN-END]` or a word",
         Attributes::parse;
     FaultDomain: Text, "REGION/ZONE", "`region/zone`, or Mesos' JSON: `{\"fault_domain\": {\"region\": {\"name\": \"west\"}, \"zone\": {\"name\": \"w1\"}}}`",

@@ -35,6 +35,7 @@ pub mod proxy;
 mod raft_profile;
 pub mod reference;
 pub mod resource_names;
+pub mod resources;
 pub mod serf;
 pub mod settings;
 mod site;
@@ -214,6 +215,14 @@ mod tests {
         assert!(failure.error.contains("so is peer"), "{failure}");
         assert!(config(&["--http", "127.0.0.2:7947"]).is_ok());
         assert!(config(&["--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]).is_ok());
+    }
+
+    #[test]
+    fn an_agent_with_partial_resources_detects_the_rest_but_no_host_ports() {
+        let agent = config(&["--roles=agent", "--resources=cpus:2;mem:64"]).unwrap();
+        let names = Vec::from_iter(agent.resources.iter().map(|it| &*it.name));
+        assert_eq!(names, ["cpus", "disk", "mem", "ports"]);
+        assert_eq!(agent.resources.scalar("mem").to_string(), "64");
     }
 
     #[test]

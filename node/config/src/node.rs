@@ -379,7 +379,7 @@ fn data_directory(settings: &Settings) -> Result<PathBuf, Failure> {
     })
 }
 
-/// The configured resources, or else an agent's share of the machine.
+/// The configured resources, which an agent completes with those of the machine.
 fn offered(
     settings: &Settings,
     data: &Path,
@@ -387,10 +387,15 @@ fn offered(
 ) -> Result<Resources, Failure> {
     let configured = settings.resources.clone();
     if !NodeRoles::of(&settings.roles).agent {
-        return Ok(configured.unwrap_or_default());
+        return Ok(configured.unwrap_or_default().into_amounts());
     }
     let resources = match configured {
-        Some(resources) => resources,
+        Some(mut configured) => {
+            if !configured.is_complete() {
+                configured.complete(&detect(data)?.share(0, 1));
+            }
+            configured.into_amounts()
+        }
         None => detect(data)?.offer(0, 1),
     };
     let resources =
@@ -544,7 +549,7 @@ pub fn detect(data: &Path) -> Result<Machine, Failure> {
         Failure::new(
             Exit::Failed,
             format!("cannot detect this machine's resources: {error}"),
-            "set them with --resources",
+            "set cpus, mem, disk and ports with --resources",
         )
     })
 }

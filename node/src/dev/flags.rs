@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use shoal_agent_shell::settings::isolation::Isolator;
-use shoal_api::Resources;
 use shoal_cli::flags::quorum_size;
 use shoal_config::key::ServerUrl;
+use shoal_config::resources::ConfiguredResources;
 
 /// `shoal dev`.
 #[derive(Args, Clone, Debug)]
@@ -47,9 +47,9 @@ pub struct DevFlags {
     /// The Prometheus server for autoscaling queries, as for `shoal node`.
     #[arg(long, value_name = "URL", value_parser = ServerUrl::parse)]
     pub prometheus: Option<ServerUrl>,
-    /// The resources of each agent [default: an equal share of this machine].
-    #[arg(long, value_parser = resources)]
-    pub resources: Option<Resources>,
+    /// The resources of each agent [default, also for those not named: an equal share of this machine].
+    #[arg(long, value_parser = ConfiguredResources::parse_pairs)]
+    pub resources: Option<ConfiguredResources>,
     /// The isolators of the agents, as for `shoal node`.
     #[arg(long, value_name = "ISOLATOR", value_delimiter = ',', value_parser = Isolator::parse)]
     pub isolation: Vec<Isolator>,
@@ -98,8 +98,4 @@ pub enum DevCommand {
         /// The node, such as site-1-a or master2.
         node: String,
     },
-}
-
-fn resources(text: &str) -> Result<Resources, String> {
-    Resources::parse(text).map_err(|error| error.to_string())
 }

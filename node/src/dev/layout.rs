@@ -3,9 +3,10 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
+use shoal_api::Name;
 use shoal_api::agent::HostPort;
-use shoal_api::{Name, Resources};
 use shoal_config::key::{KeyFile, NotifyFile, QuorumSize};
+use shoal_config::resources::ConfiguredResources;
 use shoal_config::settings::{self, Settings};
 use shoal_config::site_name::SiteName;
 use shoal_host::failure::{Exit, Failure};
@@ -139,7 +140,7 @@ pub fn nodes(flags: &DevFlags, data: &Path, machine: Machine) -> Result<Vec<Sett
             // The first address belongs to a master, and is the one that people try.
             publish_extra_address: (!single && agent == Some(0)).then_some(addresses[0]),
             bootstrap_expect: master.then_some(QuorumSize(flags.masters)),
-            resources: Some(agent.map_or_else(Resources::new, |at| share(flags, machine, at))),
+            resources: Some(agent.map_or_else(Default::default, |at| share(flags, machine, at))),
             dns: ports
                 .dns
                 .filter(|_| master)
@@ -212,7 +213,7 @@ pub fn agents(flags: &DevFlags) -> u32 {
 
 /// The resources of one agent. Agents never share ports. With sites, each offers all of the machine's other
 /// resources, because equal shares would be too small for most services.
-fn share(flags: &DevFlags, machine: Machine, at: u32) -> Resources {
+fn share(flags: &DevFlags, machine: Machine, at: u32) -> ConfiguredResources {
     let agents = agents(flags);
     let copies = if flags.sites == 0 { 1 } else { agents };
     let machine = Machine {
@@ -220,8 +221,11 @@ fn share(flags: &DevFlags, machine: Machine, at: u32) -> Resources {
         mem: machine.mem * u64::from(copies),
         disk: machine.disk * u64::from(copies),
     };
-    let given = flags.resources.clone();
-    given.unwrap_or_else(|| machine.offer(at, agents))
+    let Some(mut given) = flags.resources.clone() else {
+        return machine.offer(at, agents).into();
+    };
+    given.complete(&machine.share(at, agents));
+    given
 }
 
 /// The site of the node with this name.

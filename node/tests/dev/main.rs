@@ -144,7 +144,7 @@ fn a_killed_leader_is_replaced_and_tasks_go_on() {
         "--agents",
         "2",
         "--resources",
-        "cpus:2;mem:512",
+        "cpus:2;mem:512;disk:0;ports:0",
     ]);
     let all = dev.addresses_from("");
     let run = shoal(

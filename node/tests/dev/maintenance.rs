@@ -94,7 +94,7 @@ impl Guest {
 
 #[test]
 fn a_framework_is_asked_about_a_maintenance_and_its_answer_is_shown() {
-    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512;disk:0;ports:0"]);
     let mut guest = Guest::subscribe(&dev);
     let framework = guest.next("SUBSCRIBED")["subscribed"]["framework_id"].clone();
     let first = guest.next("OFFERS")["offers"]["offers"][0].clone();
@@ -157,7 +157,12 @@ fn agents(dev: &Cluster) -> Vec<Value> {
 
 #[test]
 fn a_machine_is_planned_for_taken_down_and_up_again() {
-    let dev = Cluster::with_flags(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&[
+        "--agents",
+        "2",
+        "--resources",
+        "cpus:2;mem:512;disk:0;ports:0",
+    ]);
     let code = |arguments: &[&str]| dev.output(arguments).status.code();
     let run = [
         "run", "--detach", "--count", "4", "--cpus", "1", "--mem", "32",

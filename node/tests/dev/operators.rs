@@ -42,7 +42,12 @@ fn rows(document: &Value, list: &str) -> Vec<Value> {
 
 #[test]
 fn offers_and_tasks_are_found_and_a_framework_is_removed() {
-    let dev = Cluster::with_flags(&["--agents", "2", "--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&[
+        "--agents",
+        "2",
+        "--resources",
+        "cpus:2;mem:512;disk:0;ports:0",
+    ]);
     let api = dev.api().to_string();
     let idle = Idle::subscribe(&api, "idler");
     eventually(|| rows(&dev.json(&["offers"]), "offers").len() >= 2);
@@ -114,7 +119,7 @@ fn offers_and_tasks_are_found_and_a_framework_is_removed() {
 
 #[test]
 fn a_task_is_explained() {
-    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512;disk:0;ports:0"]);
     let script = "echo words; echo trouble >&2; exec sleep 1000";
     let run = ["run", "--detach", "--name", "job", "--", "sh", "-c", script];
     assert!(dev.output(&run).status.success());

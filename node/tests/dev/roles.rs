@@ -7,7 +7,12 @@ use super::{Cluster, PATIENCE, eventually};
 
 /// A cluster in which an agent can be offered.
 fn with_an_agent() -> Cluster {
-    let dev = Cluster::with_flags(&["--agents", "1", "--resources", "cpus:2;mem:512"]);
+    let dev = Cluster::with_flags(&[
+        "--agents",
+        "1",
+        "--resources",
+        "cpus:2;mem:512;disk:0;ports:0",
+    ]);
     eventually(|| !dev.json(&["agents"])["agents"][0].is_null());
     dev
 }

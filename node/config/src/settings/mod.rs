@@ -19,7 +19,7 @@ use shoal_agent_shell::settings::storage::{Fraction, LogSize, MachineLog, Size, 
 use shoal_api::agent::HostPort;
 use shoal_api::isolation::CapabilitySet;
 use shoal_api::zone::Zone;
-use shoal_api::{FaultDomain, Name, Resources};
+use shoal_api::{FaultDomain, Name};
 use shoal_auth::credentials::Realm;
 use shoal_gossip_shell::handlers::HandlerSpec;
 use shoal_gossip_shell::keyring;
@@ -47,6 +47,7 @@ use crate::kv_values::{FrameSize, NodePath, SessionTimeout, WriteRate};
 use crate::problem::Problem;
 use crate::raft_profile::RaftProfile;
 use crate::resource_names::ResourceNames;
+use crate::resources::ConfiguredResources;
 use crate::site_name::SiteName;
 use crate::upgrade_keys::UpgradeKeys;
 
@@ -191,8 +192,8 @@ settings! {
         "the Prometheus server that evaluates autoscaling queries; must be the same on every master";
     dns_hook: Option<PathBuf>, Unset("DNS-01 needs RFC 2136"), Restart,
         "the program that adds and deletes the TXT records of ACME challenges; must be the same on every master";
-    resources: Option<Resources>, Unset("detected"), Restart,
-        "the resources that the agent offers";
+    resources: Option<ConfiguredResources>, Unset("detected"), Restart,
+        "the resources that the agent offers; it detects each of `cpus`, `mem`, `disk` and `ports` that is not named, and `disk:0` or `ports:0` offers none";
     isolation: Option<Vec<Isolator>>, Unset("`cgroups/cpu`, `cgroups/mem`, `cgroups/pids`, `linux/nnp` and `filesystem/linux`, where the machine supports them"), Restart,
         "the isolators that confine the agent's tasks; the agent does not start if one that is listed is unavailable";
     effective_capabilities: Option<CapabilitySet>, Unset("those of the task's user"), Restart,
