@@ -64,8 +64,8 @@ pub struct EnableFlags {
     /// The CA of a private ACME server.
     #[arg(long, value_name = "FILE", value_parser = content)]
     acme_ca: Option<String>,
-    /// The largest request body, or `unlimited`.
-    #[arg(long, value_name = "SIZE", value_parser = crate::teams::quota)]
+    /// The largest request body, or `unlimited`. As in nginx, 0 is unlimited.
+    #[arg(long, value_name = "SIZE", value_parser = body_limit)]
     max_body: Option<u64>,
     /// How long an instance may take to respond.
     #[arg(long, value_name = "TIME", value_parser = milliseconds)]
@@ -77,6 +77,14 @@ pub struct EnableFlags {
 
 fn content(path: &str) -> std::io::Result<String> {
     std::fs::read_to_string(path)
+}
+
+/// In bytes. The API takes 0 for no limit.
+fn body_limit(text: &str) -> Result<u64, String> {
+    match serde_json::from_value(text.into()) {
+        Ok(Size(0.0)) => Ok(0),
+        Ok(_) | Err(_) => crate::teams::quota(text),
+    }
 }
 
 fn milliseconds(text: &str) -> Result<u64, serde_json::Error> {
@@ -222,4 +230,19 @@ fn state(ingress: &Ingress) -> String {
     ];
     let parts = parts.iter().filter(|part| !part.is_empty());
     parts.flat_map(|part| ["\n", part]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn zero_removes_the_body_limit_but_not_a_quota() {
+        for text in ["0", "0MiB", "unlimited"] {
+            assert_eq!(body_limit(text), Ok(0), "{text}");
+        }
+        assert_eq!(body_limit("2KiB"), Ok(2048));
+        assert!(body_limit("-1").is_err() && body_limit("none").is_err());
+        assert_eq!(crate::teams::quota("0"), Ok(1));
+    }
 }
