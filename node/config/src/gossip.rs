@@ -48,10 +48,10 @@ impl Millis {
     /// # Errors
     /// It is no whole number, or out of range.
     pub fn parse(text: &str) -> Result<Millis, String> {
-        match text.parse() {
-            Ok(number) if (10..=Millis::MOST).contains(&number) => Ok(Millis(number)),
-            Ok(_) | Err(_) => Err(format!(
-                "'{text}' is not a number of milliseconds from 10 to {}",
+        match crate::key::count_of(Duration::from_millis(1), text) {
+            Some(number) if (10..=Millis::MOST).contains(&number) => Ok(Millis(number)),
+            Some(_) | None => Err(format!(
+                "'{text}' is not a whole number of milliseconds from 10 to {}",
                 Millis::MOST
             )),
         }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use http::Uri;
 use shoal_agent::Share;
+use shoal_agent_shell::settings::storage::Span;
 use shoal_api::agent::HostPort;
 use shoal_api::{FaultDomain, Name};
 use shoal_auth::acls::Acls;
@@ -90,6 +91,8 @@ pub enum Shape {
     Text,
     /// A whole number.
     Number,
+    /// A whole number in the key's own unit, or a string with units.
+    Duration,
     /// `true` or `false`.
     Switch,
     /// A list of texts, or one text with commas.
@@ -103,6 +106,7 @@ impl fmt::Display for Shape {
         f.write_str(match self {
             Shape::Text => "a string",
             Shape::Number => "a whole number",
+            Shape::Duration => "a duration or a whole number",
             Shape::Switch => "true or false",
             Shape::List => "a list of strings",
             Shape::OneOrMore => "a string or a list of strings",
@@ -136,9 +140,11 @@ pub fn json(shape: Shape, texts: &[String]) -> serde_json::Value {
     match (shape, texts) {
         (Shape::OneOrMore, [text]) => text.as_str().into(),
         (Shape::List | Shape::OneOrMore, texts) => texts.into(),
-        (Shape::Text | Shape::Number | Shape::Switch, []) => serde_json::Value::Null,
+        (Shape::Text | Shape::Number | Shape::Duration | Shape::Switch, []) => {
+            serde_json::Value::Null
+        }
         (Shape::Text, texts) => texts.join(",").into(),
-        (Shape::Number, texts) => texts[0]
+        (Shape::Number | Shape::Duration, texts) => texts[0]
             .parse::<u64>()
             .map_or(serde_json::Value::Null, Into::into),
         (Shape::Switch, texts) => (texts[0] == "true").into(),
@@ -232,9 +238,9 @@ texts! {
         QuorumSize::parse;
     Percent: Number, "PERCENT", "percent, 1 to 100",
         Percent::parse;
-    Seconds: Number, "SECONDS", "seconds, 1 to 31536000",
+    Seconds: Duration, "SECONDS", "seconds, 1 to 31536000, or with units as in `1h30m`",
         Seconds::parse;
-    RemovalLimit: Text, "AGENTS/TIME", "a number of agents, `/`, and a Mesos duration: `1/10mins`, `2/3hrs`",
+    RemovalLimit: Text, "AGENTS/TIME", "a number of agents, `/`, and a duration: `1/10m`, `2/1h30m`, `1/10mins`",
         RemovalLimit::parse;
     ConfiguredResources: Text, "RESOURCES", "`cpus:N;mem:MB;disk:MB;ports:[BEGIN-END]`, three decimals; `NAME(ROLE):…` is reserved for a role; or a JSON list of Mesos' Resource messages",
         ConfiguredResources::parse;
@@ -246,7 +252,7 @@ texts! {
         switch;
     GossipProfile: Text, "PROFILE", "`lan`, `wan` or `local`",
         GossipProfile::parse;
-    Millis: Number, "MILLISECONDS", "milliseconds, 10 to 600000",
+    Millis: Duration, "MILLISECONDS", "milliseconds, 10 to 600000, or with units as in `1m30s`",
         Millis::parse;
     Few: Number, "N", "1 to 20",
         Few::parse;
@@ -594,6 +600,19 @@ impl fmt::Display for QuorumSize {
     }
 }
 
+/// Reads a bare number, or a duration that is a whole multiple of `unit`.
+pub(crate) fn count_of(unit: Duration, text: &str) -> Option<u32> {
+    text.parse().ok().or_else(|| {
+        let (nanos, unit) = (
+            shoal_api::units::duration(text)?.as_nanos(),
+            unit.as_nanos(),
+        );
+        u32::try_from(nanos / unit)
+            .ok()
+            .filter(|_| nanos.is_multiple_of(unit))
+    })
+}
+
 /// A time to wait, in whole seconds: 1 to a year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seconds(pub u32);
@@ -606,10 +625,10 @@ impl Seconds {
     /// # Errors
     /// It is no whole number, or out of range.
     pub fn parse(text: &str) -> Result<Seconds, String> {
-        match text.parse() {
-            Ok(number) if (1..=Seconds::MOST).contains(&number) => Ok(Seconds(number)),
-            Ok(_) | Err(_) => Err(format!(
-                "'{text}' is not a number of seconds from 1 to {}",
+        match count_of(Duration::from_secs(1), text) {
+            Some(number) if (1..=Seconds::MOST).contains(&number) => Ok(Seconds(number)),
+            Some(_) | None => Err(format!(
+                "'{text}' is not a whole number of seconds from 1 to {}",
                 Seconds::MOST
             )),
         }
@@ -667,7 +686,7 @@ impl RemovalLimit {
             .ok()
             .filter(|agents| *agents > 0)
             .ok_or_else(|| format!("'{agents}' is not a positive number of agents"))?;
-        let per = shoal_mesos::duration::parse(per)?;
+        let per = Span::parse(per)?.time;
         if per.is_zero() {
             return Err(format!(
                 "the duration in '{text}' must be greater than zero"
@@ -730,6 +749,7 @@ mod tests {
         round::<Attributes>(&["rack:a;ssd:true"]);
         round::<Label>(&[""]);
         round::<RemovalLimit>(&["2/3hrs"]);
+        round::<RemovalLimit>(&["2/1h30m"]);
     }
 
     #[test]
@@ -742,14 +762,22 @@ mod tests {
         assert!(bad.contains("65535"), "{bad}");
         assert!(QuorumSize::read(&texts(&["2"])).is_err());
         for bad in [
-            "", "1", "0/1mins", "-1/1mins", "1/", "1/0secs", "1/10", "1/1m",
+            "", "1", "0/1mins", "-1/1mins", "1/", "1/0secs", "1/10", "1/1w",
         ] {
             assert!(RemovalLimit::read(&texts(&[bad])).is_err(), "{bad}");
         }
         for bad in ["p:9090", "ftp://p", "http://a:b@p", "http://p/?x=1", ""] {
             assert!(ServerUrl::read(&texts(&[bad])).is_err(), "{bad}");
         }
-        for bad in ["0", "-1", "1.5", "31536001", "99999999999"] {
+        for bad in [
+            "0",
+            "-1",
+            "1.5",
+            "31536001",
+            "99999999999",
+            "1500ms",
+            "366d",
+        ] {
             assert!(Seconds::read(&texts(&[bad])).is_err(), "{bad}");
         }
         for bad in ["a b", "x,y=z", "ünï", "a\u{1b}[31m", "a/b", ""] {

@@ -19,7 +19,7 @@ pub fn page() -> String {
             Reload::Restart => "",
         };
         let value = match key.shape {
-            Shape::Switch | Shape::Text => key.range.to_owned(),
+            Shape::Switch | Shape::Text | Shape::Duration => key.range.to_owned(),
             Shape::Number | Shape::List | Shape::OneOrMore => {
                 format!("{}: {}", key.shape, key.range)
             }

@@ -58,7 +58,8 @@ impl Setting for LogSize {
 
 impl Setting for Span {
     const SHAPE: Shape = Shape::Text;
-    const RANGE: &'static str = "a Mesos duration: `90secs`, `12hrs`, `1weeks`";
+    const RANGE: &'static str =
+        "a duration: `90s`, `1h30m`, `7d`, or as in Mesos `90secs`, `1weeks`";
     const PLACEHOLDER: &'static str = "TIME";
 
     fn read(texts: &[String]) -> Result<Self, String> {
@@ -97,6 +98,7 @@ mod tests {
         round::<LogSize>("100MB");
         round::<LogSize>("unlimited");
         round::<Span>("1weeks");
+        round::<Span>("1h30m");
         round::<Size>("0B");
         round::<Fraction>("0.1");
         round::<Fraction>("1");

@@ -357,12 +357,17 @@ pub struct IdleFlags {
     pub cluster: ClusterFlags,
 }
 
+fn phase_duration(text: &str) -> Result<Duration, String> {
+    let duration = Some(seconds(text)?).filter(|it| it.as_secs() >= 20);
+    duration.ok_or_else(|| "must be at least 20s".to_owned())
+}
+
 /// `shoal bench footprint`.
 #[derive(Args, Clone, Debug)]
 pub struct FootprintFlags {
     /// The duration of the idle phase and of the crashing phase, at least 20.
-    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = clap::value_parser!(u32).range(20..))]
-    pub duration: u32,
+    #[arg(long, value_name = "SECONDS", default_value = "120", value_parser = phase_duration)]
+    pub duration: Duration,
     /// The build of Shoal to measure; this one by default.
     #[arg(long, value_name = "PATH")]
     pub binary: Option<PathBuf>,

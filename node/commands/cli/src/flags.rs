@@ -177,8 +177,8 @@ pub struct RunFlags {
     #[arg(long, value_name = "N", requires = "lane")]
     pub retry: Option<u32>,
     /// With --lane, give up after waiting this long while no task runs. Default: 30.
-    #[arg(long, value_name = "SECONDS", requires = "lane")]
-    pub wait: Option<u32>,
+    #[arg(long, value_name = "SECONDS", requires = "lane", value_parser = seconds)]
+    pub wait: Option<Duration>,
     /// Run a one-off command with this service's image, environment, secrets, volumes and private networks.
     #[arg(long, num_args = 1.., value_name = "SERVICE [CMD]")]
     #[arg(conflicts_with_all = ["cpus", "mem", "name", "secret_env", "secret_file", "count", "image", "priority", "constraint", "role", "detach", "lane"])]
@@ -472,7 +472,7 @@ pub fn seconds(text: &str) -> Result<Duration, String> {
     ago(text)
 }
 
-/// A duration: `90`, `90s`, `10m`, `2h` or `1d`.
+/// A duration: `90`, `90s`, `10m`, `1h30m`, `1d` or `90secs`.
 ///
 /// # Errors
 /// The text is not a duration.
@@ -484,7 +484,8 @@ pub fn ago(text: &str) -> Result<Duration, String> {
     let (number, unit) = unit.unwrap_or((text, 1));
     let number = number.parse::<f64>().ok();
     let time = number.and_then(|it| Duration::try_from_secs_f64(it).ok()?.checked_mul(unit));
-    time.ok_or_else(|| format!("'{text}' is not a duration such as 90s, 10m, 2h or 1d"))
+    time.or_else(|| shoal_api::units::duration(text))
+        .ok_or_else(|| format!("'{text}' is not a duration such as 90s, 10m, 1h30m or 1d"))
 }
 
 #[cfg(test)]
@@ -507,7 +508,10 @@ mod tests {
         assert_eq!(read("1.5m"), Ok(90));
         assert_eq!(read("2h"), Ok(7200));
         assert_eq!(read("1d"), Ok(86_400));
-        for bad in ["", "m", "-1s", "1w", "1 h", "1e300d"] {
+        assert_eq!(read("1h30m"), Ok(5400));
+        assert_eq!(read("90secs"), Ok(90));
+        assert_eq!(ago("500ms"), Ok(Duration::from_millis(500)));
+        for bad in ["", "m", "-1s", "1w", "1h30", "1e300d"] {
             assert!(read(bad).is_err(), "{bad}");
         }
     }

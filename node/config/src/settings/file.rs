@@ -116,6 +116,7 @@ fn texts(shape: Shape, value: &DeValue<'_>) -> Option<Vec<String>> {
     match shape {
         Shape::Text => value.as_str().map(|text| vec![text.to_owned()]),
         Shape::Number => value.as_integer().map(|number| vec![number.to_string()]),
+        Shape::Duration => texts(Shape::Number, value).or_else(|| texts(Shape::Text, value)),
         Shape::Switch => value.as_bool().map(|set| vec![set.to_string()]),
         Shape::List | Shape::OneOrMore => match value.as_str() {
             Some(text) => Some(split(text)),
@@ -155,6 +156,7 @@ fn example(key: &Key) -> String {
     let value = match key.shape {
         Shape::Text => "\"…\"",
         Shape::Number => "3",
+        Shape::Duration => "\"30s\"",
         Shape::Switch => "true",
         Shape::List | Shape::OneOrMore => "[\"…\", \"…\"]",
     };

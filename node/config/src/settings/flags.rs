@@ -75,7 +75,7 @@ fn arg(key: &'static Key, flag: &'static str) -> Arg {
             .num_args(0..=1)
             .require_equals(true)
             .default_missing_value("true"),
-        Shape::Text | Shape::Number => arg,
+        Shape::Text | Shape::Number | Shape::Duration => arg,
     }
 }
 

@@ -94,7 +94,7 @@ impl Layers {
                 Shape::List | Shape::OneOrMore => {
                     texts.iter().flat_map(|text| split(text)).collect()
                 }
-                Shape::Text | Shape::Number | Shape::Switch => texts.clone(),
+                Shape::Text | Shape::Number | Shape::Duration | Shape::Switch => texts.clone(),
             };
             layers.say(key, texts, Origin::Flag(key.flag()));
         }
@@ -194,7 +194,7 @@ fn bare_port(key: &str, text: &str) -> Option<u16> {
 fn text_of(key: &Key, text: &str) -> Vec<String> {
     match key.shape {
         Shape::List | Shape::OneOrMore => split(text),
-        Shape::Text | Shape::Number | Shape::Switch => vec![text.to_owned()],
+        Shape::Text | Shape::Number | Shape::Duration | Shape::Switch => vec![text.to_owned()],
     }
 }
 
@@ -406,7 +406,7 @@ mod tests {
         for (key, (name, value)) in KEYS.iter().zip(SAMPLES) {
             let line = match key.shape {
                 Shape::Text | Shape::List | Shape::OneOrMore => format!("{name} = \"{value}\"\n"),
-                Shape::Number | Shape::Switch => format!("{name} = {value}\n"),
+                Shape::Number | Shape::Duration | Shape::Switch => format!("{name} = {value}\n"),
             };
             let flag = format!("--{}={value}", key.flag());
             let variable = key.variable();
@@ -416,6 +416,25 @@ mod tests {
             assert_eq!(by_flag, by_variable, "{name}");
             assert_eq!(by_flag, by_file, "{name}");
             assert_ne!(by_flag, Settings::default().texts(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_duration_may_have_units_in_every_layer() {
+        for (name, spelled, number) in [
+            ("offer_timeout", "1h30m", "5400"),
+            ("replace_dead", "90secs", "90"),
+            ("gossip_interval", "1.5s", "1500"),
+        ] {
+            let key = KEYS.iter().find(|key| key.name == name).unwrap();
+            let expected = gather(&[], &[], &format!("{name} = {number}")).unwrap().1;
+            for read in [
+                gather(&[&format!("--{}={spelled}", key.flag())], &[], ""),
+                gather(&[], &[(&key.variable(), spelled)], ""),
+                gather(&[], &[], &format!("{name} = '{spelled}'")),
+            ] {
+                assert_eq!(read.unwrap().1.texts(), expected.texts(), "{name}");
+            }
         }
     }
 

@@ -1,5 +1,7 @@
 //! Sizes, CPU amounts and durations as users write them.
 
+use std::time::Duration;
+
 /// Splits off a leading decimal number.
 fn amount(text: &str) -> Option<(f64, &str)> {
     let rest = text.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
@@ -32,6 +34,17 @@ pub fn seconds(text: &str) -> Option<f64> {
     let (days, time) = period.split_once('T').unwrap_or((period, ""));
     let is_fixed = !days.contains(['M', 'm']);
     sum_of_units(&format!("{days}{time}").to_ascii_lowercase()).filter(|_| is_fixed)
+}
+
+/// The duration of a flag or a node's setting: as in [`seconds`], or in Mesos' further units, such as `1weeks`.
+pub fn duration(text: &str) -> Option<Duration> {
+    let seconds = match amount(text) {
+        Some((amount, "weeks")) => amount * 604_800.0,
+        Some((amount, "us")) => amount / 1e6,
+        Some((amount, "ns")) => amount / 1e9,
+        Some(_) | None => seconds(text)?,
+    };
+    Duration::try_from_secs_f64(seconds).ok()
 }
 
 fn sum_of_units(mut text: &str) -> Option<f64> {
@@ -67,5 +80,29 @@ mod tests {
         let read = times.map(|time| seconds(time).unwrap_or(-1.0));
         assert_eq!(read, [5400.0, 0.25, 87_000.0, -1.0, -1.0, -1.0, -1.0]);
         assert_eq!((cpus("250m"), cpus("250M")), (Some(0.25), None));
+    }
+
+    #[test]
+    fn a_setting_has_the_units_of_files_and_of_mesos() {
+        for (text, millis) in [
+            ("1h30m", 5_400_000),
+            ("90secs", 90_000),
+            ("2.5mins", 150_000),
+            ("3hrs", 10_800_000),
+            ("1days", 86_400_000),
+            ("1weeks", 604_800_000),
+            ("7ms", 7),
+            ("7000us", 7),
+            ("0ns", 0),
+        ] {
+            assert_eq!(
+                duration(text),
+                Some(Duration::from_millis(millis)),
+                "{text}"
+            );
+        }
+        for bad in ["", "90", "1h30", "-1s", "1w", "99999999999999999999999d"] {
+            assert_eq!(duration(bad), None, "{bad}");
+        }
     }
 }

@@ -4,8 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use shoal_api::size;
-use shoal_mesos::duration;
+use shoal_api::{size, units};
 
 use crate::limits;
 
@@ -41,7 +40,7 @@ impl fmt::Display for LogSize {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Size(pub u64);
 
-/// A duration in Mesos' syntax, with its original text.
+/// A duration with a unit, and its original text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
     text: String,
@@ -50,7 +49,9 @@ pub struct Span {
 
 impl Span {
     pub fn parse(text: &str) -> Result<Span, String> {
-        let time = duration::parse(text)?;
+        let time = units::duration(text).ok_or_else(|| {
+            format!("'{text:.64}' is not a duration with a unit, such as 90s, 1h30m or 7d")
+        })?;
         Ok(Span {
             text: text.to_owned(),
             time,

@@ -50,7 +50,7 @@ pub async fn run(flags: &FootprintFlags) -> Result<Measured, Failure> {
     // An agent requires that `nobody` can reach its data directory.
     fs::set_permissions(&directory, fs::Permissions::from_mode(0o755)).map_err(failed)?;
     let mut site = Site::start(&binary, &directory).map_err(failed)?;
-    let duration = Duration::from_secs(flags.duration.into());
+    let duration = flags.duration;
     let figures =
         unless_ended(async { measure(&mut site, &image, duration).await.map_err(failed) }).await;
     site.stop().await.map_err(failed)?;
@@ -64,7 +64,7 @@ pub async fn run(flags: &FootprintFlags) -> Result<Measured, Failure> {
             ),
             format!(
                 "6 containers with command checks; phases of {} s",
-                flags.duration
+                flags.duration.as_secs()
             ),
         ],
     })

@@ -34,7 +34,7 @@ pub(crate) fn run(
         count: Some(flags.count),
         key: flags.key.clone(),
         retry: flags.retry.unwrap_or(0),
-        wait_seconds: flags.wait.map(f64::from),
+        wait_seconds: flags.wait.map(|it| it.as_secs_f64()),
     });
     let path = run_path(lane);
     let submit = |node: &Client, query: &str| node.post_stream(&format!("{path}{query}"), &batch);
