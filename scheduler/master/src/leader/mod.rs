@@ -147,7 +147,7 @@ impl Leader {
             self.next_slow_tick = replica.now + SLOW_TICK;
             rescind_overdue(replica, time);
             send_inverse_offers(replica, time);
-            self.scheduler.allocation.rescind_hoarded(replica, time);
+            self.scheduler.rescind_unanswered(replica, &self.jobs, time);
             sync_ring(replica);
             sync_region(replica);
             preempt(replica, time);

@@ -47,7 +47,7 @@ impl Cluster {
         self.run(Duration::from_millis(300));
     }
 
-    fn create(&mut self, path: &str, spec: ServiceSpec) {
+    pub(super) fn create(&mut self, path: &str, spec: ServiceSpec) {
         let change = ServiceChange {
             service: ServiceId::new(path).unwrap(),
             known: None,
@@ -164,7 +164,7 @@ fn run_with(demand: Demand) -> Request {
     Request::CreateRunWith(spec, Vec::new(), vec![demand])
 }
 
-fn job_in(role: &str) -> Request {
+pub(super) fn job_in(role: &str) -> Request {
     let Request::ChangeJobs(JobsCommand::Write(mut write)) = restore::duplicates::local_job()
     else {
         unreachable!()

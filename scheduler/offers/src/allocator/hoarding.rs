@@ -12,7 +12,7 @@ use super::agents::Agent;
 use super::bitset::Bitset;
 use super::eligibility::quotas;
 use super::limits::HOARDING_PENALTY;
-use super::{Allocator, Exclusion, View};
+use super::{Allocator, Exclusion, NewOffer, View};
 
 /// When each hoarding framework's penalty expires.
 #[derive(Clone, Debug, Default)]
@@ -67,14 +67,7 @@ impl Allocator {
         if !agent.connected || clients.len() == 0 {
             return false;
         }
-        let freed = Agent {
-            free: offer.resources.clone(),
-            is_plain: offer.resources.is_plain(),
-            unreserved_part: Some(Box::new(
-                self.totals.seen(&quotas::unreserved(&offer.resources)),
-            )),
-            ..agent.clone()
-        };
+        let freed = self.with_free(agent, offer.resources.clone());
         let top = offer.role.top();
         clients
             .iter()
@@ -89,6 +82,62 @@ impl Allocator {
                     | Exclusion::Filtered,
                 ) => false,
             })
+    }
+
+    /// What a framework could be offered on each agent, in each of its roles, if these offers were rescinded.
+    pub fn offers_without(
+        &mut self,
+        rescinded: &[&Offer],
+        framework: &FrameworkId,
+        view: &impl View,
+    ) -> Vec<NewOffer> {
+        self.refresh(view);
+        let actual = self.quotas.clone();
+        let mut by_agent: BTreeMap<AgentId, Vec<&Offer>> = BTreeMap::new();
+        for offer in rescinded {
+            by_agent.entry(offer.agent).or_default().push(offer);
+            if let Some(holder) = self.sorter.find(&offer.framework, &offer.role) {
+                let unreserved = self.totals.seen(&quotas::unreserved(&offer.resources));
+                self.quotas.assume_returned(holder, &unreserved);
+            }
+        }
+        self.quotas.refresh(&self.totals);
+        let roles = self.frameworks.get(framework).into_iter().flatten();
+        let clients = roles.filter_map(|role| self.sorter.find(framework, role));
+        let mut offers = Vec::new();
+        for client in clients.filter(|it| self.sorter.active().contains(*it)) {
+            offers.extend(by_agent.iter().filter_map(|(agent, held)| {
+                Some(NewOffer {
+                    resources: self.part_without(*agent, held, client)?,
+                    framework: framework.clone(),
+                    role: self.sorter.client(client).role.clone(),
+                    agent: *agent,
+                })
+            }));
+        }
+        self.quotas = actual;
+        offers
+    }
+
+    /// A client's part of an agent's free and `held` resources.
+    fn part_without(&self, agent: AgentId, held: &[&Offer], client: u32) -> Option<Resources> {
+        let slot = self.agents.find(agent)?;
+        let agent = self.agents.get(slot).filter(|it| it.connected)?;
+        let mut free = agent.free.clone();
+        for offer in held {
+            free.add(&offer.resources).ok()?;
+        }
+        let freed = self.with_free(agent, free);
+        self.consider(slot, &freed, client).ok().map(|it| it.part)
+    }
+
+    fn with_free(&self, agent: &Agent, free: Resources) -> Agent {
+        Agent {
+            is_plain: free.is_plain(),
+            unreserved_part: Some(Box::new(self.totals.seen(&quotas::unreserved(&free)))),
+            free,
+            ..agent.clone()
+        }
     }
 
     /// Penalizes a framework whose hoarded offer was rescinded. It is not offered those resources in any role until it
@@ -113,9 +162,9 @@ impl Allocator {
 mod tests {
     use shoal_api::{Origin, Prng, Role};
 
+    use super::super::Plan;
     use super::super::quota_tests::quota;
     use super::super::tests::{Fake, pass, role, seconds, takers};
-    use super::super::{NewOffer, Plan};
     use super::*;
 
     fn offers(plan: &Plan) -> Vec<Offer> {
@@ -229,6 +278,23 @@ mod tests {
         assert_eq!(fixture.awaited(), 1);
         fixture.waiting.clear();
         assert_eq!(fixture.awaited(), 0);
+    }
+
+    #[test]
+    fn offers_after_a_rescind_respect_reservations_and_limits() {
+        let mut fixture = Fixture::new(&["a"], "b", ["cpus:4;mem:100", "cpus(a):4;mem:100"]);
+        let busy = fixture.waiting.first().expect("it waits").clone();
+        let mut parts = |limit: &str| {
+            quota(&mut fixture.fake, "b", "", limit);
+            fixture.allocator.roles_changed();
+            let held = Vec::from_iter(&fixture.offers);
+            let offers = fixture
+                .allocator
+                .offers_without(&held, &busy, &fixture.fake);
+            Vec::from_iter(offers.iter().map(|it| it.resources.to_string()))
+        };
+        assert_eq!(parts("cpus:9"), ["cpus:4; mem:100", "mem:100"]);
+        assert_eq!(parts("cpus:1"), ["cpus:1; mem:100", "mem:100"]);
     }
 
     #[test]

@@ -24,6 +24,9 @@ pub const HELD_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an offer may stay unanswered before it can be rescinded for other waiting frameworks. Ours:
 /// longer than frameworks hold offers on purpose (two minutes in Fenzo).
 pub const HOARDING_TIMEOUT: Duration = Duration::from_secs(150);
+/// How long a service, job or run waits for resources in an unanswered offer before that offer is rescinded. Ours: a
+/// working framework answers within seconds.
+pub const BUILT_IN_PATIENCE: Duration = Duration::from_secs(20);
 /// How long other frameworks take precedence over a framework whose unanswered offer was rescinded. Ours: as
 /// long as they waited.
 pub const HOARDING_PENALTY: Duration = HOARDING_TIMEOUT;

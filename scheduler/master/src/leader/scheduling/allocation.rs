@@ -132,6 +132,19 @@ impl Allocation {
         allocator.explain(framework, now, &state.offers)
     }
 
+    /// What a framework could be offered if these offers were rescinded.
+    pub(super) fn offers_without(
+        &mut self,
+        rescinded: &[&Offer],
+        framework: &FrameworkId,
+        state: &State,
+    ) -> Vec<NewOffer> {
+        let allocator = self.allocator.as_mut();
+        allocator.map_or_else(Vec::new, |it| {
+            it.offers_without(rescinded, framework, &state.offers)
+        })
+    }
+
     /// Rescinds old unanswered offers that a framework without offers could use.
     pub(crate) fn rescind_hoarded(&mut self, replica: &mut Replica, time: Instant) {
         let offers = &replica.state.offers;
@@ -201,7 +214,7 @@ pub(crate) fn rescind_overdue(replica: &mut Replica, time: Instant) {
     rescind(replica, offers, RescindCause::Timeout);
 }
 
-fn rescind(replica: &mut Replica, offers: Vec<OfferId>, cause: RescindCause) {
+pub(super) fn rescind(replica: &mut Replica, offers: Vec<OfferId>, cause: RescindCause) {
     if !offers.is_empty() {
         let command = OffersCommand::Rescinded { offers, cause };
         replica.submit_decision(LedgerCommand::Offers(command), Decision::Other);

@@ -10,6 +10,7 @@
 //! the current ledger. A round is *contested* when other work waits for it. It then ends early, and the next one is short.
 
 pub(crate) mod allocation;
+mod unanswered;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use shoal_offers::allocator::NewOffer;
 use shoal_offers::{Effect, OffersCommand, RescindCause};
 
 use self::allocation::Allocation;
+use self::unanswered::Unanswered;
 use super::jobs::JobDispatcher;
 use crate::ledger::built_in::placed::{Accept, PLACED_MODULE, Placed};
 use crate::ledger::built_in::{
@@ -48,6 +50,7 @@ use crate::replication::proposals::Decision;
 #[derive(Debug, Default)]
 pub(crate) struct Scheduler {
     pub(crate) allocation: Allocation,
+    unanswered: Unanswered,
 
     /// Offers that wait for the next round.
     held: Vec<NewOffer>,
@@ -119,6 +122,18 @@ impl Scheduler {
                 self.is_due |= !self.held.is_empty();
             }
         });
+    }
+
+    /// Rescinds the unanswered offers that other frameworks have waited for too long.
+    pub(super) fn rescind_unanswered(
+        &mut self,
+        replica: &mut Replica,
+        jobs: &JobDispatcher,
+        time: Instant,
+    ) {
+        self.allocation.rescind_hoarded(replica, time);
+        self.unanswered
+            .rescind_needed(replica, &mut self.allocation, jobs, time);
     }
 
     /// A framework has new work.
@@ -207,17 +222,7 @@ impl Scheduler {
         let (fresh, stale): (Vec<_>, Vec<_>) = own.partition(|it| is_fresh(&replica.state, it));
         self.allocation
             .release(stale.iter().map(|offer| offer.agent));
-        let offers = fresh.into_iter().zip(0..).map(|(new, number)| Offer {
-            id: OfferId {
-                origin: Origin::default(),
-                number,
-            },
-            framework: new.framework,
-            agent: new.agent,
-            role: new.role,
-            resources: new.resources,
-        });
-        offers.collect()
+        numbered(fresh)
     }
 
     fn plan_services(&mut self, replica: &mut Replica, now: Moment) {
@@ -408,6 +413,21 @@ impl Scheduler {
 /// The framework of pins is not among them: it numbers its tasks by the ids of committed offers.
 fn planned_frameworks() -> [FrameworkId; 3] {
     [runs_framework(), services_framework(), jobs_framework()]
+}
+
+/// Offers for a planner. The number of each is its position.
+fn numbered(offers: Vec<NewOffer>) -> Vec<Offer> {
+    let offers = offers.into_iter().zip(0..).map(|(new, number)| Offer {
+        id: OfferId {
+            origin: Origin::default(),
+            number,
+        },
+        framework: new.framework,
+        agent: new.agent,
+        role: new.role,
+        resources: new.resources,
+    });
+    offers.collect()
 }
 
 type Placements<C> = Vec<(Offer, Placement<C>)>;

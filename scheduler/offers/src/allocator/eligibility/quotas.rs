@@ -178,6 +178,12 @@ impl Quotas {
         }
     }
 
+    /// Counts the unreserved part of a client's offer as free. This is for a trial, after which the caller restores a copy.
+    pub(crate) fn assume_returned(&mut self, client: u32, offered: &Scalars) {
+        self.settle(client, offered);
+        self.free.add(offered);
+    }
+
     /// Sets the available headroom.
     pub(crate) fn set_free(&mut self, free: Scalars) {
         self.free = free;
