@@ -18,8 +18,10 @@ pub fn an_app_listens_where_others_do_too(cluster: &Cluster) -> Vec<PathBuf> {
         shoal_testkit::skip("the check of bridge networks needs root");
         return Vec::new();
     }
-    if !machine::has("nft") || !machine::has("python3") {
-        shoal_testkit::skip_missing_tool("the check of bridge networks needs nft and python3");
+    if !["ip", "nft", "python3"]
+        .into_iter()
+        .all(shoal_testkit::require_tool)
+    {
         return Vec::new();
     }
     let app = json!({

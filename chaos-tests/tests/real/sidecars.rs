@@ -27,7 +27,7 @@ fn a_system_service_keeps_its_volumes_when_a_sidecar_comes_and_goes() {
     if !rustix::process::geteuid().is_root() {
         return shoal_testkit::skip("needs root");
     }
-    if Command::new("ip").arg("-V").output().is_err() || !machine::has("python3") {
+    if Command::new("ip").arg("-V").output().is_err() || !machine::has("/usr/bin/python3") {
         return shoal_testkit::skip_missing_tool("needs ip and python3");
     }
     let cluster = Cluster::start(1, 2);

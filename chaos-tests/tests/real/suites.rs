@@ -12,7 +12,7 @@ fn run(suite: &str, tools: &[&str], arguments: &[&str]) {
     if !namespace::enter() {
         return shoal_testkit::skip("needs root, unshare and ip");
     }
-    let mut tools = ["nft", "python3"].iter().chain(tools);
+    let mut tools = ["nft", "pgrep", "python3"].iter().chain(tools);
     if !tools.all(|tool| shoal_testkit::require_tool(tool)) {
         return;
     }

@@ -94,6 +94,9 @@ impl Drop for Marks {
 
 /// What succeeds of a hostile task under these isolators.
 fn escapes(isolators: &[Isolator]) -> Option<BTreeSet<String>> {
+    if !shoal_testkit::require_tool("pgrep") {
+        return None;
+    }
     let mut home = isolated(isolators)?;
     // Not in the folder that the task sees as another one.
     home.dir = tempfile::Builder::new()

@@ -39,7 +39,7 @@ fn exit_codes_and_signals_are_reported() {
 fn a_process_matches_its_spec() {
     let keeper = Keeper::start();
     let mut client = keeper.subscribe();
-    let script = "pwd; echo \"$A\"; umask; echo \"$0 $1\"; ps -o pgid= -p $$ | tr -d ' '; echo $$; \
+    let script = "pwd; echo \"$A\"; umask; echo \"$0 $1\"; cut -d' ' -f5 /proc/$$/stat; echo $$; \
                   cat; env | cut -d= -f1 | sort | tr '\\n' ' '; ls -l /proc/self/fd | wc -l; \
                   grep SigBlk /proc/self/status; grep SigIgn /proc/self/status";
     let mut spec = shell(&keeper, script);

@@ -143,9 +143,8 @@ impl Keeper {
 
     /// Sends a signal to the keeper itself.
     pub fn kill(&self, signal: &str) {
-        let status = Command::new("kill")
-            .arg(format!("-{signal}"))
-            .arg(self.process.id().to_string())
+        let status = Command::new("sh")
+            .args(["-c", &format!("kill -{signal} {}", self.process.id())])
             .status()
             .unwrap();
         assert!(status.success());
