@@ -31,6 +31,11 @@ def sign_releases(deb: Path, directory: Path) -> dict[str, Path]:
     return {name: directory / name for name in ["release", "release.minisig", "patch", "patch.minisig", "minisign.pub"]}
 
 
+def has_package_0_3(vm: Machine) -> bool:
+    """That release has neither Docker's rules nor a `shoal backup` for later levels."""
+    return vm.run("dpkg-query --show shoal").split()[1].startswith("0.3.")
+
+
 def expect_orders(vm: Machine) -> None:
     before = vm.run("wc -l </data/acknowledged")
     vm.wait("the shop takes orders", f"[ $(wc -l </data/acknowledged) -gt {before} ]")
@@ -51,7 +56,8 @@ def expect_shared_host(vm: Machine) -> None:
     vm.wait("the shop reaches the LAN", f"{SHOP}/call?{ALLOWED} | grep -x lan")
     vm.expect("the host reaches the address that ufw denies to containers", f"{GET} {DENIED}", "lan")
     vm.expect("ufw's denial wins", f"{SHOP}/call?{DENIED}", "unreachable")
-    vm.expect("the upgrade opens no new listener", "ss -Hltn src 127.0.0.1:8080", "")
+    if has_package_0_3(vm):
+        vm.expect("the upgrade opens no new listener", "ss -Hltn src 127.0.0.1:8080", "")
 
 
 def adopt_docker_rules(vm: Machine) -> None:
@@ -79,8 +85,9 @@ def apply(vm: Machine, name: str) -> None:
 def finalize_and_back_up(vm: Machine) -> None:
     # The old package's command line cannot print the new release's advice.
     vm.wait("the upgrade is finalized", f"cd /srv; {CONFIRMED} upgrade finalize 2>&1 | tee finalized")
-    advice = vm.run("cat /srv/finalized")
-    check("package on machine" in advice and f" {CONFIRMED} " in advice, f"finalize omits the box or its binary: {advice}")
+    if has_package_0_3(vm):
+        advice = vm.run("cat /srv/finalized")
+        check("package on machine" in advice and f" {CONFIRMED} " in advice, f"finalize omits the box or its binary: {advice}")
     vm.run(f"{CONFIRMED} backup /srv/backup; {CONFIRMED} inspect /srv/backup")
     # A restore is refused where it can reach the running cluster.
     restore = f"{CONFIRMED} cluster restore /srv/backup --recovery-key /etc/shoal/recovery.key --dir /srv/restored --bind 127.0.0.1"

@@ -152,6 +152,17 @@ class Upgrade:
         check("`shoal backup` of Shoal 0.3" in status, f"no warning about backups in: {status}")
         self.cluster.call("DELETE", "/v2/apps/waiting?force=true")
 
+    def old_client_takes_backup(self) -> None:
+        step("taking a backup with the old command line, and restoring it with the new one")
+        cluster, acknowledged = self.cluster, set(self.writer.acknowledged)
+        cluster.shoal("backup", "old-client.backup")
+        for name in list(cluster.nodes):
+            cluster.stop(name)
+        cluster.shoal("restore", "old-client.backup", "--data", "m4", binary=self.new)
+        cluster.start("m4", binary=self.new)
+        lost = acknowledged - {job["name"] for job in self.get("m4", "jobs")["jobs"]}
+        check(not lost, f"the backup lacks acknowledged writes: {sorted(lost)}")
+
     def force_snapshots(self) -> None:
         step("writing until every master has taken a snapshot")
         before = {master: snapshots(self.cluster, master) for master in MASTERS}
@@ -211,7 +222,8 @@ class Upgrade:
         self.lead("m2")
         self.restart("m2", self.new)
         check(self.level() == level, "the level changed without finalize")
-        self.warns_before_finalizing()
+        if level < 4:
+            self.warns_before_finalizing()
 
         step(f"finalizing from level {level}")
         epochs = [self.epoch(agent) for agent in AGENTS]
@@ -236,6 +248,8 @@ class Upgrade:
             cluster.shoal("stop", *WAIT, app["id"])
         processes = [Path(f"/proc/{pid}") for pid in self.expected_starts]
         until("all tasks have ended", lambda: not any(map(Path.exists, processes)))
+        if level >= 4:
+            self.old_client_takes_backup()
         step(
             f"passed: {len(self.writer.acknowledged)} acknowledged writes kept"
             f" ({self.writer.failed} failed), {len(self.expected_starts)} tasks never restarted"
