@@ -6,6 +6,7 @@
 pub mod files;
 pub mod jobs;
 pub mod old_master;
+pub mod on_apply;
 pub mod plan;
 pub mod services;
 mod stored;

@@ -90,6 +90,7 @@ pub(super) fn load(
         .iter()
         .filter(|it| it.recorded && flags.remove_orphans);
     planned.removed = removed.map(|it| it.service.clone()).collect();
+    crate::foreign::on_apply::keep_stored(client, &mut all)?;
     Ok((all, planned))
 }
 
