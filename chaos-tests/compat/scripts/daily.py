@@ -3,16 +3,19 @@
 Usage: daily.py OLD_BINARY NEW_BINARY
 
 Each exit code and each JSON field of the release's own pair must stay. Added fields are allowed.
+The Compose pipelines also compare data. They need root and BusyBox, and tini for 0.4.0.
 """
 
 import json
+import os
 import shlex
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
-from hosts import LoopbackCluster, run
+import images
+from hosts import BaseCluster, Cluster, LoopbackCluster, isolate, run
 from testbed import CheckError, check, step, until, workspace
 
 APP = {"id": "/web", "cmd": "echo ready; exec sleep 1000", "cpus": 0.1, "mem": 32}
@@ -146,21 +149,130 @@ SCRIPT = {
     (0, 4, 0): """
         job list
         team hostnames
-        ! sso provider list
-        ! backup status
+        sso provider list
+        backup status
+    """,
+}
+
+SHOP = """
+name: shop
+x-shoal: { update: { watch: 1s } }
+x-box: &box { image: "box:1", stop_grace_period: 1s, volumes: ["data:/data"] }
+services:
+  db: { <<: *box, restart: always }
+  seed:
+    <<: *box
+    restart: "no"
+    command: [sh, -c, "test $$RESET = no && test -e /data/rows || echo sample > /data/rows"]
+    environment: { RESET: "${RESET:-yes}" }
+  web:
+    image: box:1
+    stop_grace_period: 1s
+    restart: always
+    init: true
+    depends_on: [db]
+    command: [sh, -c, "echo ${RELEASE:-1} > /tmp/release; test ${RELEASE:-1} != bad && exec sleep 1000"]
+volumes: { data: }
+"""
+# `web` exits until the database is ready.
+SLOW = """
+name: slow
+x-shoal: { update: { watch: 1s } }
+x-box: &box { image: "box:1", restart: always, stop_grace_period: 1s, volumes: ["data:/data"] }
+services:
+  db:
+    <<: *box
+    command: [sh, -c, "sleep 30; touch /data/ready; exec sleep 1000"]
+    healthcheck: { test: test -e /data/ready, interval: 1s, start_period: 90s }
+  web: { <<: *box, depends_on: [db], command: [sh, -c, "test -e /data/ready && exec sleep 1000"] }
+volumes: { data: }
+"""
+EXPORTER = """
+name: exporter
+x-shoal: { update: { watch: 1s } }
+services:
+  node: { image: "box:1", restart: always, stop_grace_period: 1s, pid: host }
+"""
+INTERNAL = """
+name: internal
+services:
+  db: { image: "box:1", restart: always, ports: ["5432:5432"], networks: [back] }
+networks: { back: { internal: true } }
+"""
+PROJECTS = {
+    "shop.yaml": SHOP,
+    "slow.yaml": SLOW,
+    "exporter.yaml": EXPORTER,
+    "internal.yaml": INTERNAL,
+    "2.env": "RELEASE=2\n",
+    "bad.env": "RELEASE=bad\n",
+    "again.env": "RESET=no\n",
+}
+
+# As `SCRIPT`, for the releases that read Compose files. `=` marks a command whose output is data, and must stay.
+PIPELINES = {
+    (0, 3, 0): """
+        validate shop.yaml
+        validate --strict internal.yaml
+        ! validate missing.yaml
+        plan shop.yaml
+        apply --wait shop.yaml
+        ! rollback shop/db
+        exec shop/db -- sh -c 'until test -s /data/rows; do sleep 0.1; done; seq 100 >> /data/rows'
+        = exec shop/db -- grep -c . /data/rows  # written
+        plan shop.yaml  # unchanged
+        apply --wait shop.yaml  # unchanged
+        = exec shop/db -- grep -c . /data/rows  # after an unchanged apply
+        apply --wait --env-file 2.env shop.yaml
+        = exec shop/web -- cat /tmp/release  # released
+        rollback --wait shop/web
+        = exec shop/web -- cat /tmp/release  # rolled back
+        ! apply --wait --env-file bad.env shop.yaml
+        rollback --wait shop/web  # after the bad release
+        apply --wait --force shop.yaml  # repaired
+        = exec shop/web -- cat /tmp/release  # repaired
+        = exec shop/db -- grep -c . /data/rows  # repaired
+        restart --wait shop/db
+        rollback --wait shop/db  # restarted
+        backup projects.backup
+        stop --wait shop
+        apply --wait --env-file again.env shop.yaml
+        = exec shop/db -- grep -c . /data/rows  # after a stop
+        stop --wait shop  # again
+        apply --wait --timeout 90 slow.yaml
+        stop --force --wait slow
+        apply --wait --timeout 60 exporter.yaml
+        stop --force --wait exporter
     """,
 }
 
 OLD_CLIENT, OLD_CLUSTER, BOTH_NEW = "old command line", "old cluster", "both new"
+COUNT_ROWS = "exec shop/db -- grep -c . /data/rows"
 
 # The accepted differences, by release, pair and command: the difference and the reason.
 ACCEPTED: dict[tuple[str, str, str], tuple[str, str]] = {
     ("0.3.0", OLD_CLIENT, "backup ledger.backup"): ("exits with 1, lacks $", "0.3.0 decodes every row; `finalize` warns of it"),
+    ("0.3.0", OLD_CLIENT, "backup projects.backup"): ("exits with 1, lacks $", "as for `backup ledger.backup`"),
     ("0.2.0", BOTH_NEW, "plan db-2.toml"): ("exits with 1", "0.2.0 approved a change that `apply` refuses"),
     ("0.2.0", BOTH_NEW, "plan large-2.json"): ("exits with 1", "0.2.0 approved a change that `apply` refuses"),
     ("0.1.0", BOTH_NEW, "plan large-2.json"): ("exits with 1", "0.1.0 approved a change that `apply` refuses"),
     ("0.1.0", BOTH_NEW, "apply invalid.json"): ("exits with 2", "0.2.0 and 0.3.0 exit with 2, as did 0.1.0's `plan`"),
     ("0.1.0", OLD_CLUSTER, "apply invalid.json"): ("exits with 2", "0.2.0 and 0.3.0 exit with 2, as did 0.1.0's `plan`"),
+}
+# Where 0.4.0 broke a pipeline of 0.3.0, the result of 0.3.0 is right. The pairs are those that have the fix.
+ACCEPTED |= {
+    ("0.4.0", pair, line): (difference, reason)
+    for pairs, line, difference, reason in [
+        ((OLD_CLUSTER, BOTH_NEW), "validate --strict internal.yaml", "exits with 0", "the warning is only advice"),
+        ((OLD_CLUSTER, BOTH_NEW), "rollback --wait shop/db  # restarted", "exits with 0", "there is nothing to undo"),
+        ((OLD_CLIENT, BOTH_NEW), "apply --wait --timeout 90 slow.yaml", "exits with 0", "the dependent starts again"),
+        ((OLD_CLIENT, BOTH_NEW), "apply --wait --timeout 60 exporter.yaml", "exits with 0", "`pid: host` is dropped"),
+        *(
+            ((OLD_CLIENT, OLD_CLUSTER, BOTH_NEW), f"{COUNT_ROWS}  # {when}", "prints 101", "0.4.0 repeated the seed")
+            for when in ("after an unchanged apply", "repaired", "after a stop")
+        ),
+    ]
+    for pair in pairs
 }
 
 
@@ -168,7 +280,12 @@ ACCEPTED: dict[tuple[str, str, str], tuple[str, str]] = {
 class Result:
     code: int
     fields: frozenset[str]
+    stdout: str
     stderr: str
+
+
+# Runs lines with a command line against a new cluster of a binary, in a directory.
+Player = Callable[[list[str], Path, Path, Path], dict[str, Result]]
 
 
 def fields(value: object, path: str = "$") -> Iterator[str]:
@@ -195,55 +312,77 @@ def shape(text: str) -> Iterator[str]:
         text = text[end:]
 
 
-def play(lines: list[str], client: Path, server: Path, directory: Path) -> dict[str, Result]:
+def play(cluster: BaseCluster, files: dict[str, str], lines: list[str], client: Path) -> dict[str, Result]:
+    for name, text in files.items():
+        (cluster.directory / name).write_text(text)
+    results = {}
+    with (cluster.directory / "commands.log").open("w") as log:
+        for line in lines:
+            done = cluster.attempt("-o", "json", *shlex.split(line, comments=True), cwd=cluster.directory, binary=client)
+            print(f"$ {line}\n{done.stdout}{done.stderr}exit {done.returncode}", file=log, flush=True)
+            results[line] = Result(done.returncode, frozenset(shape(done.stdout)), done.stdout.strip(), done.stderr.strip())
+    # The cluster's own release must accept each backup, whichever command line took it.
+    for backup in cluster.directory.glob("*.backup"):
+        cluster.shoal("inspect", backup)
+    return results
+
+
+def play_commands(lines: list[str], client: Path, server: Path, directory: Path) -> dict[str, Result]:
     with LoopbackCluster(server, directory) as cluster:
-        for name, text in FILES.items():
-            (directory / name).write_text(text)
         cluster.start("m1", "--bootstrap-expect=1")
         cluster.start("a1")
         cluster.until_agent("a1")
         if version(server) != "0.1.0":
             until("the cluster has its newest level", lambda: "not finalized" not in cluster.shoal("upgrade", "status"))
-        results = {}
-        with (directory / "commands.log").open("w") as log:
-            for line in lines:
-                done = cluster.attempt("-o", "json", *shlex.split(line), binary=client)
-                print(f"$ {line}\n{done.stdout}{done.stderr}exit {done.returncode}", file=log, flush=True)
-                results[line] = Result(done.returncode, frozenset(shape(done.stdout)), done.stderr.strip())
-        return results
+        return play(cluster, FILES, lines, client)
+
+
+def play_pipelines(lines: list[str], client: Path, server: Path, directory: Path) -> dict[str, Result]:
+    (directory / "registry").mkdir(parents=True)
+    settings = {"docker_registry": str(directory / "registry"), "resources": "cpus:4;mem:4096;disk:8192"}
+    with Cluster(server, directory, agents=0, settings=settings) as cluster:
+        images.save(images.Image("box:1", "app", [], {}, {"Cmd": ["sleep", "1000"]}), directory / "image.tar")
+        cluster.shoal("image", "load", directory / "image.tar")
+        return play(cluster, PROJECTS, lines, client)
 
 
 def version(binary: Path) -> str:
     return run(binary, "--version", env={"SHOAL_CONFIG": ""}).split()[1]
 
 
-def differences(own: Result, other: Result) -> Iterator[str]:
+def differences(own: Result, other: Result, *, is_data: bool) -> Iterator[str]:
     if own.code != other.code:
         yield f"exits with {other.code}"
+    if is_data and own.stdout != other.stdout:
+        yield f"prints {other.stdout}"
     lost = own.fields - other.fields
     for field in sorted(lost):
         if not any(field.startswith(parent + mark) for parent in lost for mark in ".:["):
             yield f"lacks {field}"
 
 
-def compare(old: Path, new: Path, directory: Path) -> Iterator[str]:
+def compare(script: dict[tuple[int, int, int], str], player: Player, old: Path, new: Path, directory: Path) -> Iterator[str]:
     """Yields the problems."""
     release = version(old)
-    script = "".join(text for since, text in SCRIPT.items() if since <= tuple(map(int, release.split("."))))
-    refused = {line.strip(" !"): line.split()[0] == "!" for line in script.splitlines() if line.strip()}
-    step(f"running {len(refused)} commands with {release}")
-    own = play(list(refused), old, old, directory / "own")
+    text = "".join(text for since, text in script.items() if since <= tuple(map(int, release.split("."))))
+    marks = {line.strip(" !="): line.split()[0] for line in text.splitlines() if line.strip()}
+    if not marks:
+        return
+    step(f"{directory.name}: running {len(marks)} lines with {release}")
+    own = player(list(marks), old, old, directory / "own")
     for pair, (client, server) in {OLD_CLIENT: (old, new), OLD_CLUSTER: (new, old), BOTH_NEW: (new, new)}.items():
         step(f"comparing: {pair}")
-        for line, result in play(list(refused), client, server, directory / pair.replace(" ", "-")).items():
-            found = ", ".join(differences(own[line], result))
+        for line, result in player(list(marks), client, server, directory / pair.replace(" ", "-")).items():
+            found = ", ".join(differences(own[line], result, is_data=marks[line] == "="))
             accepted, reason = ACCEPTED.get((release, pair, line), ("", ""))
             if found and found == accepted:
                 step(f"accepted: `{line}` {found}: {reason}")
             elif found:
                 yield f"{pair}: `{line}` {found} ({release} exits with {own[line].code}) {result.stderr}"
+            elif marks[line] == "=" and accepted:
+                yield f"{pair}: `{line}` repeats the wrong data of {release}: {reason}"
             # A mistake in the script would fail alike in every pair.
-            if pair == BOTH_NEW and refused[line] != (result.code != 0):
+            if pair == BOTH_NEW and (marks[line] == "!") != (result.code != 0):
                 yield f"`{line}` exits with {result.code}, which the script does not expect: {result.stderr}"
 
 
@@ -251,9 +390,18 @@ def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     old, new = (Path(argument).resolve() for argument in sys.argv[1:])
+    is_root = os.geteuid() == 0
+    if is_root:
+        isolate()
     try:
         with workspace("daily", "/tmp") as directory:
-            problems = list(compare(old, new, directory))
+            # Tasks of a secure cluster run as `nobody`.
+            directory.chmod(0o755)
+            problems = list(compare(SCRIPT, play_commands, old, new, directory / "commands"))
+            if is_root:
+                problems += compare(PIPELINES, play_pipelines, old, new, directory / "pipelines")
+            else:
+                step("skipped the Compose pipelines: needs root")
             check(not problems, "\n".join(problems))
     except CheckError as error:
         sys.exit(f"the daily commands failed:\n{error}")
