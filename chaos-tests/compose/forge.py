@@ -93,6 +93,14 @@ class Forge(Application):
         self.verify(name)
         check(before and self.tasks() == before, f"{name} has replaced {before - self.tasks()}")
 
+    def undo_last_release(self, binary: Path) -> None:
+        """The first apply stores a new default for the seed, which a rollback must not mistake for a release."""
+        self.apply_unchanged(binary, "apply after the upgrade")
+        self.step(binary, "rollback after the upgrade", "rollback", *WAIT, "forge")
+        self.verify("rollback after the upgrade")
+        check(self.inside("gitea", "sh", "-c", "echo $RELEASE") == "first", "the rollback has not restored the first release")
+        self.apply()
+
     def run_pipeline(self, binary: Path, label: str) -> None:
         self.apply_unchanged(binary, f"{label} first apply")
         self.edit()
@@ -153,10 +161,16 @@ def main() -> None:
             forge = Forge(cluster, packages)
             forge.deploy()
             forge.verify("deploy")
+            forge.edit()
+            forge.apply()
+            # The last release repeats the seed at every apply.
+            forge.seeds += 1
+            forge.verify("second release")
             before = forge.tasks()
             upgrade(cluster, new)
             forge.verify("upgrade")
             check(forge.tasks() == before, f"the upgrade has replaced {before - forge.tasks()}")
+            forge.undo_last_release(new)
             forge.run_pipeline(new, "new")
             forge.run_pipeline(old, "old")
             forge.use_corrected_keys(new)

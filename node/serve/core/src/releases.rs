@@ -7,7 +7,7 @@ use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Attribution, Revision};
 use shoal_master::{Request, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_workload::model::Service;
+use shoal_workload::model::{Restart, Service};
 
 use crate::changes::locking;
 
@@ -51,12 +51,16 @@ pub fn rollback_target<'a>(view: &'a View, id: &ServiceId) -> Option<Revision<'a
     })
 }
 
-/// Whether two versions differ at most in their scale and their update policy.
+/// Whether two versions differ at most in their scale, their update policy and `restart.on_apply`.
 pub fn is_same_release(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let release = |spec: &ServiceSpec| {
         Service::stored(&spec.definition).map(|it| Service {
             update: Default::default(),
             digests: Default::default(),
+            restart: Restart {
+                on_apply: None,
+                ..it.restart
+            },
             ..it
         })
     };
