@@ -26,6 +26,8 @@ pub const SERVICE_VERSIONS: usize = 50;
 pub const FAILING_AGENTS: usize = 32;
 /// How long after the last failure on an agent a service forgets them. Ours.
 pub const FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
+/// How long a dependency outside the deployment may take to pass its check. Later, the failures of its dependents count. Ours.
+pub const DEPENDENCY_START: Duration = Duration::from_secs(600);
 /// The failure of an instance that ran for this long counts as the first on its agent. Ours.
 pub const FAILURE_STABLE: Duration = Duration::from_secs(600);
 /// How long a replacement waits for an offer from the GROUP_BY group that the old instance leaves empty.

@@ -42,8 +42,10 @@ pub fn unhealthy(services: &Services, id: &ServiceId, row: &ServiceRow) -> Optio
                     .iter()
                     .map(|it| Check::from(it).interval().to_std());
                 let retries = intervals.max()?.saturating_mul(limit.saturating_sub(1));
-                let passed = services.dependencies_passed(id)?;
-                if placed.staged < passed && health.last_bad? < passed + retries {
+                let (at, passed) = (health.last_bad?, services.last_first_pass(id));
+                if services.is_early(id, at)
+                    || passed.is_some_and(|it| placed.staged < it && at < it + retries)
+                {
                     return None;
                 }
                 let cause = &health.cause;

@@ -297,7 +297,7 @@ impl Services {
     fn pause_if_exhausted(&mut self, service: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
         let found = self
             .lookup(service)
-            .filter(|_| !self.retries.contains(&service));
+            .filter(|_| !self.has_failed_early(service, *now));
         let Some((id, row)) =
             found.filter(|(_, row)| row.delay.is_for_ever() || self.is_stalled(row))
         else {

@@ -340,7 +340,8 @@ impl Services {
         let was_unhealthy = seen.findings.healthy == Some(false);
         if was_wanted && (seen.state != TaskState::Killed || was_unhealthy) {
             // A failure before a dependency has passed its check says nothing about the definition or the agent.
-            let is_own = seen.is_own_failure(now) && !self.await_check(id.service, now);
+            let is_own = seen.is_own_failure(now)
+                && !(self.await_check(id.service, now) && self.has_failed_early(id.service, now));
             if is_own && let Some((_, service)) = self.definitions.lookup(id.service) {
                 self.failures.record(service, row, now);
             }

@@ -153,3 +153,30 @@ fn the_removal_of_the_dependency_ends_the_wait() {
         .unwrap();
     assert_eq!(world.place().len(), 1);
 }
+
+#[test]
+fn a_dependency_that_is_broken_excuses_no_failure() {
+    for (age, crashes, counts) in [
+        (Duration::ZERO, 0, false),
+        (HOUR, 0, true),
+        (Duration::ZERO, 3, true),
+    ] {
+        let (mut world, _, mut db) = deploy(&[]);
+        for _ in 0..crashes {
+            world.status(&db, TaskState::Failed);
+            world.pass(Duration::from_secs(10));
+            db = world.place().remove(0);
+        }
+        world.pass(age);
+        let deployment = world
+            .set(&[("/web", dependent("/db"))])
+            .unwrap()
+            .unwrap()
+            .deployment;
+        let web = world.place().remove(0);
+        world.status(&web, TaskState::Failed);
+        assert_eq!(is_paused(&world, deployment), counts, "{age:?}, {crashes}");
+        world.pass(HOUR);
+        assert!(is_paused(&world, deployment));
+    }
+}
