@@ -7,6 +7,7 @@ use shoal_api::task::Demand;
 use shoal_api::{Feature, FormatLevel};
 use shoal_auth::authorize::Caller;
 use shoal_auth::workload::Workload;
+use shoal_v1::projects::ProjectPlan;
 use shoal_v1::warning::{Code, Warning};
 use shoal_workload::model::{Pid, Service};
 
@@ -32,6 +33,21 @@ impl Dropped {
             "{id}: `pid: host` is ignored, because {why}; to require it, set `x-shoal.pid: host`"
         );
         Warning::new(Code::HostPidForbidden, message).about_service(id)
+    }
+}
+
+/// Decides for each of these services, and warns of those that lose the key.
+pub(super) fn plan<'a, 'b: 'a>(
+    all: impl Iterator<Item = &'a mut Subject<'b>>,
+    caller: &Caller,
+    level: FormatLevel,
+    plan: &mut ProjectPlan,
+) {
+    let is_granted = is_granted(caller);
+    for subject in all {
+        if let Some(dropped) = decide(subject, is_granted, level) {
+            plan.add(dropped.warning(subject.id));
+        }
     }
 }
 

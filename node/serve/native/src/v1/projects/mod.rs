@@ -102,20 +102,11 @@ pub fn plan(
             .iter()
             .map(|it| Rules::of(it, state.level(), request)),
     );
-    // Native files have no translation under the earlier rules, and neither has a Compose file that those refuse.
-    let is_compose = |it: &Subject<'_>| {
-        let is_member = request.project.is_some() && it.wanted.service.project == request.project;
-        it.earlier.is_some() || request.earlier.is_empty() && is_member
-    };
-    let is_granted = host_pid::is_granted(caller);
-    for (subject, rules) in subjects.iter_mut().zip(&rules) {
-        if *rules == Rules::Docker
-            && is_compose(subject)
-            && let Some(dropped) = host_pid::decide(subject, is_granted, state.level())
-        {
-            plan.add(dropped.warning(subject.id));
-        }
-    }
+    let is_current =
+        |it: &Subject<'_>, rules: &Rules| *rules == Rules::Docker && it.is_compose(request);
+    let current = subjects.iter_mut().zip(&rules);
+    let current = current.filter(|(it, rules)| is_current(it, rules));
+    host_pid::plan(current.map(|it| it.0), caller, state.level(), &mut plan);
     let mut resolvers = Vec::new();
     for (subject, rules) in subjects.iter().zip(&rules) {
         let resolver = Resolver::new(state, subject, *rules, request);
@@ -149,7 +140,7 @@ pub fn plan(
     }
     digests::check(&mut plan);
     let current = subjects.iter().zip(&rules);
-    let current = current.filter(|(it, rules)| **rules == Rules::Docker && is_compose(it));
+    let current = current.filter(|(it, rules)| is_current(it, rules));
     notes::add(&Vec::from_iter(current.map(|it| it.0)), &mut plan);
     rules::explain(&subjects, &rules, request, &mut plan);
     additions::inherit(&subjects, request, &mut plan);

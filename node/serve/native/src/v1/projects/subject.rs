@@ -175,6 +175,12 @@ impl<'a> Subject<'a> {
         })
     }
 
+    /// Whether it comes from a Compose file. Only those have a translation under the earlier rules, unless these refuse the file.
+    pub fn is_compose(&self, request: &ProjectRequest) -> bool {
+        let is_member = request.project.is_some() && self.wanted.service.project == request.project;
+        self.earlier.is_some() || request.earlier.is_empty() && is_member
+    }
+
     /// The deployed service, if it has a single instance that has started.
     pub fn running(&self) -> Option<&Service> {
         let has_started = self.agents.iter().any(|it| it.has_instance);
