@@ -62,6 +62,7 @@ pub mod quorum;
 pub mod rebalance;
 pub mod recover;
 
+mod removal;
 pub mod reset;
 pub mod resource_flags;
 pub mod resources;

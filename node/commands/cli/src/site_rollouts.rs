@@ -345,7 +345,7 @@ pub(crate) fn remove(
         && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
     {
         let members = before.sites.into_iter().filter_map(|it| it.member);
-        crate::services::removal::announce(client, members.collect());
+        crate::removal::announce(client, members.collect());
     }
     let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
     let mut line = format!("{name}: removal from its sites started\n");
@@ -481,6 +481,7 @@ mod tests {
             restores: None,
             rollback_to: None,
             rollback_warnings: Vec::new(),
+            rollback_findings: Vec::new(),
             state: RolloutState::Paused,
             sites: Vec::new(),
         }

@@ -327,6 +327,6 @@ mod tests {
         writes.put("", &TargetRecord::default());
         assert!(state.records.apply(writes));
         let warning = lane_not_backed_up(&state, "fast", &demands).unwrap();
-        assert!(warning.starts_with("lane fast: ") && warning.contains(" /srv/a "));
+        assert!(warning.message.starts_with("lane fast: ") && warning.message.contains(" /srv/a "));
     }
 }

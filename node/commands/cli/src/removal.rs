@@ -122,7 +122,7 @@ mod tests {
         assert!(notes(&[]).is_empty());
         assert_eq!(
             notes(&[("a", Fate::Deleted), ("b", Fate::Deleted)]),
-            [DELETED]
+            [deleted()]
         );
         let mixed = notes(&[("a", Fate::Trash), ("b", Fate::TrashOnUpgrade)]);
         assert!(mixed[0].starts_with("its volumes move to the trash on a,"));
