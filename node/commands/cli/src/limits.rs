@@ -20,8 +20,6 @@ pub const CLIENT_WORD: Duration = Duration::from_secs(3);
 pub const CLIENT_PATIENCE: Duration = Duration::from_secs(90);
 /// How often `shoal job run --wait` reads the state and the logs of its run.
 pub const JOB_POLL: Duration = Duration::from_millis(150);
-/// `--wait` counts the crashes of a service within this time as one round of a crash loop.
-pub const CRASH_ROUND: Duration = Duration::from_millis(800);
 /// Bytes of a log that each poll reads again, to detect that the file was truncated. Ours.
 pub const LOG_OVERLAP_BYTES: usize = 256;
 /// The requests that `shoal logs --access` prints without `--tail` and `--since`.

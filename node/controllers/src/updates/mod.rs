@@ -4,6 +4,7 @@
 
 mod error_rate;
 mod patience;
+pub mod progress;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

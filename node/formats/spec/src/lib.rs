@@ -6,6 +6,7 @@ pub mod limits;
 pub mod read;
 pub mod schema;
 pub mod site_rollouts;
+pub mod stability;
 pub mod store;
 
 use shoal_workload::defaults;

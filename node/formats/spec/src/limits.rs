@@ -14,3 +14,5 @@ pub const SITE_DEFINITION_BYTES: usize = 256 * 1024;
 pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;
 /// Bytes of a definition with `sites` as JSON, added up over the sites that it names. A larger definition is refused.
 pub const SITE_SAMPLES_BYTES: usize = 16 * 1024 * 1024;
+/// The crashes of a service within this time count as one round of a crash loop. Ours.
+pub const CRASH_ROUND: std::time::Duration = std::time::Duration::from_millis(800);

@@ -4,6 +4,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use shoal_document::warning::Warning;
+pub use shoal_spec::stability::Rollout;
 
 /// `GET` returns the [`Rollouts`] of all services, or with `?deployment=ID` of those in one deployment.
 pub const ROLLOUTS_PATH: &str = "/shoal/v1/rollouts";
@@ -35,33 +36,6 @@ pub struct StoredDefinition {
 pub struct Rollouts {
     /// Ordered by service id.
     pub rollouts: Vec<Rollout>,
-}
-
-/// How the newest definition of one service is doing.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Rollout {
-    /// The service id.
-    pub service: String,
-    /// Failures of its instances since the last deployment began.
-    pub failures: u32,
-    /// How an instance last failed, if `failures` is not 0.
-    pub last_failure: Option<String>,
-    /// Whether a failure delayed a launch within the last 30 seconds.
-    pub backing_off: bool,
-    /// How long all of its instances have served without interruption; absent if there are none.
-    pub uptime_seconds: Option<f64>,
-    /// The uptime after which the requested deployment can be trusted; 0 without `?deployment`.
-    pub watch_seconds: f64,
-    /// Whether the requested deployment will pause or roll back by itself after too many failures.
-    pub supervised: bool,
-    /// Why an instance of the requested deployment has spent the retries of a health check that does not kill it.
-    pub unhealthy: Option<String>,
-    /// Whether the last change of the service was an automatic rollback.
-    pub rolled_back: bool,
-    /// The indexes, such as `0-2,5`, to which the last update was limited.
-    pub indexes: Option<String>,
-    /// The `update.max_error_rate` in percent, if it applies to the requested deployment.
-    pub max_error_percent: Option<f64>,
 }
 
 /// The retained versions of a service, newest first.

@@ -3,7 +3,6 @@
 mod actions;
 mod apply;
 mod at_agent;
-mod crash_loop;
 pub mod dependencies;
 mod depends_on;
 pub mod deployments;

@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_spec::limits::CRASH_ROUND;
+use shoal_spec::stability::{Detector, Stability};
 use shoal_v1::deployments::{Deployment, DeploymentList, PATH};
 use shoal_v1::rollouts::{ROLLOUTS_PATH, Rollout, Rollouts};
 use shoal_v1::traffic::{self, ServiceTraffic};
 use shoal_v1::warning::Code;
 
-use super::crash_loop::{Detector, Stability};
 use super::deployments::how_far;
-use crate::limits::{
-    CRASH_ROUND, FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT,
-};
+use crate::limits::{FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT};
 use crate::output::{printable, say, warn};
 use crate::response::parse;
 use crate::tasks::Log;

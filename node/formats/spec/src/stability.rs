@@ -1,17 +1,45 @@
-//! Detects crash loops in the successive rollout reports that `--wait` polls.
+//! Detects crash loops in successive reports about a deployment. `--wait` and the stages of project operations share it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 use shoal_builtin::limits::CRASH_LOOP_FAILURES;
 use shoal_marathon::STANDARD_WATCH;
-use shoal_v1::rollouts::Rollout;
 
 use crate::limits::CRASH_ROUND;
 
+/// How the newest definition of one service is doing.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Rollout {
+    /// The service id.
+    pub service: String,
+    /// Failures of its instances since the last deployment began.
+    pub failures: u32,
+    /// How an instance last failed, if `failures` is not 0.
+    pub last_failure: Option<String>,
+    /// Whether a failure delayed a launch within the last 30 seconds.
+    pub backing_off: bool,
+    /// How long all of its instances have served without interruption; absent if there are none.
+    pub uptime_seconds: Option<f64>,
+    /// The uptime after which the requested deployment can be trusted; 0 without `?deployment`.
+    pub watch_seconds: f64,
+    /// Whether the requested deployment will pause or roll back by itself after too many failures.
+    pub supervised: bool,
+    /// Why an instance of the requested deployment has spent the retries of a health check that does not kill it.
+    pub unhealthy: Option<String>,
+    /// Whether the last change of the service was an automatic rollback.
+    pub rolled_back: bool,
+    /// The indexes, such as `0-2,5`, to which the last update was limited.
+    pub indexes: Option<String>,
+    /// The `update.max_error_rate` in percent, if it applies to the requested deployment.
+    pub max_error_percent: Option<f64>,
+}
+
 /// What the reports so far say about the services of a deployment. Later variants are worse.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stability {
+pub enum Stability {
     /// No instance is failing, and all have served for their watch time.
     Stable,
     /// No instance has failed, but some have not served for their watch time.
@@ -24,7 +52,7 @@ pub(super) enum Stability {
 
 /// The crashes seen of each service.
 #[derive(Debug, Default)]
-pub(super) struct Detector {
+pub struct Detector {
     services: BTreeMap<String, Crashes>,
 }
 
@@ -39,7 +67,7 @@ struct Crashes {
 impl Detector {
     /// Takes in a report. `now` is the time since the wait began, and `since_success` the time since the deployment
     /// succeeded.
-    pub(super) fn observe(
+    pub fn observe(
         &mut self,
         rollouts: &[Rollout],
         now: Duration,
