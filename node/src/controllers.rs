@@ -74,6 +74,7 @@ fn shell(
         )),
         Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),
+        Kind::Projects => Box::pin(shoal_serve_edge::projects::leader::run(driver, api)),
         Kind::Promotions if !config.auto_promote => return None,
         Kind::Promotions => Box::pin(auto_promote::run(driver)),
         Kind::Restarts => Box::pin(shoal_security::leader::restart(driver)),

@@ -15,7 +15,7 @@ use shoal_serve_core::lease::Lease;
 use shoal_serve_core::route::{self, Door, Endpoint, Page, Routed};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, copy, cors, listing, origin};
-use shoal_serve_edge::{editor, rollouts, sites};
+use shoal_serve_edge::{editor, projects, rollouts, sites};
 use shoal_serve_marathon::{chronos, marathon, service};
 use shoal_serve_mesos::{
     agent, logging, maintenance, operator, reservations, roles, sandboxes, scheduler, snapshot,
@@ -172,6 +172,7 @@ async fn dispatch(
         Endpoint::Leader if master.is_some() => v1::leader(api),
         Endpoint::Leader => no_master(),
         Endpoint::Rollouts(_)
+        | Endpoint::Projects(_)
         | Endpoint::Service(..)
         | Endpoint::Chaos(_)
         | Endpoint::Kv(_)
@@ -202,9 +203,13 @@ fn needs_method_check(endpoint: &Endpoint, master: Option<&Mailbox>) -> bool {
         | E::Lanes(_) => true,
         E::Sharing | E::SiteSnapshots | E::Copies => true,
         // A node without a master answers 503, or leaves the request to its site.
-        E::Ours(_) | E::Rollouts(_) | E::Service(..) | E::Chaos(_) | E::Editor(_) | E::Apply => {
-            master.is_some()
-        }
+        E::Ours(_)
+        | E::Rollouts(_)
+        | E::Projects(_)
+        | E::Service(..)
+        | E::Chaos(_)
+        | E::Editor(_)
+        | E::Apply => master.is_some(),
         // These handlers check the method after a check of their own.
         E::Kv(_) | E::Keyring(_) => false,
         // These refuse a method in the format of their dialect.
@@ -268,6 +273,7 @@ async fn of_master(
             marathon::answer(api, caller, master, which, methods, request).await
         }
         Endpoint::Rollouts(route) => rollouts::answer(api, caller, master, route, request).await,
+        Endpoint::Projects(route) => projects::answer(api, caller, master, route, request).await,
         Endpoint::Service(verb, name) => {
             service::answer(api, caller, master, (verb, &name), request).await
         }

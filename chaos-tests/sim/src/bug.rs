@@ -115,6 +115,8 @@ pub enum Bug {
     RefusedRestartCountsAsDone,
     /// A service is restarted twice for one version of a secret.
     SecretRestartsTwice,
+    /// A stage of a project operation starts while the one before it is in progress.
+    ProjectStagesOverlap,
     /// A rollout removes its service from a site where an update has failed.
     RolloutRemovesFailedSites,
     /// The port check of a rollout sees no other service.
@@ -326,6 +328,11 @@ pub const INJECTIONS: &[Injection] = {
             World::Whole,
             UpgradeIgnoresSites,
             &[UPGRADES_KEEP_THEIR_ORDER],
+        ),
+        injection(
+            World::Whole,
+            Bug::ProjectStagesOverlap,
+            &[crate::invariants::PROJECT_STAGES_KEEP_ORDER],
         ),
         injection(World::Whole, FinalPassCopiesNothing, &[ONE_CURRENT_COPY]),
         injection(World::Controllers, ControllersMissFailover, &[CONVERGENCE]),

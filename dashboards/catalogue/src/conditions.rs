@@ -101,6 +101,8 @@ conditions! {
         "A healthy service cannot place a new instance.";
     ORPHANS_RUNNING = "orphans_running", "service", Some(PROBLEM_ALERT),
         "After a restore, tasks of a service run that no service manages.";
+    PROJECT_INCOMPLETE = "project_incomplete", "service", Some(PROBLEM_ALERT),
+        "An operation on a project failed in the last 24 hours, and has left some of its services, jobs or volumes unchanged.";
     DEFINITION_UNREADABLE = "definition_unreadable", "service", Some(PROBLEM_ALERT),
         "A master cannot decode the stored definition of a service or a job.";
     IMAGE_UNAVAILABLE = "image_unavailable", "image", Some(PROBLEM_ALERT),

@@ -234,6 +234,8 @@ catalogue! {
         "Live tasks on this node's agent that refer to secrets; it keeps an encrypted copy of their cluster secrets.";
     SECRET_ROLLOUTS = Kind::Counter, "shoal_secret_rollouts_total", [],
         "Rolling restarts that this master started because a secret of a service changed.";
+    PROJECT_OPERATIONS = Kind::Counter, "shoal_project_operations_total", ["result"],
+        "Project operations with several stages that this master ended while it led, by result: finished or failed.";
     POST_START_HOOKS = Kind::Counter, "shoal_agent_post_start_hooks_total", ["result"],
         "Starts of tasks after which this node's agent ran post-start hooks, by result: ok, failed or timeout.";
     TASK_HOOKS = Kind::Counter, "shoal_agent_pre_stop_hooks_total", ["result"],

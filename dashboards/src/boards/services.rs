@@ -145,6 +145,15 @@ fn deployments() -> Row {
                 format!("count by (state) ({latest})"),
             ),
             lines(
+                "Project operations",
+                Unit::PerSecond,
+                "{{result}}",
+                format!(
+                    "sum by (result) ({})",
+                    rate(&catalogue::PROJECT_OPERATIONS, &[])
+                ),
+            ),
+            lines(
                 "Age of unfinished deployments",
                 Unit::Seconds,
                 "{{service}}",

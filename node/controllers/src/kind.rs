@@ -33,6 +33,7 @@ kinds! {
     Notifications = "notifications",
     Outputs = "outputs",
     Prefetches = "prefetches",
+    Projects = "projects",
     Promotions = "promotions",
     Restarts = "restarts",
     Rollouts = "rollouts",

@@ -21,6 +21,7 @@ pub mod notifications;
 pub mod offsite;
 pub mod outputs;
 pub mod prefetches;
+pub mod projects;
 pub mod promotions;
 pub mod restarts;
 pub mod rollouts;

@@ -224,3 +224,18 @@ pub const BASELINE_INSTANCES: usize = 2;
 pub const OFFSITE_RETRY: Duration = Duration::from_secs(300);
 /// How long an off-site backup may be older than two intervals. Longer: it is stale.
 pub const OFFSITE_GRACE: Duration = Duration::from_secs(60);
+
+/// How often the leader examines a project operation in progress. Ours.
+pub const OPERATION_TICK: Duration = Duration::from_millis(200);
+/// The least time that a project operation has to write to its volumes or to remove them, whatever its timeout. Ours.
+pub const VOLUME_STAGE: Duration = Duration::from_secs(60);
+/// Project operations in progress. More: the request is refused. Ours.
+pub const RUNNING_OPERATIONS: usize = 100;
+/// Ended project operations that the ledger keeps. More: the oldest is deleted. Ours.
+pub const ENDED_OPERATIONS: usize = 100;
+/// How long a project operation stays readable after it has ended. Ours: its client polls for it.
+pub const OPERATION_KEEP: Duration = Duration::from_secs(10 * 60);
+/// The same for one that has failed, which `shoal status` reports. Ours.
+pub const FAILED_OPERATION_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
+/// Characters of the error of a project operation. Longer: it is cut. Ours.
+pub const OPERATION_ERROR_BYTES: usize = 1_000;

@@ -169,6 +169,20 @@ pub fn request(
     }
 }
 
+/// Confirms the restart that [`request`] added to `records`, if `change` is committed with it. The change requires the
+/// version that was read, and the instances that it starts have the new value.
+pub fn confirm(records: &Records, change: &ServiceChange, transaction: &mut Transaction) {
+    if let Some(pending) = records.get::<Pending>(change.service.as_str()) {
+        transaction.put(
+            change.service.as_str(),
+            &Pending {
+                is_provisional: false,
+                ..pending
+            },
+        );
+    }
+}
+
 /// Pins the fallbacks of the restarts that were rolled back, and deletes those of the others.
 fn conclude(services: &Services, records: &Records, transaction: &mut Transaction) {
     for (name, mut fallback) in records.list::<SecretFallback>() {

@@ -78,6 +78,16 @@ impl Records {
             })
     }
 
+    /// For each write of a transaction, the revision that last wrote that record, or 0. The result changes if one of
+    /// those records does.
+    pub fn revisions(&self, transaction: &Transaction) -> Vec<u64> {
+        let rows = transaction
+            .writes
+            .iter()
+            .map(|it| self.rows.get(&(it.kind, it.name.clone())));
+        rows.map(|row| row.map_or(0, |it| it.0.revision)).collect()
+    }
+
     /// Applies a transaction. Returns false, and changes nothing, if the store has changed since it began.
     #[must_use]
     pub fn apply(&mut self, transaction: Transaction) -> bool {

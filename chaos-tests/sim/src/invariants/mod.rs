@@ -42,6 +42,7 @@ mod past_times_stay_past;
 mod picture;
 mod ports_have_one_publisher;
 mod processes_are_delegated;
+mod project_stages_keep_order;
 mod quiet_sites_are_covered;
 mod reads_are_current;
 mod reconciliations_are_current;
@@ -133,6 +134,7 @@ pub use past_times_stay_past::NAME as PAST_TIMES_STAY_PAST;
 pub use picture::{JobPicture, MemberPicture, ServicePicture, SiteEvent, SitePicture, TaskPicture};
 pub use ports_have_one_publisher::NAME as PORTS_HAVE_ONE_PUBLISHER;
 pub use processes_are_delegated::NAME as PROCESSES_ARE_DELEGATED;
+pub use project_stages_keep_order::NAME as PROJECT_STAGES_KEEP_ORDER;
 pub use quiet_sites_are_covered::NAME as QUIET_SITES_ARE_COVERED;
 pub use reads_are_current::NAME as READS_ARE_CURRENT;
 pub use reconciliations_are_current::NAME as RECONCILIATIONS_ARE_CURRENT;
@@ -657,7 +659,8 @@ impl Watch {
         watch.invariants.push(Box::new(
             certificates_are_kept::CertificatesAreKept::default(),
         ));
-        let deletions: [Box<dyn Invariant>; 5] = [
+        let deletions: [Box<dyn Invariant>; 6] = [
+            Box::new(project_stages_keep_order::ProjectStagesKeepOrder::default()),
             Box::new(addressed_tasks_survive::AddressedTasksSurvive::default()),
             Box::new(snapshots_are_retained::SnapshotsAreRetained),
             Box::new(used_images_stay::UsedImagesStay::default()),

@@ -148,6 +148,7 @@ fn wrong_kills_and_deletions_of_controllers_are_found() {
         "ImageUsersIgnored",
         "RevokeBeforeRemoval",
         "ServersetsForgetInstances",
+        "ProjectStagesOverlap",
     ];
     find_all(World::Whole, &names);
 }

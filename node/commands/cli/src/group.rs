@@ -2,6 +2,7 @@
 
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+pub(crate) use shoal_spec::operations::contains;
 use shoal_spec::read::Kind;
 use shoal_spec::site_rollouts::SiteRollout;
 use shoal_v1::status::{Overview, PATH};
@@ -59,34 +60,5 @@ impl Group {
             let mut sites = self.rollouts.iter().flat_map(|it| &it.sites);
             sites.all(|site| site.member.as_deref() != Some(name))
         })
-    }
-}
-
-/// Whether a service id or a job name is below a path. The root is no group.
-pub(crate) fn contains(path: &str, name: &str) -> bool {
-    let prefix = match name.starts_with('/') {
-        true => format!("{path}/"),
-        false => format!("{}_", path[1..].replace('/', "_")),
-    };
-    path != "/" && name.starts_with(&prefix)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::contains;
-
-    #[test]
-    fn a_group_has_whole_segments_and_is_never_the_root() {
-        let names = [
-            "/shop",
-            "/shop/db",
-            "/shopping/db",
-            "shop",
-            "shop_backup",
-            "_a",
-        ];
-        let members = |path| Vec::from_iter(names.into_iter().filter(|it| contains(path, it)));
-        assert_eq!(members("/shop"), ["/shop/db", "shop_backup"]);
-        assert!(members("/").is_empty());
     }
 }

@@ -98,9 +98,11 @@ pub const LOGIN_WAIT: Duration = Duration::from_secs(600);
 pub const LOGIN_CALLBACK_READ: Duration = Duration::from_secs(3);
 /// The request head that the callback port reads. The rest is ignored. Ours.
 pub const LOGIN_CALLBACK_BYTES: u64 = 64 * 1024;
-/// The longest gap between two versions that `shoal rollback PROJECT` counts as one release.
-pub const RELEASE_GAP: Duration = Duration::from_millis(250);
 /// How long `shoal upgrade finalize` waits for the nodes to report their packages. Ours.
 pub const PACKAGE_REPORT_SECONDS: u32 = 10;
-/// How long `shoal stop` waits for the dependents in a project with sites. Longer: it stops the rest. Ours.
-pub const SITE_STOP_ORDER: Duration = Duration::from_secs(120);
+/// The interval between the polls of a project operation. Ours.
+pub const OPERATION_POLL: Duration = Duration::from_millis(100);
+/// How long a command waits for a project operation after its own timeout, at which the master decides too. Ours.
+pub const OPERATION_GRACE: Duration = Duration::from_secs(60);
+/// How long a command that has seen a stage fail waits for the master to end the operation. Ours.
+pub const OPERATION_VERDICT: Duration = Duration::from_secs(3);

@@ -7,7 +7,7 @@ use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList, PATH};
 
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional};
-use crate::response::read;
+use crate::response::{read, to_json};
 
 pub(crate) const COLUMNS: [ColumnOf<NamedVolume>; 4] = [
     ColumnOf::new("NAME", |row| row.name.clone()),
@@ -28,16 +28,25 @@ pub(crate) fn list(client: &Client) -> Result<Vec<NamedVolume>, Failure> {
 
 pub(crate) fn remove(client: &Client, form: OutputForm, name: &str) -> Result<(), Failure> {
     let document = client.send("POST", &format!("{PATH}/{}/remove", encode(name)), None)?;
+    report_removal(form, &read(&document)?)
+}
+
+/// Prints what happens to the data of a removed volume.
+pub(crate) fn report_removal(form: OutputForm, volume: &NamedVolume) -> Result<(), Failure> {
     let NamedVolume {
         name,
         agent,
         agent_status,
         ..
-    } = read(&document)?;
+    } = volume;
     let fate = match agent_status.as_str() {
         "gone" => "its agent is gone, so its users start with a new volume".to_owned(),
         "connected" => format!("its data moves to the trash on {agent}"),
         _ => format!("its data moves to the trash when {agent} returns"),
     };
-    confirm(form, &document, &format!("removed volume {name}; {fate}\n"))
+    confirm(
+        form,
+        &to_json(volume),
+        &format!("removed volume {name}; {fate}\n"),
+    )
 }

@@ -41,7 +41,7 @@ pub(crate) fn announce(client: &Client, services: Vec<String>) {
 }
 
 /// A definition with `sites` can have a warning for each of hundreds of sites.
-fn abridged(mut all: Vec<Warning>) -> Vec<Warning> {
+pub(super) fn abridged(mut all: Vec<Warning>) -> Vec<Warning> {
     let more = all.len().saturating_sub(SHOWN_WARNINGS);
     all.truncate(SHOWN_WARNINGS);
     all.extend(

@@ -347,7 +347,17 @@ pub(crate) fn remove(
         let members = before.sites.into_iter().filter_map(|it| it.member);
         crate::removal::announce(client, members.collect());
     }
-    let (rollout, name) = (post(client, wanted, "remove")?, &wanted.name);
+    report_removal(client, form, &post(client, wanted, "remove")?, wait)
+}
+
+/// Reports a removal that has started, after waiting for it if asked to.
+pub(crate) fn report_removal(
+    client: &Client,
+    form: OutputForm,
+    rollout: &SiteRollout,
+    wait: Wait,
+) -> Result<(), Failure> {
+    let (wanted, name) = (&rollout.wanted, &rollout.wanted.name);
     let mut line = format!("{name}: removal from its sites started\n");
     if let Some(timeout) = wait {
         let is_removing = |it: &SiteRollout| it.state == RolloutState::Removing;
@@ -357,7 +367,7 @@ pub(crate) fn remove(
         }
         line = format!("{name} is removed\n");
     }
-    confirm(form, &to_json(&rollout), &line)
+    confirm(form, &to_json(rollout), &line)
 }
 
 /// `shoal status NAME`.

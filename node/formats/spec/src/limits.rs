@@ -16,3 +16,10 @@ pub const SITE_EXPANSION_BYTES: usize = 256 * 1024;
 pub const SITE_SAMPLES_BYTES: usize = 16 * 1024 * 1024;
 /// The crashes of a service within this time count as one round of a crash loop. Ours.
 pub const CRASH_ROUND: std::time::Duration = std::time::Duration::from_millis(800);
+/// The longest gap between two versions that `shoal rollback PROJECT` counts as one release. Ours.
+pub const RELEASE_GAP: std::time::Duration = std::time::Duration::from_millis(250);
+/// How long the stop of a project with sites waits for the dependents. Longer: it stops the rest. Ours.
+pub const SITE_STOP_ORDER: std::time::Duration = std::time::Duration::from_secs(120);
+/// Bytes of edited files in the request that applies a project. More: the command line sends them before that request.
+/// Ours: the ledger holds them until they are written.
+pub const EDITED_FILES_BYTES: usize = 2 << 20;

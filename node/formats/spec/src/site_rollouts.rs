@@ -198,6 +198,16 @@ impl SiteState {
 }
 
 impl SiteRollout {
+    /// Its state once its removal has started.
+    #[must_use]
+    pub fn removing(mut self) -> SiteRollout {
+        self.state = RolloutState::Removing;
+        self.sites
+            .iter_mut()
+            .for_each(|it| it.state = SiteState::Removing);
+        self
+    }
+
     /// The number of sites in a state.
     pub fn count(&self, state: SiteState) -> usize {
         self.sites.iter().filter(|site| site.state == state).count()

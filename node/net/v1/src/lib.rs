@@ -30,6 +30,8 @@ pub mod offsite;
 pub mod openapi;
 pub mod overview;
 pub mod placement;
+pub mod preparation;
+pub mod project_operations;
 pub mod projects;
 pub mod published;
 pub mod quorum;

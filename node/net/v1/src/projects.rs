@@ -158,7 +158,7 @@ impl ProjectPlan {
     }
 
     /// Gives each job in `depends_on`, such as a migration, its service's build of their common image.
-    pub fn pin_jobs<'a>(all: impl Iterator<Item = (&'a str, &'a mut Workload)>) {
+    pub(crate) fn pin_jobs<'a>(all: impl Iterator<Item = (&'a str, &'a mut Workload)>) {
         let (mut references, mut jobs) = (BTreeMap::new(), Vec::new());
         for (name, workload) in all {
             match workload {

@@ -148,6 +148,8 @@ pub struct TomlPlan {
     pub changes: Vec<PlannedChange>,
     /// What would not fit. Definitions with `sites` and lanes are not tried.
     pub forecast: Forecast,
+    /// The name of a Compose project. One request to `projects/{project}/apply` then takes the two lists below.
+    pub project: Option<String>,
     /// The body to send to `apply`, unless all definitions have `sites`.
     pub requests: Vec<Apply>,
     /// The definitions to send to `apply-sites`.

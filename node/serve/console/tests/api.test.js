@@ -95,6 +95,20 @@ apiTest("the reads of healthy and failing workloads", plainCluster, async (clust
   }
 });
 
+apiTest("the operations on a project", plainCluster, async (cluster) => {
+  const settle = async ({ operation }) => {
+    const { stages } = operation.id === null ? operation : await cluster.until(`project-operations/${operation.id}`, ({ state }) => state === "finished");
+    for (const { deployment } of stages.flatMap(({ changes }) => changes)) await cluster.until(`deployments/${deployment}`, ({ state }) => state === "succeeded");
+  };
+  const release = (VERSION) => {
+    const db = { ...SLEEPER, env: { VERSION }, update: { watch: "0s" } };
+    return { apply: { service: { "api-shop/db": db, "api-shop/web": { ...db, depends_on: ["api-shop/db"] } } } };
+  };
+  for (const version of ["1", "2"]) await settle(await cluster.post("projects/api-shop/apply", release(version)));
+  for (const verb of ["rollback", "restart", "suspend", "resume", "stop"]) await settle(await cluster.post(`projects/api-shop/${verb}`, {}));
+  await cluster.get("project-operations");
+});
+
 apiTest("the changes of a service and its volume", plainCluster, async (cluster) => {
   const settled = (reply) => cluster.until(`deployments/${reply.deployment}`, ({ state }) => state !== "running");
   const apply = (name, spec) => cluster.post("apply", { service: { [name]: spec } });

@@ -124,5 +124,7 @@ browserTest("a project shows its services, named volumes and merged logs", async
   await volume.waitFor();
   await page.getByRole("table", { name: "Services" }).getByRole("link", { name: "/wiki/app" }).waitFor();
   await checkViews();
-  for (const name of ["app", "store"]) await cluster.post(`services/wiki%2F${name}/stop`, { force: true });
+  await page.getByRole("button", { name: "Stop", exact: true }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Stop", exact: true }).click();
+  await cluster.until("services?q=/wiki/", ({ services }) => services.length === 0);
 });

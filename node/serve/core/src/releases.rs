@@ -1,10 +1,11 @@
 //! The releases of a service: their authors, and the one that a plain rollback restores.
 
-use shoal_api::service::Deployed;
-use shoal_api::{Feature, FormatLevel, ServiceId, ServiceSpec};
+use shoal_api::service::{Deployed, DeploymentId};
+use shoal_api::{Feature, FormatLevel, ServiceId, ServiceSpec, Timestamp};
 use shoal_auth::authorize::Caller;
-use shoal_builtin::ServicesCommand;
-use shoal_builtin::services::{Attribution, Revision};
+use shoal_builtin::extension::WORKLOAD_PREFIX;
+use shoal_builtin::services::{Attribution, Revision, ServiceRow};
+use shoal_builtin::{Services, ServicesCommand};
 use shoal_master::{Request, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_workload::model::{Restart, Service};
@@ -49,6 +50,45 @@ pub fn rollback_target<'a>(view: &'a View, id: &ServiceId) -> Option<Revision<'a
         };
         it.failure.is_none() && (is_foreign || !it.is_incomplete && is_candidate())
     })
+}
+
+/// Whether a plain rollback has nothing to do, although the service has an earlier version that did not fail.
+pub fn has_only_same_release(view: &View, id: &ServiceId) -> bool {
+    let history = view.state.services.history(id, view.time);
+    history.iter().rev().skip(1).any(|it| it.failure.is_none())
+        && rollback_target(view, id).is_none()
+}
+
+/// The restart in progress that a rollback to `version` must revert. A restart has the definition of the version before
+/// it, so writing that again would change nothing.
+pub fn undone_restart(
+    view: &View,
+    (id, row): (&ServiceId, &ServiceRow),
+    version: Timestamp,
+) -> Option<DeploymentId> {
+    let services = &view.state.services;
+    let (deployment, _) = locking(services, id).next()?;
+    let (_, past) = services.versions(id).find(|(at, _)| *at == version)?;
+    let is_before = past.spec.config == row.spec.config && past.configured < row.configured;
+    (is_before && services.is_revertible_restart(deployment, view.state.level()))
+        .then_some(deployment)
+}
+
+/// What a plain rollback to `past` writes. The scale of a native service is not part of a release, unless the two releases
+/// count their instances in different ways.
+pub fn at_current_scale(
+    services: &Services,
+    (id, row): (&ServiceId, &ServiceRow),
+    past: &ServiceSpec,
+) -> ServiceSpec {
+    let mut spec = past.clone();
+    if row.spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes()) && spec.kind == row.spec.kind {
+        spec.instances = match spec.supervision().is_oneshot {
+            true => 0,
+            false => services.declared(id, row).instances,
+        };
+    }
+    spec
 }
 
 /// Whether two versions differ at most in their scale, their update policy and `restart.on_apply`.

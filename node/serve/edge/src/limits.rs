@@ -90,3 +90,5 @@ pub const FAILOVER_SNAPSHOTS: usize = 3;
 pub const TAKEOVER_STEP: Duration = Duration::from_secs(5);
 /// The share of its limit on entries from which `shoal status` warns about an agent's trash. Ours.
 pub const TRASH_WARNING_PERCENT: usize = 90;
+/// The timeout of a project operation. A longer one is shortened. Ours.
+pub const OPERATION_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(7 * 24 * 60 * 60);

@@ -225,3 +225,5 @@ pub const OFFSITE_PIECE_BYTES: usize = 64 * 1024;
 pub const ACCESS_LOG_AGENTS: usize = 32;
 /// How long an agent may take to read its access log. Longer: it is reported as missing.
 pub const ACCESS_LOG_READ: Duration = Duration::from_secs(5);
+/// The pause before the leader sends the edited files of a project operation again. Ours.
+pub const EDITS_RETRY: Duration = Duration::from_secs(1);

@@ -24,7 +24,7 @@ use crate::network::Host;
 
 /// The node's check of published ports. Simulated nodes listen only on their HTTP port.
 #[derive(Debug)]
-pub(super) struct Ports(pub Option<Bug>);
+pub(in crate::cluster) struct Ports(pub Option<Bug>);
 
 impl PortCheck for Ports {
     fn conflict(&self, state: &State, changes: &[ServiceChange]) -> Option<String> {

@@ -3,6 +3,7 @@
 use shoal_controllers::Kind;
 use shoal_controllers::keys::KeyRotation;
 use shoal_controllers::prefetches::Prefetches;
+use shoal_controllers::projects::ProjectOperations;
 use shoal_controllers::promotions::Promotions;
 use shoal_controllers::restarts::SecretRestarts;
 use shoal_controllers::rollouts::Rollouts;
@@ -34,6 +35,7 @@ impl Cluster {
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
             Kind::Updates => drive(host, Updates::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
+            Kind::Projects => drive(host, ProjectOperations::new(Ports(self.bug))),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),
             Kind::Rollouts => drive(host, Rollouts::new(Ports(self.bug))),

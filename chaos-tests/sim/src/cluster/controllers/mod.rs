@@ -3,7 +3,7 @@
 //! An operator rolls out a service and a job, changes a secret and rotates keys while leaders change. After the faults
 //! all of that must complete. Then the rollouts are removed, and must leave nothing behind.
 
-mod effects;
+pub(super) mod effects;
 mod idle;
 mod list;
 mod operator;

@@ -19,6 +19,7 @@ mod mesos;
 pub(super) mod networks;
 pub(crate) mod notifications;
 mod outputs;
+mod projects;
 pub(super) mod serversets;
 mod shards;
 mod snapshots;
@@ -116,8 +117,8 @@ impl Whole {
         if features.has(Feature::Upgrade) {
             // Sites need level 2.
             installed = match features.has(Feature::Sites) {
-                true => any(&mut rng, ["0.2.0", "0.3.0"]),
-                false => any(&mut rng, ["0.1.0", "0.2.0", "0.3.0"]),
+                true => any(&mut rng, ["0.2.0", "0.3.0", "0.4.0"]),
+                false => any(&mut rng, ["0.1.0", "0.2.0", "0.3.0", "0.4.0"]),
             };
             let mut at = Instant::ZERO + between(&mut rng, faulty / 8, faulty);
             for host in (0..super::MASTERS).map(Host) {
@@ -247,6 +248,7 @@ impl Cluster {
             .or_else(|| self.undelivered_notification())
             .or_else(|| self.missing_certificate())
             .or_else(|| self.stuck_lane())
+            .or_else(|| self.unfinished_operation())
             .or_else(|| self.unconverged_networks())
             .or_else(|| self.unconverged_serversets())
             .or_else(|| self.unconverged_images())

@@ -106,7 +106,8 @@ pub fn find(volume: &Path, paths: impl Read) -> io::Result<Found> {
     })
 }
 
-/// Applies a stream durably, and then sets the volume's generation. Each file is replaced atomically.
+/// Applies a stream durably, and then sets the volume's generation. Each file is replaced atomically, and one
+/// that already has its new contents is skipped.
 ///
 /// # Errors
 /// A file has changed since the comparison, the stream is incomplete, or disk IO failed. Earlier files stay replaced.
@@ -140,9 +141,13 @@ pub fn receive(volume: &Path, generation: u64, stream: impl Read) -> io::Result<
 }
 
 impl Edit {
-    fn apply(&self, volume: &Path, contents: impl Read) -> io::Result<()> {
+    fn apply(&self, volume: &Path, mut contents: impl Read) -> io::Result<()> {
         let (directory, name) = parent(volume, &self.path, Some(self.owner))?;
         let [path, partial] = [name, PARTIAL].map(|it| path_of(&directory).join(it));
+        // A new leader sends the stream again.
+        if fingerprint(&path)? == self.new {
+            return io::copy(&mut contents, &mut io::sink()).map(drop);
+        }
         let check = || match fingerprint(&path)?.has_contents_of(self.old) {
             true => Ok(()),
             false => Err(invalid("a task has just changed it")),

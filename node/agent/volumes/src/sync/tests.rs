@@ -68,6 +68,17 @@ fn a_broken_stream_and_a_late_change_replace_nothing() {
 }
 
 #[test]
+fn a_stream_can_be_sent_again() {
+    let (_home, local, volume) = home(&["local/a", "local/d/new", "volume/a", "volume/old"]);
+    let stream = stream(&local, &volume, &["a", "d", "d/new", "old"]);
+    assert!(receive(&volume, 1, &stream[..stream.len() - 3]).is_err());
+    for _ in 0..2 {
+        receive(&volume, 1, &stream[..]).unwrap();
+        assert_eq!(Scan::of(&volume).files, Scan::of(&local).files);
+    }
+}
+
+#[test]
 fn no_path_leaves_the_volume() {
     let (home, local, volume) = home(&["local/d/f", "local/f", "outside/f", "volume/a"]);
     symlink("../outside", volume.join("d")).unwrap();

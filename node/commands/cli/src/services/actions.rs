@@ -11,7 +11,6 @@ use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged};
 use super::{AlterFlags, Lines, ScaleFlags, await_deployment, removal, report};
 use crate::foreign::old_master;
 use crate::output::{OutputForm, say};
-use crate::placement::counted;
 use crate::response::{parse, to_json};
 
 /// Starts the deployment of an action on the service with this absolute id. Returns the command's JSON output.
@@ -58,10 +57,7 @@ pub(super) fn start_scale(
     let request = ScaleService { instances, force };
     let made = start(client, id, "scale", &request)
         .or_else(|failure| old_master::scale(client, failure, id, request))?;
-    let target = counted(instances, "instance", "instances");
-    let started = format!("{id}: scaling to {target} started");
-    let done = format!("{id} is scaled to {target}");
-    Ok((made, Lines { started, done }))
+    Ok((made, Lines::of_scaling(id, instances)))
 }
 
 pub(super) fn suspend(
@@ -98,9 +94,7 @@ pub(super) fn start_restart(
         None => start(client, id, "restart", &AlterService { force })
             .or_else(|failure| old_master::restart(client, failure, id, force))?,
     };
-    let started = format!("{id}: restart started");
-    let done = format!("{id} is restarted");
-    Ok((made, Lines { started, done }))
+    Ok((made, Lines::of_restart(id)))
 }
 
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
@@ -108,9 +102,8 @@ pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Res
     let notes = removal::notes(client, &flags.service);
     super::removal::announce(client, vec![id.clone()]);
     let made = remove(client, &id, flags.change.force)?;
-    let (started, done) = (format!("{id}: removal started"), format!("{id} is removed"));
     let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
-        .and_then(|()| report(form, flags.change, &made, Lines { started, done }));
+        .and_then(|()| report(form, flags.change, &made, Lines::of_removal(&id)));
     notes.iter().for_each(say);
     finished
 }

@@ -3,16 +3,22 @@
 use std::collections::BTreeMap;
 use std::time::Instant;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use shoal_builtin::limits::DEPLOYMENTS;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_spec::read::MultiSite;
+use shoal_spec::site_rollouts::AppliedSites;
+use shoal_v1::project_operations::{self, ProjectStage};
 
 use super::local_edits::Edits;
+use super::operation::{self, Follower};
 use super::project::Preparation;
+use super::project_apply::{self, ProjectApply};
+use super::project_plan::Planned;
 use super::{
-    ApplyFlags, ChangeFlags, Lines, await_deployment, check_indexes, many_sites, native, plan,
-    report,
+    ApplyFlags, ChangeFlags, Lines, await_deployment, check_indexes, many_sites, native,
+    old_master, plan, report,
 };
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
@@ -41,28 +47,22 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     if definitions.len() > 1 {
         plan::check_together(client, &definitions)?;
     }
-    for one in many
-        .iter()
-        .filter(|_| project.is_some() || definitions.len() + many.len() > 1)
-    {
-        site_rollouts::submit(client, one, flags.change.force, Some(&planned.removed))?;
-    }
-    preparation.run(client, &definitions, &planned, flags.change)?;
-    edits.send(client, &definitions, &planned, flags.change)?;
-    planned.remove_orphans(client, form, flags.change)?;
     let mut run = Run {
         client,
         flags,
         saved: Vec::new(),
+        rollouts: Vec::new(),
         waited: BTreeMap::new(),
     };
-    let mut saved = (requests(&definitions).iter()).try_for_each(|request| run.save(request));
-    let mut rollouts = Vec::new();
-    for one in &many {
-        saved = saved
-            .and_then(|()| site_rollouts::start(client, one, flags.change.force))
-            .map(|applied| rollouts.push((one, applied)));
-    }
+    let saved = match &project {
+        Some(project) => run.save_project(
+            form,
+            &project.name,
+            (&definitions, &many),
+            (&planned, &preparation, edits),
+        ),
+        None => run.save_files(&definitions, &many),
+    };
     if saved.is_ok() && form == OutputForm::Table {
         notes.print(client);
     }
@@ -75,7 +75,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     for position in 0..run.saved.len() {
         failures.extend(run.report(form, change, position).err());
     }
-    for (one, applied) in rollouts {
+    for (one, applied) in run.rollouts {
         // The rollout of a dependent service does not pass one that has paused.
         let is_held = !failures.is_empty() && one.definition.contains_key("depends_on");
         let wait = many_sites::wait(change).filter(|_| !is_held);
@@ -107,16 +107,126 @@ fn requests(definitions: &[Definition]) -> Vec<Vec<&Definition>> {
     requests.map(<[_]>::to_vec).collect()
 }
 
+/// The JSON output for a definition that a stage has written.
+fn output(one: &Definition, stage: &ProjectStage) -> Value {
+    let (kind, key) = match one.kind {
+        Kind::Job => (project_operations::Kind::Job, "job"),
+        Kind::Lane => (project_operations::Kind::Lane, "lane"),
+        Kind::App | Kind::Pod | Kind::Group => (project_operations::Kind::Service, "service"),
+    };
+    let change = stage
+        .changes
+        .iter()
+        .find(|it| it.kind == kind && it.name == one.name);
+    let mut output = match change {
+        Some(change) if key == "service" => operation::output(change),
+        Some(_) | None => json!({ "unchanged": change.is_some_and(|it| it.unchanged) }),
+    };
+    output[key] = json!(one.name);
+    output
+}
+
 struct Run<'a> {
     client: &'a Client,
     flags: &'a ApplyFlags,
     /// Each saved definition, with its JSON output and the time at which it was saved.
     saved: Vec<(&'a Definition, Value, Instant)>,
+    /// Each saved definition with `sites`.
+    rollouts: Vec<(&'a MultiSite, AppliedSites)>,
     /// The result of waiting, by deployment id.
     waited: BTreeMap<String, Result<(), Failure>>,
 }
 
 impl<'a> Run<'a> {
+    fn save_files(
+        &mut self,
+        definitions: &'a [Definition],
+        many: &'a [MultiSite],
+    ) -> Result<(), Failure> {
+        for one in many.iter().filter(|_| definitions.len() + many.len() > 1) {
+            site_rollouts::submit(self.client, one, self.flags.change.force, Some(&[]))?;
+        }
+        self.save_all(&requests(definitions), many)
+    }
+
+    fn save_all(
+        &mut self,
+        requests: &[Vec<&'a Definition>],
+        many: &'a [MultiSite],
+    ) -> Result<(), Failure> {
+        requests.iter().try_for_each(|request| self.save(request))?;
+        for one in many {
+            self.rollouts.push((
+                one,
+                site_rollouts::start(self.client, one, self.flags.change.force)?,
+            ));
+        }
+        Ok(())
+    }
+
+    /// Saves a project with one request. Definitions in Marathon's or Chronos' format have requests of their own.
+    fn save_project(
+        &mut self,
+        form: OutputForm,
+        project: &'a str,
+        (definitions, many): (&'a [Definition], &'a [MultiSite]),
+        (planned, preparation, edits): (&Planned, &Preparation<'_>, Edits<'_>),
+    ) -> Result<(), Failure> {
+        let (client, change, all) = (self.client, self.flags.change, requests(definitions));
+        let (foreign, rest) =
+            all.split_at(all.iter().take_while(|it| it[0].native.is_none()).count());
+        let batch = rest.first().map_or(&[][..], Vec::as_slice);
+        let mut request = ProjectApply::new(
+            client,
+            self.flags,
+            project,
+            (batch, many),
+            preparation,
+            &planned.removed,
+        );
+        let has_uploads = preparation.has_uploads() || edits.has_changes();
+        let check = || {
+            old_master::check_apply(
+                client,
+                (definitions, many),
+                planned,
+                has_uploads || !preparation.secrets.is_empty(),
+                change,
+            )
+        };
+        // Nothing is sent for a project that the master would refuse.
+        let is_supported = !(has_uploads || all.len() > 1) || request.check()?;
+        if !is_supported {
+            check()?;
+        }
+        preparation.upload(client, definitions, change)?;
+        let (files, group) = (edits.send(client)?, request.group()?);
+        self.save_all(foreign, &[])?;
+        let Some(mut started) = is_supported
+            .then(|| request.start(&files))
+            .transpose()?
+            .flatten()
+        else {
+            is_supported.then(check).transpose()?;
+            old_master::prepare_apply(client, form, (preparation, &files), planned, change)?;
+            return self.save_all(rest, many);
+        };
+        crate::output::report(started.findings);
+        let mut follower = Follower::new(client, change, started.operation);
+        let stage = project_apply::follow(client, form, &mut follower, (&files, group.as_ref()))
+            .inspect_err(|_| follower.report_remaining())?;
+        self.saved.extend(
+            batch
+                .iter()
+                .map(|one| (*one, output(one, &stage), Instant::now())),
+        );
+        self.rollouts.extend(
+            many.iter()
+                .filter_map(|one| Some((one, started.sites.remove(&one.name)?))),
+        );
+        self.save_all(rest.get(1..).unwrap_or_default(), &[])
+    }
+
     fn save(&mut self, request: &[&'a Definition]) -> Result<(), Failure> {
         // The number of deployments in progress is limited. A failure of this wait is reported later.
         if let Some(earlier) = self.saved.len().checked_sub(DEPLOYMENTS / 2) {
@@ -200,8 +310,6 @@ impl<'a> Run<'a> {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
     use crate::definitions::{VariableFlags, Warnings, load};
 

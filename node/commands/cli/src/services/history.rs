@@ -1,6 +1,7 @@
 //! `shoal history` and `shoal rollback`: the numbered versions of a service.
 
 use serde_json::{Map, Value, json};
+use shoal_api::service::DeploymentId;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
@@ -126,6 +127,29 @@ fn select<'a>(
     found.map_err(|why| Failure::new(Exit::NotFound, why, hint))
 }
 
+fn has_earlier_version(history: &History) -> bool {
+    history
+        .history
+        .iter()
+        .any(|it| !it.current && it.failure.is_none())
+}
+
+/// The result of a plain rollback whose earlier versions are all the current release, or never became healthy. A pipeline
+/// that runs `apply || rollback` must not fail there.
+fn nothing_to_restore(service: &str, history: &History) -> (Value, Lines) {
+    let made = json!({ "deploymentId": DeploymentId(0).to_string(), "version": history.versions.first(), "unchanged": true });
+    let done = format!(
+        "{service} is unchanged: it has no different release that was healthy; `shoal rollback {service} VERSION` selects an earlier version"
+    );
+    (
+        made,
+        Lines {
+            started: String::new(),
+            done,
+        },
+    )
+}
+
 /// `shoal rollback`.
 pub(super) fn rollback(
     client: &Client,
@@ -145,7 +169,12 @@ pub(super) fn start_rollback(
     force: bool,
 ) -> Result<(Value, Lines), Failure> {
     let history = fetch(client, service)?;
-    let target = select(&history, service, earlier)?;
+    let target = match select(&history, service, earlier) {
+        Err(_) if earlier.is_none() && has_earlier_version(&history) => {
+            return Ok(nothing_to_restore(service, &history));
+        }
+        selected => selected?,
+    };
     let number = target.number;
     if let Some(why) = &target.failure {
         say(format!("warning: version {number} failed before: {why}"));
@@ -170,15 +199,8 @@ pub(super) fn start_rollback(
     versions.for_each(|it| {
         crate::output::report_received(&it.rollback_warnings, &it.rollback_findings)
     });
-    let started = format!("{service}: rollback to version {number} started");
-    let done = match made["unchanged"] == true {
-        true => format!(
-            "{service} already has the definition of version {number}; \
-             `shoal rollback {service} VERSION` selects an earlier one"
-        ),
-        false => format!("{service} is rolled back to version {number}"),
-    };
-    Ok((made, Lines { started, done }))
+    let lines = Lines::of_rollback(service, number, made["unchanged"] == true);
+    Ok((made, lines))
 }
 
 #[cfg(test)]
@@ -204,7 +226,9 @@ mod tests {
         assert_eq!(number(Some("2026-01-08T00:00:00.000Z")), Some(8));
         assert_eq!(number(Some("1")), None);
         assert_eq!(number(Some("../x")), None);
+        assert!(has_earlier_version(&history));
         history.history.pop();
+        assert!(!has_earlier_version(&history));
         let refused = select(&history, "/a", None).unwrap_err();
         assert_eq!(refused.exit, Exit::NotFound);
     }

@@ -1,18 +1,21 @@
 //! Sends the mounted files of a Compose project that are not in its definitions: bundles, and edits to filled volumes.
 
 use std::collections::BTreeMap;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
 use shoal_client::client::Client;
+use shoal_client::secrets::SecretValue;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
+use shoal_spec::limits::EDITED_FILES_BYTES;
 use shoal_v1::images::{self, ImageList};
+use shoal_v1::project_operations::EditedFiles;
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
 use shoal_volumes::sync::{self, Scan};
 
-use super::project_plan::Planned;
-use super::{ChangeFlags, local_data};
+use super::local_data;
 use crate::definitions::Definition;
 use crate::definitions::compose::{Project, absolute};
 use crate::limits::NAMED_FILES;
@@ -26,6 +29,8 @@ use crate::volumes::upload;
 pub(super) struct Edits<'a> {
     bundles: Vec<(&'a str, &'a Path)>,
     directories: Vec<Directory<'a>>,
+    /// Whether one of the directories has an edited file.
+    has_edits: bool,
     /// The volumes that will start empty.
     new_volumes: Vec<&'a String>,
 }
@@ -46,7 +51,7 @@ pub(super) fn preview(client: &Client, definitions: &[Definition]) {
 pub(super) fn start(client: &Client, volume: &str, path: &Path) -> Result<(), Failure> {
     let mut directory = Directory::scan(volume, path, &[]);
     directory.request.start = true;
-    directory.send(client)
+    directory.send(client, 0).map(drop)
 }
 
 impl<'a> Edits<'a> {
@@ -100,6 +105,7 @@ impl<'a> Edits<'a> {
                 let directory = Directory::scan(&volume.name, path, &overwrite);
                 let found = directory.compare(client)?;
                 directory.report(&found);
+                edits.has_edits |= !found.send.is_empty();
                 conflicts.extend(found.conflicts.iter().map(|it| path.join(it)));
                 edits
                     .directories
@@ -115,17 +121,14 @@ impl<'a> Edits<'a> {
         refuse(Path::new(""), &conflicts).map(|()| edits)
     }
 
-    /// Sends the files, unless the master would refuse the definitions.
-    pub fn send(
-        self,
-        client: &Client,
-        definitions: &[Definition],
-        planned: &Planned,
-        flags: ChangeFlags,
-    ) -> Result<(), Failure> {
-        if !self.directories.is_empty() || !self.bundles.is_empty() {
-            planned.try_out(client, definitions, flags)?;
-        }
+    /// Whether there is a bundle or an edited file to send.
+    pub fn has_changes(&self) -> bool {
+        self.has_edits || !self.bundles.is_empty()
+    }
+
+    /// Sends the bundles, which nothing uses yet, and returns the edits for the project's request. It writes the edits
+    /// that exceed the size of that request itself.
+    pub fn send(self, client: &Client) -> Result<Vec<Edited<'a>>, Failure> {
         for (reference, path) in self.bundles {
             send_bundle(client, reference, path)?;
         }
@@ -140,9 +143,14 @@ impl<'a> Edits<'a> {
                 },
             )?;
         }
-        self.directories
-            .into_iter()
-            .try_for_each(|it| it.send(client))
+        let (mut all, mut room) = (Vec::new(), EDITED_FILES_BYTES);
+        for directory in self.directories {
+            if let Some(edited) = directory.send(client, room)? {
+                room -= edited.files.stream.expose().len();
+                all.push(edited);
+            }
+        }
+        Ok(all)
     }
 }
 
@@ -297,27 +305,75 @@ impl<'a> Directory<'a> {
         }
     }
 
-    fn send(mut self, client: &Client) -> Result<(), Failure> {
+    /// Returns the edits if they fit in `room` bytes, and otherwise writes them.
+    fn send(mut self, client: &Client, room: usize) -> Result<Option<Edited<'a>>, Failure> {
         self.request.record = true;
         let found = self.compare(client)?;
         refuse(self.path, &found.conflicts)?;
         let Some(generation) = found.generation else {
-            return Ok(());
+            return Ok(None);
         };
         let CompareFiles { name, files, .. } = self.request;
-        let route = format!(
-            "{PATH}/files?name={}&generation={generation}",
-            encode(&name)
+        let (has_edits, mut buffer) = (
+            !found.send.is_empty(),
+            io::Cursor::new(vec![0; room].into_boxed_slice()),
         );
-        let count = found.send.len();
-        let pack = move |root: &Path, out| sync::send(root, &found.send, &files, out);
-        upload::<FilesWritten>(client, &route, self.path, pack)?;
-        if count > 0 {
-            say(format!(
-                "updated the volume {name} from {}",
-                self.path.display()
-            ));
+        if has_edits && sync::send(self.path, &found.send, &files, &mut buffer).is_ok() {
+            let stream = SecretValue::new(buffer.get_ref()[..buffer.position() as usize].to_vec());
+            return Ok(Some(Edited {
+                path: self.path,
+                files: EditedFiles {
+                    volume: name,
+                    generation,
+                    stream,
+                },
+            }));
         }
+        let pack = move |root: &Path, out| sync::send(root, &found.send, &files, out);
+        upload::<FilesWritten>(client, &files_route(&name, generation), self.path, pack)?;
+        if has_edits {
+            report_update(&name, self.path);
+        }
+        Ok(None)
+    }
+}
+
+/// The edits of one directory, which have not been written yet.
+pub(super) struct Edited<'a> {
+    path: &'a Path,
+    pub files: EditedFiles,
+}
+
+impl Edited<'_> {
+    /// Writes them with a request of their own.
+    pub fn write(&self, client: &Client) -> Result<(), Failure> {
+        let (route, stream) = (
+            files_route(&self.files.volume, self.files.generation),
+            self.files.stream.clone(),
+        );
+        upload::<FilesWritten>(client, &route, self.path, move |_, mut out| {
+            out.write_all(stream.expose())
+        })?;
+        self.report();
         Ok(())
     }
+
+    /// Prints that they are written.
+    pub fn report(&self) {
+        report_update(&self.files.volume, self.path);
+    }
+}
+
+fn files_route(volume: &str, generation: u64) -> String {
+    format!(
+        "{PATH}/files?name={}&generation={generation}",
+        encode(volume)
+    )
+}
+
+fn report_update(volume: &str, path: &Path) {
+    say(format!(
+        "updated the volume {volume} from {}",
+        path.display()
+    ));
 }

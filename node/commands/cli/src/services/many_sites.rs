@@ -5,9 +5,9 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_spec::read::{self, MultiSite};
 use shoal_spec::site_rollouts::RolloutState;
+use shoal_v1::project_operations::Verb;
 
-use super::project_actions::ProjectChange;
-use super::{ApplyFlags, ChangeFlags, ServicesCommand};
+use super::{ApplyFlags, ChangeFlags, ServicesCommand, project_actions};
 use crate::definitions::{Definition, Kind};
 use crate::output::OutputForm;
 use crate::site_rollouts::{self, Wait};
@@ -105,7 +105,7 @@ fn of_group(
 ) -> Result<(), Failure> {
     use ServicesCommand::*;
     let group = crate::group::Group::instead(client, name, failure.clone())?;
-    let change = |flags| ProjectChange::new(client, form, &group, flags);
+    let change = |verb, flags| project_actions::alter(client, form, &group, verb, flags);
     let paused = Vec::from_iter(group.rollouts.iter().filter(|it| {
         matches!(
             it.state,
@@ -114,18 +114,22 @@ fn of_group(
     }));
     let has_sites = (group.rollouts.iter()).any(|it| it.wanted.kind == read::Kind::Service);
     match command {
-        Stop(flags) => {
-            super::project::stop(client, form, &group, flags.target.change)?;
-            super::project::report_volumes(client, &group.path)
-        }
+        Stop(flags) => project_actions::stop(client, form, &group, flags.target.change),
         History(_) => super::history::of_group(client, form, &group),
-        Restart(flags) => change(flags.change)?.restart(),
-        Suspend(flags) => change(flags.change)?.suspend(),
-        Rollback(flags) => change(flags.change)?.rollback(flags),
+        Restart(flags) => change(Verb::Restart, flags.change),
+        Suspend(flags) => change(Verb::Suspend, flags.change),
+        Rollback(flags) if flags.earlier.is_some() && !has_sites => {
+            let why = format!(
+                "{} is a project, and only its services have versions",
+                group.path
+            );
+            Err(Failure::new(Exit::Usage, why, "omit VERSION"))
+        }
+        Rollback(flags) => change(Verb::Rollback, flags.change),
         Resume(flags) | Promote(flags) if !paused.is_empty() => paused
             .iter()
             .try_for_each(|it| resume(client, form, &it.wanted, flags.change)),
-        Resume(flags) if !has_sites => change(flags.change)?.resume(),
+        Resume(flags) if !has_sites => change(Verb::Resume, flags.change),
         Resume(_) | Promote(_) | Pause(_) | Scale(_) | Diff(_) | Apply(_) | Plan(_) | Services
         | Deployments(_) => {
             let hint = format!("name one of the services in `shoal status {name}`");

@@ -14,14 +14,16 @@ mod local_data;
 mod local_edits;
 mod many_sites;
 mod native;
+mod old_master;
+mod operation;
 mod plan;
 mod project;
 mod project_actions;
+mod project_apply;
 mod project_plan;
 mod refresh;
 mod resume;
 pub mod scaling;
-mod stop_order;
 mod wait;
 
 use std::path::PathBuf;
@@ -101,7 +103,7 @@ fn run_ordinary(
         ServicesCommand::Restart(flags) => actions::restart(client, form, flags),
         ServicesCommand::Suspend(flags) => actions::suspend(client, form, flags),
         ServicesCommand::Stop(flags) if flags.volumes => {
-            project::stop_with_volumes(client, form, &flags.target)
+            project_actions::stop_with_volumes(client, form, &flags.target)
         }
         ServicesCommand::Stop(flags) => actions::stop(client, form, &flags.target),
         ServicesCommand::History(flags) => history::history(client, form, flags),
@@ -310,6 +312,41 @@ impl Lines {
             (false, None) => format!("{id} is deployed"),
         };
         Lines { started, done }
+    }
+
+    fn of_restart(id: &str) -> Lines {
+        Lines {
+            started: format!("{id}: restart started"),
+            done: format!("{id} is restarted"),
+        }
+    }
+
+    fn of_scaling(id: &str, instances: u32) -> Lines {
+        let target = crate::placement::counted(instances, "instance", "instances");
+        Lines {
+            started: format!("{id}: scaling to {target} started"),
+            done: format!("{id} is scaled to {target}"),
+        }
+    }
+
+    fn of_rollback(id: &str, number: u64, is_unchanged: bool) -> Lines {
+        let done = match is_unchanged {
+            true => format!(
+                "{id} already has the definition of version {number}; `shoal rollback {id} VERSION` selects an earlier one"
+            ),
+            false => format!("{id} is rolled back to version {number}"),
+        };
+        Lines {
+            started: format!("{id}: rollback to version {number} started"),
+            done,
+        }
+    }
+
+    fn of_removal(id: &str) -> Lines {
+        Lines {
+            started: format!("{id}: removal started"),
+            done: format!("{id} is removed"),
+        }
     }
 }
 

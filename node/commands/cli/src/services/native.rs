@@ -48,14 +48,7 @@ pub(super) fn submit(
     flags: &ApplyFlags,
     batch: &[&Definition],
 ) -> Result<Option<Vec<Value>>, Failure> {
-    let mut request = request(batch.iter().copied());
-    (request.force, request.indexes) = (flags.change.force, flags.indexes.clone());
-    request.separate_deployments &= separate(flags, batch).len() > 1;
-    if let Some(steps) = &flags.stops {
-        for service in request.service.values_mut() {
-            service.update.canaries = steps.split(',').filter_map(share).collect();
-        }
-    }
+    let request = request_with(flags, batch);
     let applied: Applied = match client.post(PATH, &to_json(&request)) {
         Err(failure)
             if request.separate_deployments && lacks_field(&failure, "separate_deployments") =>
@@ -85,6 +78,19 @@ pub(super) fn submit(
     Ok(Some(batch.iter().copied().map(output).collect()))
 }
 
+/// The request for native definitions, with the options of the command.
+pub(super) fn request_with(flags: &ApplyFlags, batch: &[&Definition]) -> Apply {
+    let mut request = request(batch.iter().copied());
+    (request.force, request.indexes) = (flags.change.force, flags.indexes.clone());
+    request.separate_deployments &= separate(flags, batch).len() > 1;
+    if let Some(steps) = &flags.stops {
+        for service in request.service.values_mut() {
+            service.update.canaries = steps.split(',').filter_map(share).collect();
+        }
+    }
+    request
+}
+
 /// The request for those definitions that are native.
 pub(super) fn request<'a>(definitions: impl Iterator<Item = &'a Definition>) -> Apply {
     let mut request = Apply::default();
@@ -109,17 +115,23 @@ fn share(step: &str) -> Option<Share> {
 
 /// Names the definitions that a failed request was about.
 fn refused(batch: &[&Definition], failure: Failure) -> Failure {
-    if failure.exit == Exit::NoMaster {
-        return failure;
-    }
     if failure.exit == Exit::NotFound {
         let error = format!("{}: the master is too old for this format", batch[0].origin);
         let hint = "upgrade the cluster, or use a Marathon or Chronos definition";
         return Failure::too_old(error, hint);
     }
-    let names = match batch {
-        [first, _, _, _, ..] => format!("{} and {} more", first.name, batch.len() - 1),
-        few => Vec::from_iter(few.iter().map(|one| one.name.as_str())).join(", "),
+    cannot_apply(
+        &Vec::from_iter(batch.iter().map(|it| it.name.as_str())),
+        failure,
+    )
+}
+
+/// The same for definitions with these names.
+pub(super) fn cannot_apply(names: &[&str], failure: Failure) -> Failure {
+    let names = match names {
+        _ if failure.exit == Exit::NoMaster => return failure,
+        [first, _, _, _, ..] => format!("{first} and {} more", names.len() - 1),
+        few => few.join(", "),
     };
     let error = format!("cannot apply {names}: {}", failure.error);
     Failure { error, ..failure }

@@ -1,259 +1,265 @@
-//! `shoal restart`, `suspend`, `resume` and `rollback` of a project: one deployment for each service, in dependency order.
+//! `shoal restart`, `suspend`, `resume`, `rollback` and `stop` of a project: one request, and a report of its stages.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
-use std::time::Instant;
-
-use serde_json::{Value, json};
-use shoal_api::Timestamp;
+use serde_json::json;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_spec::read::Kind;
-use shoal_v1::rollouts::Version;
-use shoal_v1::services::ServiceDetails;
-
-use super::{
-    ChangeFlags, Lines, RollbackFlags, actions, await_deployment, history, list, project, report,
+use shoal_spec::limits::SITE_STOP_ORDER;
+use shoal_spec::read;
+use shoal_v1::named_volumes::NamedVolume;
+use shoal_v1::project_operations::{
+    Action, AlterProject, Kind, ProjectChange, ProjectStage, StopProject, Verb,
 };
-use crate::group::{self, Group};
-use crate::limits::RELEASE_GAP;
-use crate::list::confirm;
-use crate::output::{OutputForm, say};
+use shoal_v1::warning::Code;
 
-/// The services of a project, and the options of a command that changes them.
-pub(super) struct ProjectChange<'a> {
-    client: &'a Client,
+use super::operation::{self, Follower, output};
+use super::{AlterFlags, ChangeFlags, Lines, await_deployment, many_sites, old_master, removal};
+use crate::group::{self, Group};
+use crate::list::confirm;
+use crate::output::{OutputForm, report, say, warn};
+use crate::{named_volumes, site_rollouts};
+
+/// Restarts, suspends, resumes or rolls back a project. It waits for each stage but the last, which `--wait` adds.
+pub(super) fn alter(
+    client: &Client,
     form: OutputForm,
-    group: &'a Group,
+    group: &Group,
+    verb: Verb,
     flags: ChangeFlags,
-    services: BTreeMap<String, ServiceDetails>,
+) -> Result<(), Failure> {
+    let request = AlterProject {
+        force: flags.force,
+        timeout_seconds: Some(flags.timeout.as_secs_f64()),
+    };
+    let Some(started) = operation::start(client, &group.path, verb, &request)? else {
+        return old_master::alter(client, form, group, verb, flags);
+    };
+    report(started.findings);
+    let (count, mut follower) = (
+        started.operation.stages.len(),
+        Follower::new(client, flags, started.operation),
+    );
+    if count == 0 {
+        return report_unchanged(form, group);
+    }
+    let followed = (0..count).try_for_each(|position| {
+        let stage = follower.stage(position)?;
+        stage.changes.iter().try_for_each(|it| {
+            follower.report(form, follower.flags(position + 1 < count), it, lines(it))
+        })
+    });
+    followed.inspect_err(|_| follower.report_remaining())
 }
 
-impl<'a> ProjectChange<'a> {
-    /// Refuses a project that has a service with `sites`.
-    pub fn new(
-        client: &'a Client,
-        form: OutputForm,
-        group: &'a Group,
-        flags: ChangeFlags,
-    ) -> Result<Self, Failure> {
-        let path = &group.path;
-        let mut many = group.rollouts.iter().map(|it| &it.wanted);
-        if let Some(one) = many.find(|it| it.kind == Kind::Service) {
-            let why = format!("cannot change {path} as a whole: {} has `sites`", one.name);
-            let hint = format!("name one of the services in `shoal status {path}`");
-            return Err(Failure::new(Exit::NotFound, why, hint));
-        }
-        let mut services = list::fetch(client)?;
-        services.retain(|id, _| group::contains(path, id));
-        Ok(ProjectChange {
+pub(super) fn report_unchanged(form: OutputForm, group: &Group) -> Result<(), Failure> {
+    confirm(
+        form,
+        &json!({ "unchanged": true }),
+        &format!("{} is unchanged\n", group.path),
+    )
+}
+
+pub(super) fn lines(change: &ProjectChange) -> Lines {
+    let (id, number) = (change.name.as_str(), change.number.unwrap_or_default());
+    match change.action {
+        Action::Restart | Action::Write => Lines::of_restart(id),
+        Action::Scale => Lines::of_scaling(id, u32::try_from(number).unwrap_or(u32::MAX)),
+        Action::Rollback => Lines::of_rollback(id, number, change.unchanged),
+        Action::Remove => Lines::of_removal(id),
+    }
+}
+
+/// Removes the services and the jobs of a group. Its named volumes and its secrets stay.
+pub(super) fn stop(
+    client: &Client,
+    form: OutputForm,
+    group: &Group,
+    flags: ChangeFlags,
+) -> Result<(), Failure> {
+    if !remove(client, form, group, flags, None)? {
+        old_master::stop(client, form, group, flags)?;
+    }
+    for volume in named_volumes::list(client)?
+        .iter()
+        .map(|it| &it.name)
+        .filter(|it| group::contains(&group.path, it))
+    {
+        say(format!(
+            "the volume {volume} stays; `shoal volumes remove {volume}` moves it to the trash"
+        ));
+    }
+    Ok(())
+}
+
+/// `shoal stop --volumes`.
+pub(super) fn stop_with_volumes(
+    client: &Client,
+    form: OutputForm,
+    flags: &AlterFlags,
+) -> Result<(), Failure> {
+    let path = format!("/{}", flags.service.trim_matches('/'));
+    if super::list::fetch(client)?.contains_key(&path)
+        || site_rollouts::find_exact(client, read::Kind::Service, &path)?.is_some()
+    {
+        let why = format!("--volumes applies to a project, and {path} is a service");
+        let hint = "omit --volumes, then run `shoal volumes remove NAME`";
+        return Err(Failure::new(Exit::Usage, why, hint));
+    }
+    let group = Group::find(client, &path)?.ok_or_else(|| {
+        let hint = "`shoal volumes remove NAME` moves a volume to the trash";
+        Failure::new(
+            Exit::NotFound,
+            format!("project {path} has no services"),
+            hint,
+        )
+    })?;
+    let flags = ChangeFlags {
+        wait: true,
+        ..flags.change
+    };
+    match remove(
+        client,
+        form,
+        &group,
+        flags,
+        Some(&named_volumes::list(client)?),
+    )? {
+        true => Ok(()),
+        false => old_master::stop_with_volumes(client, form, &group, flags),
+    }
+}
+
+/// With the cluster's `volumes`, it removes the project's too. Returns false if the cluster needs an upgrade for it.
+fn remove(
+    client: &Client,
+    form: OutputForm,
+    group: &Group,
+    flags: ChangeFlags,
+    volumes: Option<&[NamedVolume]>,
+) -> Result<bool, Failure> {
+    let request = StopProject {
+        force: flags.force,
+        volumes: volumes.is_some(),
+        timeout_seconds: Some(flags.timeout.as_secs_f64()),
+    };
+    let Some(started) = operation::start(client, &group.path, Verb::Stop, &request)? else {
+        return Ok(false);
+    };
+    report(removal::abridged(started.findings));
+    let stages = &started.operation.stages;
+    let last = stages.iter().take_while(|it| it.optional).count();
+    let (has_volumes, mut follower) = (
+        last + 1 < stages.len(),
+        Follower::new(client, flags, started.operation),
+    );
+    follow_dependents(client, &mut follower, last)?;
+    let mut changes = Vec::from_iter(
+        follower.operation.stages[..=last]
+            .iter()
+            .flat_map(|it| it.changes.clone()),
+    );
+    // Jobs are gone at once, and only then does the command wait.
+    changes.sort_by_key(|it| (it.sites || it.kind != Kind::Job, !it.sites));
+    for change in &changes {
+        report_removal(
             client,
             form,
+            (&follower, follower.flags(false)),
             group,
-            flags,
-            services,
-        })
+            change,
+        )?;
     }
-
-    /// Restarts the services that have instances. A finished one-shot has none.
-    pub fn restart(&self) -> Result<(), Failure> {
-        let stages = self.stages(|id| self.services[id].instances > 0);
-        self.run(&stages, |id| {
-            actions::start_restart(self.client, id, self.flags.force)
-        })
+    if has_volumes {
+        let finished = follower.finish();
+        report_volumes(
+            form,
+            &follower.operation.stages[last + 1],
+            volumes.unwrap_or_default(),
+        )?;
+        finished?;
     }
+    Ok(true)
+}
 
-    /// Scales the services to 0, dependents first.
-    pub fn suspend(&self) -> Result<(), Failure> {
-        for job in self.group.status.jobs.iter().map(|it| &it.job) {
-            say(format!(
-                "note: job {job} is unchanged; `shoal job disable {job}` stops its schedule"
-            ));
-        }
-        let mut stages = self.stages(|id| self.services[id].instances > 0);
-        stages.reverse();
-        self.run(&stages, |id| {
-            actions::start_scale(self.client, id, 0, self.flags.force)
-        })
-    }
-
-    /// Returns the suspended services to their former scale.
-    pub fn resume(&self) -> Result<(), Failure> {
-        let mut counts = BTreeMap::<&str, u32>::new();
-        for one in &self.group.status.services {
-            let count = super::resume::former_scale(self.client, one)?;
-            counts.extend(count.map(|it| (one.service.as_str(), it)));
-        }
-        if counts.is_empty() {
-            return Err(self.lacks("suspended service", "status"));
-        }
-        let stages = self.stages(|id| counts.contains_key(id));
-        self.run(&stages, |id| {
-            actions::start_scale(self.client, id, counts[id], self.flags.force)
-        })
-    }
-
-    /// Rolls back the services that the last release changed.
-    pub fn rollback(&self, flags: &RollbackFlags) -> Result<(), Failure> {
-        let path = &self.group.path;
-        if flags.earlier.is_some() {
-            let why = format!("{path} is a project, and only its services have versions");
-            return Err(Failure::new(Exit::Usage, why, "omit VERSION"));
-        }
-        let mut histories = BTreeMap::new();
-        for id in self.services.keys() {
-            histories.insert(id.as_str(), history::fetch(self.client, id)?.history);
-        }
-        let mut changed = Vec::<&str>::new();
-        for (id, version) in last_release(&histories) {
-            if is_automatic(version) {
-                say(format!("note: {id} was already rolled back automatically"));
-                return self.report_unchanged();
-            }
-            match histories[id].iter().any(|it| it.rollback_target) {
-                true => changed.push(id),
-                false => say(format!("note: {id} has no earlier healthy release")),
-            }
-        }
-        if changed.is_empty() {
-            return Err(self.lacks("release to roll back to", "history"));
-        }
-        if !self.flags.force {
-            changed
-                .iter()
-                .try_for_each(|id| check_protection(&histories[id]))?;
-        }
-        // The release may still be in progress, in one deployment for several services.
-        let force = self.flags.force || !project::shares_deployment(self.client, path)?;
-        let stages = self.stages(|id| changed.contains(&id));
-        self.run(&stages, |id| {
-            history::start_rollback(self.client, id, None, force)
-        })
-    }
-
-    /// The selected services. Each is in a later stage than its direct and indirect dependencies.
-    fn stages(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Vec<&str>> {
-        let mut open = Vec::from_iter(self.services.keys().map(String::as_str));
-        let mut stages = Vec::new();
-        while !open.is_empty() {
-            let needs = |id: &str, other: &str| {
-                let mut paths = self.services[id].depends_on.iter();
-                id != other && paths.any(|path| path == other || group::contains(path, other))
+/// Waits until the stage at `last` has started. Those before it remove dependents, and may fail.
+fn follow_dependents(
+    client: &Client,
+    follower: &mut Follower<'_>,
+    last: usize,
+) -> Result<(), Failure> {
+    for position in 0..last {
+        let stage = follower.stage(position)?;
+        if let Some(change) = stage.changes.iter().find(|it| it.deployment.is_some()) {
+            let flags = follower.flags(true);
+            let flags = ChangeFlags {
+                timeout: flags.timeout.min(SITE_STOP_ORDER),
+                ..flags
             };
-            let (mut later, mut ready): (Vec<&str>, Vec<&str>) = open
-                .iter()
-                .copied()
-                .partition(|id| open.iter().any(|other| needs(id, other)));
-            // The master refuses cycles, but this loop must end with any response.
-            if ready.is_empty() {
-                ready.append(&mut later);
-            }
-            ready.retain(|id| is_selected(id));
-            stages.extend((!ready.is_empty()).then_some(ready));
-            open = later;
+            let _shows_progress = await_deployment(client, flags, &output(change), None);
         }
-        stages
-    }
-
-    /// Waits for each stage before it starts the next. Only the last wait depends on `--wait`.
-    fn run(
-        &self,
-        stages: &[Vec<&str>],
-        start: impl Fn(&str) -> Result<(Value, Lines), Failure>,
-    ) -> Result<(), Failure> {
-        if stages.is_empty() {
-            return self.report_unchanged();
+        follower.stage(position + 1)?;
+        if let Some(why) = &follower.operation.stages[position].warning {
+            let names = Vec::from_iter(stage.changes.iter().map(|it| it.name.as_str())).join(", ");
+            warn(
+                Code::StopOrder,
+                format!("the dependencies of {names} may stop before it: {why}"),
+            );
+            break;
         }
-        let (began, mut left) = (Instant::now(), stages.concat());
-        let result = stages.iter().try_for_each(|stage| -> Result<(), Failure> {
-            let mut started = Vec::new();
-            for &id in stage {
-                started.push((id, start(id)?));
-                left.retain(|it| *it != id);
+    }
+    follower.stage(last).map(drop)
+}
+
+/// Waits for the removal of a service or a job if `flags` say so, and prints its state.
+pub(super) fn report_removal(
+    client: &Client,
+    form: OutputForm,
+    (follower, flags): (&Follower<'_>, ChangeFlags),
+    group: &Group,
+    change: &ProjectChange,
+) -> Result<(), Failure> {
+    let name = &change.name;
+    match group
+        .rollouts
+        .iter()
+        .find(|it| change.sites && it.wanted.name == *name)
+    {
+        Some(rollout) => site_rollouts::report_removal(
+            client,
+            form,
+            &rollout.clone().removing(),
+            many_sites::wait(flags),
+        ),
+        None if change.kind == Kind::Job => confirm(
+            form,
+            &json!({ "job": name }),
+            &format!("job {name} is removed\n"),
+        ),
+        None => follower.report(form, flags, change, lines(change)),
+    }
+}
+
+fn report_volumes(
+    form: OutputForm,
+    stage: &ProjectStage,
+    before: &[NamedVolume],
+) -> Result<(), Failure> {
+    for change in stage.changes.iter().filter(|_| stage.started) {
+        match (
+            &change.message,
+            before.iter().find(|it| it.name == change.name),
+        ) {
+            (Some(why), _) if change.unchanged => {
+                say(format!("the volume {} stays, because {why}", change.name))
             }
-            for (id, (made, lines)) in started {
-                let flags = ChangeFlags {
-                    wait: self.flags.wait || !left.is_empty(),
-                    timeout: self.flags.timeout.saturating_sub(began.elapsed()),
-                    ..self.flags
-                };
-                await_deployment(self.client, flags, &made, Some(id))?;
-                report(self.form, flags, &made, lines)?;
-            }
-            Ok(())
-        });
-        if !left.is_empty() {
-            say(format!("note: not changed: {}", left.join(", ")));
+            (None, Some(volume)) if change.done => named_volumes::report_removal(
+                form,
+                &NamedVolume {
+                    used_by: Vec::new(),
+                    ..volume.clone()
+                },
+            )?,
+            (Some(_) | None, _) => {}
         }
-        result
     }
-
-    fn report_unchanged(&self) -> Result<(), Failure> {
-        let line = format!("{} is unchanged\n", self.group.path);
-        confirm(self.form, &json!({ "unchanged": true }), &line)
-    }
-
-    fn lacks(&self, what: &str, command: &str) -> Failure {
-        let path = &self.group.path;
-        let hint = format!("name one of the services in `shoal {command} {path}`");
-        Failure::new(Exit::NotFound, format!("{path} has no {what}"), hint)
-    }
-}
-
-/// The master skips this check for a forced request, which a project sends even without `--force`.
-fn check_protection(history: &[Version]) -> Result<(), Failure> {
-    let lost = history.iter().find_map(|it| it.lost_protection.as_ref());
-    lost.map_or(Ok(()), |it| {
-        let hint = "use `shoal apply`, or confirm with --force";
-        Err(Failure::new(Exit::Failed, format!("a rollback {it}"), hint))
-    })
-}
-
-fn is_automatic(version: &Version) -> bool {
-    version.author.as_deref() == Some("automatic rollback")
-}
-
-/// The newest release of any service, and those written with it. The deployments of one apply are milliseconds apart.
-fn last_release<'a>(histories: &'a BTreeMap<&str, Vec<Version>>) -> Vec<(&'a str, &'a Version)> {
-    let mut newest = Vec::from_iter(histories.iter().filter_map(|(id, all)| {
-        let version = all.iter().find(|it| it.new_release || is_automatic(it))?;
-        Some((version.version.parse::<Timestamp>().ok()?, *id, version))
-    }));
-    newest.sort_by_key(|it| Reverse(it.0));
-    let gap = RELEASE_GAP.as_secs_f64();
-    let mut releases = newest.chunk_by(|a, b| a.0.as_seconds() - b.0.as_seconds() <= gap);
-    let last = releases.next().unwrap_or_default();
-    last.iter().map(|it| (it.1, it.2)).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_release_spans_milliseconds_and_ignores_scaling() {
-        let at = |seconds: &str, new_release| Version {
-            version: format!("2026-01-01T00:00:{seconds}Z"),
-            new_release,
-            ..Version::default()
-        };
-        let histories = BTreeMap::from([
-            ("a", vec![at("30.000", false), at("10.000", true)]),
-            ("b", vec![at("20.000", true)]),
-            ("c", vec![at("20.001", true)]),
-        ]);
-        let ids = Vec::from_iter(last_release(&histories).into_iter().map(|it| it.0));
-        assert_eq!(ids, ["c", "b"]);
-    }
-
-    #[test]
-    fn a_rollback_that_changes_a_protection_is_refused() {
-        let mut history = [Version::default(), Version::default()];
-        assert!(check_protection(&history).is_ok());
-        history[1].lost_protection = Some("would remove it".to_owned());
-        assert_eq!(
-            check_protection(&history).unwrap_err().error,
-            "a rollback would remove it"
-        );
-    }
+    Ok(())
 }

@@ -1,21 +1,18 @@
 //! Reads files for one cluster. The master chooses the rules of Compose services, adds their images' volumes, and finds orphans.
 
-use std::collections::BTreeMap;
-
 use clap::Args;
 use shoal_client::client::Client;
 use shoal_compose::Context;
 use shoal_host::failure::{Exit, Failure};
-use shoal_spec::read::Kind;
-use shoal_v1::placement::PlanRequest;
+use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
 
-use super::{AlterFlags, ChangeFlags, FileFlags, fit, native, removal};
+use super::{FileFlags, removal};
 use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
-use crate::output::{OutputForm, printable, say};
+use crate::images;
+use crate::output::{printable, say};
 use crate::response::{found, parse, to_json};
-use crate::{images, site_rollouts};
 
 /// The options of `shoal apply` and `shoal plan` for images and Compose projects.
 #[derive(Args, Clone, Copy, Debug, Default)]
@@ -63,16 +60,11 @@ pub(super) fn load(
         ));
     }
     let (mut all, plan) = (images::pin(client, all)?, &planned.plan);
-    for one in &mut all {
-        if let Some(native) = &mut one.native {
-            let completed = plan.complete(&one.name, native, one.sites.as_mut());
-            completed.map_err(|error| one.invalid(&error.to_string()))?;
-        }
-    }
-    ProjectPlan::pin_jobs(
-        all.iter_mut()
-            .filter_map(|it| Some((it.name.as_str(), it.native.as_mut()?))),
-    );
+    let native = all
+        .iter_mut()
+        .filter_map(|it| Some((it.name.as_str(), it.native.as_mut()?, it.sites.as_mut())));
+    plan.complete_all(native)
+        .map_err(|(name, error)| Failure::new(Exit::Usage, format!("{name}: {error}"), ""))?;
     if flags.pull && planned.request.services.is_empty() {
         return Err(Failure::new(
             Exit::Usage,
@@ -94,11 +86,15 @@ pub(super) fn load(
     Ok((all, planned))
 }
 
-fn services(client: &Client, all: Vec<Definition>) -> Result<BTreeMap<String, Keys>, Failure> {
+/// The definitions, each with its keys if it is a native service.
+fn with_keys(
+    client: &Client,
+    all: Vec<Definition>,
+) -> Result<Vec<(String, Option<Keys>)>, Failure> {
     let pinned = images::pin(client, all)?;
     Ok(pinned
         .iter()
-        .filter_map(|it| Some((it.name.clone(), keys(it)?)))
+        .map(|it| (it.name.clone(), keys(it)))
         .collect())
 }
 
@@ -113,28 +109,25 @@ impl Planned {
         others: &[Definition],
         trial: Trial<'_>,
     ) -> Result<Context, Failure> {
-        let (earlier, mut wanted) = (trial(&Context::earlier()), trial(&Context::default()));
-        // A key that only Docker's rules refuse is no error for the services that keep the earlier ones.
-        if wanted.is_empty() {
-            wanted.clone_from(&earlier);
-        }
-        let (project, request) = (Project::of(&wanted), &mut self.request);
-        let has_image = |it: &&Definition| keys(it).is_some_and(|it| projects::has_image(&it));
-        wanted.extend(others.iter().filter(has_image).cloned());
-        if wanted.is_empty() {
+        let translate = |context: &Context| -> Result<_, Failure> {
+            let all = trial(context);
+            let Some(project) = Project::of(&all) else {
+                return Ok(None);
+            };
+            let services = with_keys(client, all)?
+                .into_iter()
+                .filter_map(|(id, keys)| Some((id, keys?)));
+            Ok(Some(Translated {
+                name: project.name.clone(),
+                disabled: project.disabled.clone(),
+                outline: project.outline.clone(),
+                services: services.collect(),
+            }))
+        };
+        let request = &mut self.request;
+        let outline = request.describe(translate, with_keys(client, others.to_vec())?)?;
+        if request.project.is_none() && request.services.is_empty() {
             return Ok(Context::default());
-        }
-        request.earlier = services(client, earlier)?;
-        for (id, keys) in services(client, wanted)? {
-            request.add(id, keys);
-        }
-        if let Some(project) = &project {
-            request.project = Some(project.name.clone());
-            request.volumes_from = project.outline.volumes_from.clone();
-            let disabled = project.disabled.iter().map(|it| format!("/{it}"));
-            request.disabled = disabled
-                .chain(others.iter().map(|it| it.name.clone()))
-                .collect();
         }
         let Some(plan) = found(client.post(PATH, &to_json(request)))? else {
             let why = "the master is too old for Docker's rules and --pull; upgrade the cluster";
@@ -144,12 +137,7 @@ impl Planned {
             return Ok(Context::earlier());
         };
         self.plan = parse(plan)?;
-        Ok(project
-            .map(|it| {
-                it.outline
-                    .keeping(&self.plan.earlier, &self.plan.local_volumes)
-            })
-            .unwrap_or_default())
+        Ok(self.plan.context(&outline))
     }
 
     /// The line about a deployed service that the Compose file omits.
@@ -204,47 +192,8 @@ impl Planned {
         Ok(())
     }
 
-    /// Fails if the master would refuse the definitions after the removal of the orphans.
-    pub fn try_out(
-        &self,
-        client: &Client,
-        definitions: &[Definition],
-        flags: ChangeFlags,
-    ) -> Result<(), Failure> {
-        let mut request = PlanRequest {
-            removed: self.removed.clone(),
-            ..PlanRequest::default()
-        };
-        request
-            .apply
-            .insert(native::request(definitions.iter()))
-            .force = flags.force;
-        fit::ask(client, &request).map(drop)
-    }
-
-    /// Removes the orphans, and returns when their tasks have stopped.
-    pub fn remove_orphans(
-        &self,
-        client: &Client,
-        form: OutputForm,
-        flags: ChangeFlags,
-    ) -> Result<(), Failure> {
-        let change = ChangeFlags {
-            wait: true,
-            ..flags
-        };
-        for service in self.removed.iter().cloned() {
-            match site_rollouts::find_exact(client, Kind::Service, &service)? {
-                Some(many) => {
-                    site_rollouts::remove(client, form, &many.wanted, Some(change.timeout))?
-                }
-                None => super::actions::stop(client, form, &AlterFlags { change, service })?,
-            }
-        }
-        if self.removed.is_empty() {
-            return Ok(());
-        }
-        // A removal can end while the agent of a task is unreachable.
+    /// Checks the project again after its orphans were removed. A removal can end while the agent of a task is unreachable.
+    pub fn check_again(&self, client: &Client) -> Result<(), Failure> {
         let plan = parse(client.post(PATH, &to_json(&self.request))?)?;
         Planned {
             plan,

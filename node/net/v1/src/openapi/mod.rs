@@ -36,6 +36,7 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
     vec![
         ("overview", overview::operations()),
         ("services", services::operations()),
+        ("projects", services::of_projects()),
         ("deployments", deployments::operations()),
         ("images", images::operations()),
         ("volumes", volumes::operations()),

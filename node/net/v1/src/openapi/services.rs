@@ -1,6 +1,9 @@
 //! The operations on services.
 
 use super::Operation;
+use crate::project_operations::{
+    AlterProject, ApplyProject, ProjectOperation, ProjectOperations, StartedOperation, StopProject,
+};
 use crate::services::{
     AlterService, FilePlan, RollBackService, ScaleService, ServiceChanged, ServiceEntry,
     ServiceList, SpecText, TomlPlanRequest,
@@ -38,5 +41,35 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("plan-toml", "Check a TOML file, and plan its changes")
             .takes::<TomlPlanRequest>()
             .returns::<FilePlan>(),
+    ]
+}
+
+pub(super) fn of_projects() -> Vec<Operation> {
+    vec![
+        Operation::post("projects/{project}/apply", "Create or update a project")
+            .takes::<ApplyProject>()
+            .returns::<StartedOperation>(),
+        Operation::post("projects/{project}/restart", "Restart a project")
+            .takes::<AlterProject>()
+            .returns::<StartedOperation>(),
+        Operation::post("projects/{project}/suspend", "Scale a project to 0")
+            .takes::<AlterProject>()
+            .returns::<StartedOperation>(),
+        Operation::post("projects/{project}/resume", "Start a suspended project")
+            .takes::<AlterProject>()
+            .returns::<StartedOperation>(),
+        Operation::post(
+            "projects/{project}/rollback",
+            "Undo the last release of a project",
+        )
+        .takes::<AlterProject>()
+        .returns::<StartedOperation>(),
+        Operation::post("projects/{project}/stop", "Remove a project")
+            .takes::<StopProject>()
+            .returns::<StartedOperation>(),
+        Operation::get("project-operations", "List project operations")
+            .returns::<ProjectOperations>(),
+        Operation::get("project-operations/{id}", "Get a project operation")
+            .returns::<ProjectOperation>(),
     ]
 }

@@ -14,7 +14,7 @@ use super::orders::{
 };
 use super::rollouts::RolloutRoute;
 use super::security::SecurityRoute;
-use super::services::{EditorRoute, ServiceVerb};
+use super::services::{EditorRoute, ProjectRoute, ServiceVerb};
 use super::sites::SiteRoute;
 
 /// Which listener a request came in by.
@@ -77,6 +77,8 @@ pub enum Endpoint {
     Apply,
     /// Ours: an action on the service with this name.
     Service(ServiceVerb, String),
+    /// Ours: operations on projects.
+    Projects(ProjectRoute),
     /// Ours: definitions as TOML.
     Editor(EditorRoute),
     /// Ours: fault injection.

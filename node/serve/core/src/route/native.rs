@@ -12,6 +12,7 @@ use shoal_auth::authorize::List::{
     UpdateQuotas, UpdateWeights, ViewContainers,
 };
 use shoal_builtin::services::Steer;
+use shoal_spec::operations::Verb;
 
 use super::chaos::ChaosRoute;
 use super::kv::KvRoute;
@@ -29,7 +30,7 @@ use super::security::{
     ClusterRoute, IngressRoute, JoinTokenRoute, OffsiteRoute, SecretRoute, SecurityRoute,
     SignInRoute, SsoRoute, TeamRoute, TokenRoute,
 };
-use super::services::{EditorRoute, ServiceVerb};
+use super::services::{EditorRoute, ProjectRoute, ServiceVerb};
 use super::sites::{LocalRoute, SiteRoute};
 use super::{Endpoint, KeyringRoute, LaneRoute, Ours, Page};
 
@@ -203,6 +204,16 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "overview"           VIEW READ Method Writes  Node All "status" => StatusRoute::Summary;
         POST "plan"               VIEW READ Method Handler Node All "status" => StatusRoute::Plan;
         POST "plan-project"       VIEW READ Method Handler Node All "status" => StatusRoute::Project;
+    }
+    Endpoint::Projects => {
+        POST "projects/{project}/apply"    DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Apply, id);
+        POST "projects/{project}/restart"  DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Restart, id);
+        POST "projects/{project}/suspend"  DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Suspend, id);
+        POST "projects/{project}/resume"   DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Resume, id);
+        POST "projects/{project}/rollback" DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Rollback, id);
+        POST "projects/{project}/stop"     DEPLOY some(RunTasks) Method Writes Node All "deployments" id => ProjectRoute::Start(Verb::Stop, id);
+        GET  "project-operations"          VIEW   READ           Method Writes Node All "deployments" => ProjectRoute::Operations(None);
+        GET  "project-operations/{id}"     VIEW   READ           Method Writes Node All "deployments" id => ProjectRoute::Operations(Some(id));
     }
     Endpoint::Editor => {
         GET  "specs/{name}/toml" VIEW   READ           Method Writes  Node Cors "specs" id => EditorRoute::Export(id);

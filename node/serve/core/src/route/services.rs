@@ -1,4 +1,4 @@
-//! The routes that act on one service, and those that read and write definitions as TOML.
+//! The routes that act on one service or on a project, and those that read and write definitions as TOML.
 
 /// What an operator does to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,4 +24,13 @@ pub enum EditorRoute {
     Export(String),
     /// Checks the file in the body, and plans its changes.
     Plan,
+}
+
+/// A request about a whole project.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProjectRoute {
+    /// Starts an operation on the project with this name.
+    Start(shoal_spec::operations::Verb, String),
+    /// Lists the operations, or shows the one with this id.
+    Operations(Option<String>),
 }

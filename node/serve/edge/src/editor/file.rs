@@ -5,32 +5,27 @@
 use std::collections::BTreeMap;
 
 use serde_json::Value;
-use shoal_compose::{Context, Outline};
+use shoal_compose::Context;
 use shoal_document::{Diagnostic, Format, Position};
 use shoal_marathon::absolute;
 use shoal_spec::read::{self, Object, Variables};
+use shoal_v1::preparation::Translated;
 use shoal_workload::Workload;
 
 use crate::limits::{EDITOR_DEFINITIONS, EDITOR_LIST_ENTRIES, EDITOR_TREE_BYTES};
 
-/// What a Compose file has besides its definitions.
-pub(super) struct Project {
-    pub name: String,
-    pub disabled: Vec<String>,
-    pub outline: Outline,
-}
-
-/// The definitions of a file, each service under its absolute id.
+/// The definitions of a file, each service under its absolute id, and its Compose project without the services.
 pub(super) fn read(
     text: &str,
     context: &Context,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<(Vec<Object>, Option<Project>), Vec<Diagnostic>> {
+) -> Result<(Vec<Object>, Option<Translated>), Vec<Diagnostic>> {
     let mut project = None;
     let documents = match shoal_compose::is_compose(text) {
         true => {
             let own = super::compose::translate(text, context, warnings)?;
-            project = Some(Project {
+            project = Some(Translated {
+                services: Vec::new(),
                 name: own.name,
                 disabled: own.disabled,
                 outline: own.outline,

@@ -30,8 +30,10 @@ pub(super) fn plan(
 ) -> FilePlan {
     let mut warnings = Vec::new();
     let planned = super::project::read(api, caller, master, view, text, &mut slot, &mut warnings)
-        .and_then(|objects| {
-            plan_objects(api, caller, view, &objects, &mut warnings).map_err(|it| vec![it])
+        .and_then(|(objects, project)| {
+            let plan =
+                plan_objects(api, caller, view, &objects, &mut warnings).map_err(|it| vec![it])?;
+            Ok(TomlPlan { project, ..plan })
         });
     FilePlan {
         plan: planned.unwrap_or_else(|errors| TomlPlan {
@@ -112,6 +114,7 @@ fn plan_objects(
     changes.sort_by_cached_key(|it| index_of(objects, (&it.kind, &it.name)));
     Ok(TomlPlan {
         errors: Vec::new(),
+        project: None,
         changes,
         forecast: plan.forecast,
         requests: Vec::from_iter(has_request.then_some(request)),

@@ -8,13 +8,14 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1::projects::{Freshness, plan};
 use shoal_spec::read::Object;
-use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, has_image, keys};
+use shoal_v1::preparation::Translated;
+use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, keys};
 
 use super::file;
 use super::slot::Slot;
 use crate::limits::EDITOR_SMALL_PROJECT_BYTES;
 
-/// The definitions of a file. It blocks while agents inspect the images.
+/// The definitions of a file, and the name of its Compose project. It blocks while agents inspect the images.
 pub(super) fn read(
     api: &Api,
     caller: &Caller,
@@ -23,31 +24,29 @@ pub(super) fn read(
     text: &str,
     slot: &mut Slot,
     warnings: &mut Vec<Diagnostic>,
-) -> Result<Vec<Object>, Vec<Diagnostic>> {
+) -> Result<(Vec<Object>, Option<String>), Vec<Diagnostic>> {
     let read = |context: &Context, warnings: &mut Vec<Diagnostic>| {
         file::read(text, context, warnings)
             .map(|(all, project)| (pinned(caller, view, all), project))
     };
-    let ((mut objects, project), mut request) = (
-        read(&Context::default(), warnings)?,
+    let (mut objects, project) = read(&Context::default(), warnings)?;
+    let translate = |context: &Context| {
+        let own = project
+            .as_ref()
+            .and_then(|_| read(context, &mut Vec::new()).ok());
+        Ok::<_, Vec<Diagnostic>>(own.and_then(|(all, project)| {
+            let services = with_keys(&all).filter_map(|(id, keys)| Some((id, keys?)));
+            Some(Translated {
+                services: services.collect(),
+                ..project?
+            })
+        }))
+    };
+    let (mut request, others) = (
         ProjectRequest::default(),
+        with_keys(&objects).filter(|_| project.is_none()),
     );
-    for (id, keys) in services(&objects).filter(|it| has_image(&it.1)) {
-        request.add(id, keys);
-    }
-    if let Some(project) = &project {
-        let earlier = read(&Context::earlier(), &mut Vec::new()).unwrap_or_default();
-        request.earlier = services(&earlier.0).collect();
-        request.project = Some(project.name.clone());
-        request.volumes_from = project.outline.volumes_from.clone();
-        let others = services(&objects).map(|it| it.0);
-        request.disabled = project
-            .disabled
-            .iter()
-            .map(|it| format!("/{it}"))
-            .chain(others)
-            .collect();
-    }
+    let outline = request.describe(translate, others.collect())?;
     let positions = Vec::from_iter(objects.iter().map(|it| (it.name.clone(), it.position)));
     let locate = |message: &String| {
         let own = positions
@@ -72,31 +71,24 @@ pub(super) fn read(
     if !plan.refusals.is_empty() {
         return Err(plan.refusals.iter().map(locate).collect());
     }
-    if let Some(project) =
-        project.filter(|_| !plan.earlier.is_empty() || !plan.local_volumes.is_empty())
-    {
+    if project.is_some() && !(plan.earlier.is_empty() && plan.local_volumes.is_empty()) {
         warnings.clear();
-        objects = read(
-            &project.outline.keeping(&plan.earlier, &plan.local_volumes),
-            warnings,
-        )?
-        .0;
+        objects = read(&plan.context(&outline), warnings)?.0;
     }
     warnings.extend(plan.warnings.iter().chain(&plan.notes).map(locate));
-    complete(objects, &plan)
-}
-
-fn complete(mut objects: Vec<Object>, plan: &ProjectPlan) -> Result<Vec<Object>, Vec<Diagnostic>> {
-    for one in &mut objects {
-        let completed = plan.complete(&one.name, &mut one.spec, one.sites.as_mut());
-        completed.map_err(|error| vec![Diagnostic::new(one.position, error.to_string())])?;
-    }
-    ProjectPlan::pin_jobs(
+    let completed = plan.complete_all(
         objects
             .iter_mut()
-            .map(|it| (it.name.as_str(), &mut it.spec)),
+            .map(|it| (it.name.as_str(), &mut it.spec, it.sites.as_mut())),
     );
-    Ok(objects)
+    completed.map_err(|(name, error)| {
+        let own = positions.iter().find(|it| it.0 == name);
+        vec![Diagnostic::new(
+            own.map_or(Position { line: 1, column: 1 }, |it| it.1),
+            error.to_string(),
+        )]
+    })?;
+    Ok((objects, request.project))
 }
 
 /// A small project frees its slot meanwhile, so that a slow registry delays no other editor.
@@ -117,10 +109,10 @@ fn inspect(
     }
 }
 
-fn services(objects: &[Object]) -> impl Iterator<Item = (String, Keys)> {
+fn with_keys(objects: &[Object]) -> impl Iterator<Item = (String, Option<Keys>)> {
     objects
         .iter()
-        .filter_map(|it| Some((it.name.clone(), keys(&it.spec, it.sites.as_ref())?)))
+        .map(|it| (it.name.clone(), keys(&it.spec, it.sites.as_ref())))
 }
 
 /// The definitions with the references of loaded images.

@@ -18,7 +18,7 @@ use super::permit::{Permit, samples};
 use crate::limits::SITE_ROLLOUTS;
 
 /// The result of a request, and the record to write unless it changes nothing.
-pub(super) fn plan(
+pub(crate) fn plan(
     permit: Permit<'_>,
     view: &View,
     request: &ApplySites,
@@ -206,14 +206,12 @@ fn compare(
     Ok(applied)
 }
 
-/// The services that a dry run treats as removed, including those of each site.
+/// The services that count as removed, including those of each site.
 fn removals(view: &View, request: &ApplySites) -> Vec<ServiceChange> {
     let removed = |id: &str| request.removed.iter().any(|it| it == id);
     let all = view.state.services.services().map(|(id, _)| id);
     all.filter(|id| {
-        request.dry_run
-            && (removed(id.as_str())
-                || id.as_str().rsplit_once('/').is_some_and(|it| removed(it.0)))
+        removed(id.as_str()) || id.as_str().rsplit_once('/').is_some_and(|it| removed(it.0))
     })
     .cloned()
     .map(removal)

@@ -2,9 +2,9 @@
 //!
 //! The routes change what is wanted, and `shoal_controllers::rollouts` carries it out.
 
-mod apply;
+pub(crate) mod apply;
 pub mod leader;
-mod permit;
+pub(crate) mod permit;
 pub mod prefetch;
 mod preview;
 mod pull;

@@ -35,7 +35,7 @@ pub(super) fn samples(wanted: &MultiSite) -> Result<Vec<Member>, Box<Reply>> {
     })
 }
 
-pub(super) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
+pub(crate) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
     let sees = |member: &Member| match member {
         Member::Service(app) => sight.service(&app.id, &app.spec),
         Member::Job(job) => sight.built_in(job.spec.task.user.as_deref()),
@@ -49,7 +49,7 @@ pub(super) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
 
 /// One caller.
 #[derive(Clone, Copy)]
-pub(super) struct Permit<'a> {
+pub(crate) struct Permit<'a> {
     pub api: &'a Api,
     pub caller: &'a Caller,
 }

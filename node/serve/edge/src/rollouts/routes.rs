@@ -64,7 +64,7 @@ async fn serve(
         let bytes =
             bytes.map_err(|error| reply::problem(error.status(), error.to_string(), "", ""))?;
         if route == RolloutRoute::Apply {
-            let request: ApplySites = serde_json::from_slice(&bytes).map_err(|error| {
+            let mut request: ApplySites = serde_json::from_slice(&bytes).map_err(|error| {
                 reply::problem(
                     StatusCode::BAD_REQUEST,
                     "invalid request",
@@ -73,6 +73,8 @@ async fn serve(
                 )
             })?;
             audit::name_object(&request.wanted.name);
+            // This route removes nothing, so only its dry run may count services as removed.
+            request.removed.retain(|_| request.dry_run);
             applied = Some(request);
         }
     }

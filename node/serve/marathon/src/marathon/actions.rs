@@ -154,6 +154,13 @@ impl Call<'_> {
     async fn roll_back(&self, id: &ServiceId, request: RollBackService) -> Changed {
         let view = self.view().await?;
         let (row, services) = (self.visible(&view, id)?, &view.state.services);
+        if request.version.is_none()
+            && releases::has_only_same_release(&view, id)
+            && let Some(made) = changes::last_deployed(services, [id].into_iter())
+        {
+            self.may(id, &row.spec)?;
+            return Ok(changed(made, true));
+        }
         let target = match request.version {
             Some(number) => services
                 .history(id, view.time)
@@ -163,7 +170,7 @@ impl Call<'_> {
         };
         let target = target.map(|one| one.version);
         let past = services.versions(id).find(|(at, _)| Some(*at) == target);
-        let (_, past) = past.ok_or_else(|| {
+        let (version, past) = past.ok_or_else(|| {
             let error = match request.version {
                 Some(number) => format!("service {id} has no version {number}"),
                 None => format!("service {id} has no older version that did not fail"),
@@ -171,12 +178,7 @@ impl Call<'_> {
             let hint = format!("`shoal history {id}` lists the versions");
             reply::problem(StatusCode::NOT_FOUND, error, "", hint)
         })?;
-        // A restart has the definition of the version before it, so writing that again would change nothing.
-        if let Some((deployment, _)) = changes::locking(services, id).next()
-            && services.is_revertible_restart(deployment, view.state.level())
-            && past.spec.config == row.spec.config
-            && past.configured < row.configured
-        {
+        if let Some(deployment) = releases::undone_restart(&view, (id, row), version) {
             allowed(authorization::deployment(
                 &self.api.policy,
                 self.caller,
@@ -198,14 +200,10 @@ impl Call<'_> {
             "{SKIP_UNCHANGED}=true&{SUPERSEDE}=true&{}={guarded}&force={force}",
             options::AUTO_ROLLBACK
         );
-        let mut spec = (*past.spec).clone();
-        // The scale is not part of a release, unless the two releases count their instances in different ways.
-        if request.version.is_none() && is_native(row) && spec.kind == row.spec.kind {
-            spec.instances = match spec.supervision().is_oneshot {
-                true => 0,
-                false => services.declared(id, row).instances,
-            };
-        }
+        let spec = match request.version {
+            Some(_) => (*past.spec).clone(),
+            None => releases::at_current_scale(services, (id, row), &past.spec),
+        };
         let wanted = Wanted::Kept(Box::new(spec));
         (self.change_one(id, &options, |_, _| Ok(wanted.clone()))).await
     }

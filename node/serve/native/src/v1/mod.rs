@@ -89,6 +89,7 @@ pub use updates::run_updates;
 pub use usage::used_on;
 pub use volume_data::leader::run_transfers;
 pub use volume_data::snapshots::run as run_snapshots;
+pub use volume_data::sync::write_edits;
 
 /// A refusal on its way to the client.
 type Outcome = Result<Reply, Box<Reply>>;

@@ -158,7 +158,10 @@ impl Planner {
     }
 
     /// Runs the checks of the master and of the ledger. An error has the position of its step.
-    pub(super) fn stage(&self, steps: Vec<Step>) -> Result<Staged, (usize, Refused)> {
+    ///
+    /// # Errors
+    /// The first refusal.
+    pub fn stage(&self, steps: Vec<Step>) -> Result<Staged, (usize, Refused)> {
         let mut bytes = 0;
         for (position, step) in steps.iter().enumerate() {
             bytes += postcard::experimental::serialized_size(step).expect("a step is plain data");

@@ -9,6 +9,7 @@ mod draft;
 mod outages;
 mod plan;
 mod preview;
+mod project;
 mod refusal;
 pub mod rollback;
 mod routes;
@@ -37,6 +38,7 @@ pub use deployments::check_anonymous;
 pub use draft::Planner;
 pub(super) use draft::may_deploy;
 pub use plan::{Foreign, aside, describe};
+pub use project::Definitions;
 pub use refusal::Refusal;
 pub use warnings::site_warnings;
 
@@ -100,7 +102,10 @@ async fn apply(
 }
 
 /// Commits the steps, and returns the deployments that they started. Below level 3, each step is a command of its own.
-async fn commit(
+///
+/// # Errors
+/// The ledger's refusal.
+pub async fn commit(
     master: &Mailbox,
     level: FormatLevel,
     steps: Vec<Step>,

@@ -32,6 +32,7 @@ use self::digests::Resolver;
 pub use self::inspect::Freshness;
 use self::inspect::Inspections;
 pub use self::old_client::OldClient;
+pub use self::orphans::written_storage;
 use self::rules::Rules;
 use self::subject::Subject;
 use super::apply::aside;

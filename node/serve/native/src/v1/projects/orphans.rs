@@ -40,6 +40,14 @@ fn storage(id: &str, service: &Service) -> BTreeMap<Storage, bool> {
     all
 }
 
+/// The full names of the volumes, paths and NFS exports to which a service can write.
+pub fn written_storage(id: &str, service: &Service) -> Vec<String> {
+    let written = storage(id, service).into_iter().filter(|it| it.1);
+    written
+        .map(|(Storage::Named(name) | Storage::Host(name), _)| name)
+        .collect()
+}
+
 /// For each storage that gains a writer, that writer.
 pub(super) fn new_writers<'a>(
     subjects: &[Subject<'a>],

@@ -10,14 +10,16 @@ use shoal_auth::prefix::Prefix;
 use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::passwords::Passwords;
 use shoal_certificates::records::now;
-use shoal_client::secrets::{InvalidName, Listing, NewValue, SecretName, Stored};
+use shoal_client::secrets::{
+    InvalidName, Listing, NewValue, SecretName, SecretValue, Stored, Summary,
+};
 use shoal_controllers::restarts;
 use shoal_controllers::rollouts::Member;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_lanes::LaneRecord;
-use shoal_ledger::records::Records;
+use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Request, State};
 use shoal_pki::{Authority, ClusterKey};
 use shoal_secrets::references::{
@@ -39,10 +41,7 @@ const NAMED_REFERENCES: usize = 5;
 
 impl Call<'_> {
     pub(super) async fn secrets(&self, route: SecretRoute) -> Outcome {
-        let key = match self.api.dev_secrets_key.get() {
-            Some(key) => key,
-            None => self.trust()?.1,
-        };
+        let key = self.secrets_key()?;
         let name = |how, text: &str| -> Result<SecretName, Box<Reply>> {
             let name = parse(text)?;
             allowed(self.caller.may_use_secret(how, name.as_str()))?;
@@ -54,6 +53,34 @@ impl Call<'_> {
             SecretRoute::Set(text) => self.set_secret(key, &name(Write, &text)?).await,
             SecretRoute::Delete(text) => self.delete_secret(&name(Write, &text)?).await,
         }
+    }
+
+    fn secrets_key(&self) -> Result<&ClusterKey, Box<Reply>> {
+        self.api
+            .dev_secrets_key
+            .get()
+            .map_or_else(|| Ok(self.trust()?.1), Ok)
+    }
+
+    /// Adds a new value to a transaction, if the caller may set it. Returns it with the version that a rollback restores.
+    pub(in crate::v1) fn write_secret(
+        &self,
+        state: &State,
+        records: &Records,
+        (name, value): (&str, &SecretValue),
+        transaction: &mut Transaction,
+    ) -> Result<(Summary, Option<u64>), Box<Reply>> {
+        let (key, name) = (self.secrets_key()?, parse(name)?);
+        allowed(self.caller.may_use_secret(Write, name.as_str()))?;
+        if Authority::of(records).is_ok_and(|authority| !authority.accepts(key)) {
+            let error = "this master has the wrong cluster key, and is stopping";
+            return Err(Box::new(reply::unchanged(error, "try another master")));
+        }
+        let stored = store::set(records, transaction, key, &name, value, clock::calendar())
+            .map_err(rejection)?;
+        let has_fallback = stored.version > 1 && state.level().supports(Feature::SecretFallback);
+        let replaced = has_fallback.then(|| stored.version - 1);
+        Ok((stored, replaced))
     }
 
     async fn list_secrets(&self) -> Outcome {
@@ -91,17 +118,14 @@ impl Call<'_> {
         })?;
         let view = self.ask_for_view(Request::Read).await?;
         let stored = self.update_records(|records, transaction| {
-            if Authority::of(records).is_ok_and(|authority| !authority.accepts(key)) {
-                let error = "this master has the wrong cluster key, and is stopping";
-                return Err(Box::new(reply::unchanged(error, "try another master")));
-            }
-            let now = clock::calendar();
-            let stored =
-                store::set(records, transaction, key, name, &value, now).map_err(rejection)?;
-            let has_fallback =
-                stored.version > 1 && view.state.level().supports(Feature::SecretFallback);
-            let secret = (name.as_str(), has_fallback.then(|| stored.version - 1));
-            restarts::request(&view.state.services, records, secret, transaction);
+            let (stored, replaced) =
+                self.write_secret(&view.state, records, (name.as_str(), &value), transaction)?;
+            restarts::request(
+                &view.state.services,
+                records,
+                (name.as_str(), replaced),
+                transaction,
+            );
             Ok(stored)
         });
         let summary = stored.await?;

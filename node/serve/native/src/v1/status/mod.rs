@@ -18,6 +18,7 @@ mod nodes;
 mod offsite;
 mod paths;
 mod plan;
+mod projects;
 mod routes;
 mod services;
 mod sites;
@@ -108,6 +109,7 @@ impl Call<'_> {
                     .into_iter()
                     .filter(is_own),
             );
+            problems.extend(inspector.incomplete_operations().into_iter().filter(is_own));
             problems.extend(inspector.data_at_risk(self.api).filter(is_own));
             problems.extend(
                 inspector
@@ -200,6 +202,7 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(self.route_problems(api));
         overview.problems.extend(self.volume_problems(None));
         overview.problems.extend(self.image_problems());
+        overview.problems.extend(self.incomplete_operations());
         overview.problems.extend(self.data_at_risk(api));
         overview.problems.extend(self.dark_sites());
         overview.problems.extend(self.site_faults(&api.routes));

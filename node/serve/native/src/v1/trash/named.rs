@@ -71,7 +71,11 @@ impl Call<'_> {
     }
 
     /// A volume that the caller may remove or replace, and its agent.
-    fn own_named(&self, view: &View, name: &str) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
+    pub(in crate::v1) fn own_named(
+        &self,
+        view: &View,
+        name: &str,
+    ) -> Result<(AgentId, OwnedVolume), Box<Reply>> {
         allowed(self.caller.may_change(name))?;
         let named = &view.state.services.volumes.named;
         let Some((binding, volume)) = named.get(name).zip(named.owned(name)) else {

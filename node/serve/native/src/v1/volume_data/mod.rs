@@ -8,7 +8,7 @@ pub mod leader;
 pub(super) mod records;
 pub(super) mod select;
 pub(super) mod snapshots;
-mod sync;
+pub(super) mod sync;
 mod transfers;
 
 use http::StatusCode;

@@ -9,15 +9,20 @@ use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentId, Feature};
 use shoal_auth::authorize::{List, Object};
 use shoal_builtin::services::transfers::Subject;
-use shoal_client::copy::Order;
+use shoal_client::copy::{CopyError, Failure, Order};
 use shoal_client::sync::Found;
 use shoal_controllers::images::record::Baseline;
+use shoal_controllers::projects::FileEdits;
+use shoal_controllers::projects::record::Operation;
 use shoal_http::reply::{self, Reply};
-use shoal_master::State;
+use shoal_master::{Refused, State};
+use shoal_master_shell::drive::tunnels::RequestBody;
 use shoal_master_shell::records::{read, update};
 use shoal_serve_core::lease::{Lease, lapsed};
 use shoal_serve_core::route::Door;
+use shoal_spec::operations;
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten};
+use tokio::time::sleep;
 
 use super::super::copy::Copier;
 use super::super::trash::patiently;
@@ -25,7 +30,7 @@ use super::super::{Call, Outcome, allowed, refusal};
 use super::baseline::{Merger, fits};
 use super::leader::count;
 use super::{conflict, invalid, select};
-use crate::limits::{BASELINE_BYTES, FILES_NAME_BYTES, OVERWRITE_PATHS};
+use crate::limits::{BASELINE_BYTES, EDITS_RETRY, FILES_NAME_BYTES, OVERWRITE_PATHS};
 
 impl Call<'_> {
     pub(super) async fn compare_files(&self) -> Outcome {
@@ -53,26 +58,32 @@ impl Call<'_> {
 
     pub(super) async fn write_files(&self, files: Incoming) -> Outcome {
         let (name, state) = (self.archive_name()?, self.volume_view().await?.state);
-        self.may_edit(&state, &name)?;
-        let generation = self.typed_parameter("generation")?;
-        let baseline = state.records.get::<Baseline>(&name);
-        let generation = generation.filter(|own| baseline.is_some_and(|it| it.generation == *own));
-        let generation = generation.ok_or_else(|| changed(&name))?;
-        let (agent, volume) = locate(&state, &name).map_err(|why| conflict(why, ""))?;
+        let generation =
+            self.may_write_files(&state, &name, self.typed_parameter("generation")?)?;
         let (copier, lease) = (self.copier(), Lease::of(self.api, Door::Node, self.caller));
         patiently(async move {
-            let writing =
-                copier.send::<()>(agent, Order::WriteFiles(volume.clone(), generation), files);
-            let written = lease.during(writing).await.ok_or_else(lapsed)?;
-            count("edit", &written);
-            written.map_err(|error| error.reply())?;
-            let state = read(&copier.master).await.map_err(|it| refusal(&it))?;
-            match locate(&state, &name) == Ok((agent, volume)) {
-                true => Ok(reply::json(StatusCode::OK, &FilesWritten { generation })),
-                false => Err(changed(&name)),
-            }
+            let written = lease
+                .during(write(&copier, &state, &name, generation, files))
+                .await;
+            written.ok_or_else(lapsed)?.map_err(|it| it.reply(&name))?;
+            Ok(reply::json(StatusCode::OK, &FilesWritten { generation }))
         })
         .await
+    }
+
+    /// Checks that the caller may write files to a volume, and that `generation` is that of the last comparison.
+    pub(in crate::v1) fn may_write_files(
+        &self,
+        state: &State,
+        name: &str,
+        generation: Option<u64>,
+    ) -> Result<u64, Box<Reply>> {
+        self.may_edit(state, name)?;
+        let generation = generation
+            .filter(|it| is_current(state, name, *it))
+            .ok_or_else(|| changed(name))?;
+        locate(state, name).map_err(|why| conflict(why, ""))?;
+        Ok(generation)
     }
 
     /// A comparison reveals contents, so it needs the permissions of an export too.
@@ -85,6 +96,92 @@ impl Call<'_> {
         (volume.owner.users.iter())
             .try_for_each(|it| self.may(List::AccessSandboxes, Object::Named(it)))
     }
+}
+
+/// Why edits were not written.
+enum Unwritten {
+    /// Another request has changed or moved the volume.
+    Changed,
+    /// The volume cannot be edited now.
+    Busy(String),
+    Agent(CopyError),
+    Ledger(Refused),
+}
+
+impl Unwritten {
+    fn reply(self, name: &str) -> Box<Reply> {
+        match self {
+            Unwritten::Changed => changed(name),
+            Unwritten::Busy(why) => conflict(why, ""),
+            Unwritten::Agent(error) => error.reply().into(),
+            Unwritten::Ledger(refused) => refusal(&refused).into(),
+        }
+    }
+}
+
+fn is_current(state: &State, name: &str, generation: u64) -> bool {
+    state
+        .records
+        .get::<Baseline>(name)
+        .is_some_and(|it| it.generation == generation)
+}
+
+async fn write(
+    copier: &Copier,
+    state: &State,
+    name: &str,
+    generation: u64,
+    files: impl RequestBody,
+) -> Result<(), Unwritten> {
+    if !is_current(state, name, generation) {
+        return Err(Unwritten::Changed);
+    }
+    let (agent, volume) = locate(state, name).map_err(Unwritten::Busy)?;
+    let written = copier
+        .send::<()>(agent, Order::WriteFiles(volume.clone(), generation), files)
+        .await;
+    count("edit", &written);
+    written.map_err(Unwritten::Agent)?;
+    let state = read(&copier.master).await.map_err(Unwritten::Ledger)?;
+    (locate(&state, name) == Ok((agent, volume)))
+        .then_some(())
+        .ok_or(Unwritten::Changed)
+}
+
+/// Writes the edits of a project operation, for as long as that is running. After a change of leader, the volume's agent
+/// needs a moment to connect again.
+///
+/// # Errors
+/// Why they cannot be written.
+pub async fn write_edits(
+    copier: &Copier,
+    FileEdits {
+        task: (id, name),
+        generation,
+        stream,
+    }: &FileEdits,
+) -> Result<(), String> {
+    let why = loop {
+        let Ok(state) = read(&copier.master).await else {
+            sleep(EDITS_RETRY).await;
+            continue;
+        };
+        let operation = state.records.get::<Operation>(&Operation::key(*id));
+        if operation.is_none_or(|it| it.state() != operations::State::Running) {
+            break "the operation has ended".to_owned();
+        }
+        match write(copier, &state, name, *generation, Full::new(stream.clone())).await {
+            Ok(()) => return Ok(()),
+            Err(Unwritten::Changed) => break "another request has changed or moved it".to_owned(),
+            Err(Unwritten::Agent(error)) if error.kind != Failure::Unavailable => {
+                break error.message;
+            }
+            Err(Unwritten::Agent(_) | Unwritten::Busy(_) | Unwritten::Ledger(_)) => {
+                sleep(EDITS_RETRY).await
+            }
+        }
+    };
+    Err(format!("cannot update the volume {name}: {why}"))
 }
 
 fn changed(name: &str) -> Box<Reply> {

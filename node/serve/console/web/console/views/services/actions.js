@@ -59,23 +59,23 @@ export function ServiceActions({ service, scaling }) {
     <${Action} label="Stop" kind="danger" needs="POST services/{service}/stop" confirm="Stop and remove ${id}?" run=${stop} done="Removal of ${id} started">
       <p>This stops all instances, and deletes the definition and its versions. To stop it temporarily, scale it to 0 instead.</p>
       <${Volumes} id=${id} />
-      <${RemovalWarnings} id=${id} />
+      <${RemovalWarnings} ids=${[id]} />
       <${Force} service=${service} />
     <//>
     ${can("POST plan-toml") && html`<a class="button primary" href=${href("deploy", { name: id.slice(1), kind: "service" })}>Edit</a>`}
   `;
 }
 
-/** @param {{id: string}} props The warnings of the removal's dry run. */
-function RemovalWarnings({ id }) {
+/** @param {{ids: string[]}} props The warnings of the removal's dry run. */
+export function RemovalWarnings({ ids }) {
   const [warnings, setWarnings] = useState(/** @type {string[]} */ ([]));
   useEffect(() => {
     if (!can("POST plan")) return;
-    post("plan", { removed: [id], apply: { force: true } }).then(
+    post("plan", { removed: ids, apply: { force: true } }).then(
       (/** @type {Api<"Plan">} */ plan) => setWarnings(plan.warnings ?? []),
       (error) => setWarnings([`Cannot check what the removal does to routes: ${ApiError.of(error).message}`]),
     );
-  }, [id]);
+  }, [ids.join()]);
   return warnings.map((warning) => html`<${Notice} tone="warning"><${Message} text=${warning} /><//>`);
 }
 

@@ -81,9 +81,13 @@ function usePlan(text) {
  * @param {Api<"TomlPlan">} plan
  * @param {(step: number) => boolean} begin Is called before each request, and says whether to force it.
  */
-async function apply({ requests, multi_site: multiSite, changes }, begin) {
-  for (const [step, request] of requests.entries()) await post("apply", { ...request, force: begin(step) });
-  for (const [at, wanted] of multiSite.entries()) await post("apply-sites", { wanted, force: begin(requests.length + at) });
+async function apply({ project, requests, multi_site: multiSite, changes }, begin) {
+  if (project) {
+    await post(path`projects/${project}/apply`, { apply: { ...requests[0], force: begin(0) }, sites: multiSite });
+  } else {
+    for (const [step, request] of requests.entries()) await post("apply", { ...request, force: begin(step) });
+    for (const [at, wanted] of multiSite.entries()) await post("apply-sites", { wanted, force: begin(requests.length + at) });
+  }
   const changed = changes.filter(({ outcome }) => outcome !== "unchanged");
   const { kind, name, sites } = changed.find((one) => one.kind === "service") ?? changed[0];
   const subject = changed.length === 1 ? name : plural(changed.length, "definition");

@@ -9,6 +9,7 @@ import { Table } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
 import { MergedLogs } from "../tasks/merged-logs.js";
 import { Health, RolloutBadge } from "./list.js";
+import { ProjectActions, RunningOperations } from "./project-actions.js";
 import { NamedVolumes } from "./volumes.js";
 
 const PARENT = { title: "Services", href: href("services") };
@@ -36,8 +37,11 @@ const JOBS = [
 export function ProjectPage({ name }) {
   /** @type {Resource<Api<"Overview">>} */
   const status = useResource("status");
+  const services = status.data?.services.filter(({ service }) => service.startsWith(`/${name}/`)) ?? [];
+  const actions = services.length > 0 && html`<${ProjectActions} name=${name} services=${services} />`;
   return html`
-    <${Page} title="Project ${name}" parent=${PARENT}>
+    <${Page} title="Project ${name}" parent=${PARENT} actions=${actions}>
+      <${RunningOperations} name=${name} />
       <${Loaded} resource=${status}>${(/** @type {Api<"Overview">} */ data) => html`<${Project} key=${name} name=${name} status=${data} />`}<//>
     <//>
   `;

@@ -6,13 +6,13 @@ use std::time::Instant;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_spec::limits::SITE_STOP_ORDER;
 use shoal_v1::services::{PATH, ServiceEntry, ServiceList};
 
-use super::{ChangeFlags, actions, await_deployment};
 use crate::group::{self, Group};
-use crate::limits::SITE_STOP_ORDER;
 use crate::output::{OutputForm, say};
 use crate::response::{found, parse};
+use crate::services::{ChangeFlags, actions, await_deployment, removal};
 use crate::site_rollouts;
 
 /// What [`stop_dependents`] has removed.
@@ -60,7 +60,7 @@ pub(super) fn stop_dependents(
             open.retain(|it| it.summary.service != id);
             // Without rollouts, the project has warned for all its services.
             if !group.rollouts.is_empty() {
-                super::removal::announce(client, vec![id.clone()]);
+                removal::announce(client, vec![id.clone()]);
             }
             let made = actions::remove(client, &id, flags.force)?;
             let made = stopped.services.entry(id.clone()).or_insert(made);
