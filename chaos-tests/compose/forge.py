@@ -101,6 +101,11 @@ class Forge(Application):
         check(self.inside("gitea", "sh", "-c", "echo $RELEASE") == "first", "the rollback has not restored the first release")
         self.apply()
 
+    def suspend_and_resume(self, binary: Path, label: str) -> None:
+        for command in ("suspend", "resume"):
+            self.step(binary, f"{label} {command}", command, *WAIT, "forge")
+        self.verify(f"{label} resume")
+
     def run_pipeline(self, binary: Path, label: str) -> None:
         self.apply_unchanged(binary, f"{label} first apply")
         self.edit()
@@ -171,6 +176,8 @@ def main() -> None:
             forge.verify("upgrade")
             check(forge.tasks() == before, f"the upgrade has replaced {before - forge.tasks()}")
             forge.undo_last_release(new)
+            forge.suspend_and_resume(new, "new")
+            forge.suspend_and_resume(old, "old")
             forge.run_pipeline(new, "new")
             forge.run_pipeline(old, "old")
             forge.use_corrected_keys(new)

@@ -56,8 +56,16 @@ impl Call<'_> {
     pub(super) async fn definition(&self, name: &str) -> Outcome {
         let view = self.view().await?;
         let (id, row) = self.visible_service(&view, name)?;
+        let declared = view.state.services.declared(&id, row);
         let spec = match self.parameter("version") {
             None => &row.spec,
+            // A version that was written after instances had finished lacks them, which would look like a suspension.
+            Some(text)
+                if text.parse().ok() == Some(row.version)
+                    && declared.instances > row.spec.instances =>
+            {
+                &declared
+            }
             Some(text) => {
                 let wanted = text.parse::<Timestamp>().ok();
                 let found = (view.state.services.versions(&id)).find(|(at, _)| Some(*at) == wanted);
