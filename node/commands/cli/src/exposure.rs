@@ -5,14 +5,18 @@ use std::net::IpAddr;
 use shoal_api::host_ports;
 use shoal_api::service::Field;
 use shoal_client::client::Client;
+use shoal_spec::apply::Apply;
 use shoal_v1::agents::{self, AgentList, AgentSummary};
-use shoal_v1::warning::Code;
+use shoal_v1::placement::{PLAN_PATH, PlanRequest};
+use shoal_v1::services::Plan;
+use shoal_v1::warning::{self, Code, Severity, Warning};
 use shoal_workload::Workload;
 use shoal_workload::model::{Constraint, Port, Service};
 
 use crate::definitions::Definition;
-use crate::output::{note, say, warn};
-use crate::response::parse;
+use crate::limits::REMOVAL_WARNINGS;
+use crate::output::{note, report, say, warn};
+use crate::response::{parse, to_json};
 
 const HINT: &str = "hint: to listen on another address of a host, set `publish_extra_address` in its agent's \
                     configuration (\"0.0.0.0\" for all), and restart that agent";
@@ -143,6 +147,39 @@ fn name_warning(selector: &str, agents: &[AgentSummary]) -> Option<String> {
     })
 }
 
+/// Prints the master's warnings about the removal of these services. The removal reports its own errors.
+pub(crate) fn announce_removal(client: &Client, services: Vec<String>) {
+    let request = PlanRequest {
+        removed: services,
+        apply: Some(Apply {
+            force: true,
+            ..Apply::default()
+        }),
+        ..PlanRequest::default()
+    };
+    if let Ok(plan) = client
+        .post(PLAN_PATH, &to_json(&request))
+        .and_then(parse::<Plan>)
+    {
+        report(abridged(warning::received(
+            Severity::Warning,
+            &plan.warnings,
+            &plan.findings,
+        )));
+    }
+}
+
+/// A definition with `sites` can have a warning for each of hundreds of sites.
+pub(crate) fn abridged(mut all: Vec<Warning>) -> Vec<Warning> {
+    let more = all.len().saturating_sub(REMOVAL_WARNINGS);
+    all.truncate(REMOVAL_WARNINGS);
+    all.extend(
+        (more > 0)
+            .then(|| Warning::new(Code::Incomplete, format!("the same holds for {more} more"))),
+    );
+    all
+}
+
 fn is_on_loopback(client: &Client) -> bool {
     let list = client
         .get(&format!("{}?limit=1", agents::PATH))
@@ -188,5 +225,14 @@ mod tests {
             notes.add_bypasses("web", &service);
             assert_eq!(notes.others.len(), count, "{text}");
         }
+    }
+
+    #[test]
+    fn many_warnings_are_counted() {
+        let shown = |count| {
+            warning::messages(&abridged(vec![Warning::new(Code::Other, "a"); count])).join(",")
+        };
+        assert_eq!(shown(5), "a,a,a,a,a");
+        assert_eq!(shown(200), "a,a,a,a,a,the same holds for 195 more");
     }
 }

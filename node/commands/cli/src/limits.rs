@@ -68,6 +68,8 @@ pub const LANE_CACHE_ADDRESSES: usize = 64;
 pub const LANE_CACHE_BYTES: u64 = 1024 * 1024;
 /// Sites that a message names. Of more, it gives the number or the first ones. Ours.
 pub const LISTED_SITES: usize = 10;
+/// Warnings that the removal of services prints. More: it counts the others.
+pub const REMOVAL_WARNINGS: usize = 5;
 /// The interval at which `--wait` polls a rollout across sites. Ours.
 pub const SITE_ROLLOUT_POLL: Duration = Duration::from_millis(250);
 /// How often `shoal volumes move` and `restore` ask for their progress. Ours.

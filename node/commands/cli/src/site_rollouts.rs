@@ -345,7 +345,7 @@ pub(crate) fn remove(
         && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
     {
         let members = before.sites.into_iter().filter_map(|it| it.member);
-        crate::removal::announce(client, members.collect());
+        crate::exposure::announce_removal(client, members.collect());
     }
     report_removal(client, form, &post(client, wanted, "remove")?, wait)
 }

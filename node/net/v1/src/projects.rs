@@ -88,6 +88,9 @@ pub struct Orphan {
     pub recorded: bool,
     /// Why it must stop before the project is applied, if a successor would write to its volume.
     pub conflict: Option<String>,
+    /// The id of that successor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub successor: Option<String>,
 }
 
 /// The keys of a definition, if it is a service.

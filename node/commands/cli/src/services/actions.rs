@@ -100,7 +100,7 @@ pub(super) fn start_restart(
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
     let id = absolute("", &flags.service);
     let notes = removal::notes(client, &flags.service);
-    super::removal::announce(client, vec![id.clone()]);
+    crate::exposure::announce_removal(client, vec![id.clone()]);
     let made = remove(client, &id, flags.change.force)?;
     let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
         .and_then(|()| report(form, flags.change, &made, Lines::of_removal(&id)));

@@ -8,12 +8,13 @@ use shoal_http::query::encode;
 use shoal_marathon::absolute;
 use shoal_v1::rollouts::{HISTORY_PATH, History, Version};
 use shoal_v1::services::RollBackService;
+use shoal_v1::warning::Code;
 
 use super::{Lines, RollbackFlags, ServiceFlags, actions, await_deployment, report};
 use crate::foreign::old_master;
 use crate::group::Group;
 use crate::list::confirm;
-use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say, table};
+use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, table, warn};
 use crate::response::{parse, to_json};
 
 /// `shoal history`.
@@ -177,7 +178,10 @@ pub(super) fn start_rollback(
     };
     let number = target.number;
     if let Some(why) = &target.failure {
-        say(format!("warning: version {number} failed before: {why}"));
+        warn(
+            Code::VersionFailed,
+            format!("version {number} failed before: {why}"),
+        );
     }
     // A failed lookup must not prevent the rollback.
     let preview = client.get(&format!(

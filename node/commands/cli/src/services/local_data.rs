@@ -11,12 +11,13 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{Applied, Apply, PATH};
 use shoal_spec::model::{Command, Service, Volume};
 use shoal_v1::named_volumes::NamedVolume;
+use shoal_v1::warning::Code;
 use shoal_workload::defaults;
 
 use super::{ChangeFlags, actions, wait};
 use crate::definitions::Definition;
 use crate::definitions::compose::{Project, volume_name};
-use crate::output::say;
+use crate::output::{note, say};
 use crate::response::{found, parse, to_json};
 use crate::{named_volumes, volumes};
 
@@ -59,9 +60,10 @@ pub(super) fn pending<'a>(
             .iter()
             .any(|it| it.name == *volume && is_filled(project, it))
         {
-            say(format!(
-                "note: the new volume {volume} starts with a copy of {path}"
-            ));
+            note(
+                Code::FilesCopied,
+                format!("the new volume {volume} starts with a copy of {path}"),
+            );
             all.push(upload);
         }
     }

@@ -13,6 +13,7 @@ use shoal_spec::limits::EDITED_FILES_BYTES;
 use shoal_v1::images::{self, ImageList};
 use shoal_v1::project_operations::EditedFiles;
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
+use shoal_v1::warning::Code;
 use shoal_volumes::sync::{self, Scan};
 
 use super::local_data;
@@ -20,7 +21,7 @@ use crate::definitions::Definition;
 use crate::definitions::compose::{Project, absolute};
 use crate::limits::NAMED_FILES;
 use crate::named_volumes;
-use crate::output::say;
+use crate::output::{note, say, warn};
 use crate::response::{parse_slow, to_json};
 use crate::volumes::upload;
 
@@ -43,7 +44,7 @@ pub(super) fn preview(client: &Client, definitions: &[Definition]) {
         definitions,
         &[],
     ) {
-        say(format!("warning: {}", failure.error));
+        warn(Code::FilesNotCopied, failure.error);
     }
 }
 
@@ -86,10 +87,10 @@ impl<'a> Edits<'a> {
                 .iter()
                 .any(|it| it.reference == *reference && !it.agents.is_empty())
             {
-                say(format!(
-                    "note: the cluster gets a new copy of {}",
-                    path.display()
-                ));
+                note(
+                    Code::FilesCopied,
+                    format!("the cluster gets a new copy of {}", path.display()),
+                );
                 edits.bundles.push((reference, path));
             }
         }
@@ -163,10 +164,13 @@ fn note_replacements(client: &Client, definitions: &[Definition]) {
             && let Ok((Some(old), new)) = super::diff::native_pair(client, one)
             && copies(&old) != copies(&new)
         {
-            say(format!(
-                "note: the mounted files of {} have changed, so it gets new containers, each with an empty writable layer",
-                one.name
-            ));
+            note(
+                Code::FilesCopied,
+                format!(
+                    "the mounted files of {} have changed, so it gets new containers, each with an empty writable layer",
+                    one.name
+                ),
+            );
         }
     }
 }
@@ -289,19 +293,24 @@ impl<'a> Directory<'a> {
         }
         for (why, paths) in skipped {
             let names = list(self.path, paths.iter()).unwrap_or_default();
-            say(format!(
-                "warning: the volume {volume} keeps its data, and gets no edits of {names} ({why})"
-            ));
+            warn(
+                Code::FilesNotCopied,
+                format!("the volume {volume} keeps its data, and gets no edits of {names} ({why})"),
+            );
         }
         if let Some(names) = list(self.path, found.kept.iter()) {
-            say(format!(
-                "warning: the volume {volume} keeps files that are missing here: {names}; `shoal apply --overwrite PATH` deletes them"
-            ));
+            warn(
+                Code::FilesNotCopied,
+                format!(
+                    "the volume {volume} keeps files that are missing here: {names}; `shoal apply --overwrite PATH` deletes them"
+                ),
+            );
         }
         if let Some(names) = list(self.path, found.send.keys()) {
-            say(format!(
-                "note: to update in the volume {volume}, without a restart: {names}"
-            ));
+            note(
+                Code::FilesCopied,
+                format!("to update in the volume {volume}, without a restart: {names}"),
+            );
         }
     }
 

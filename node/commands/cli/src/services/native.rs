@@ -6,11 +6,12 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_spec::apply::{Applied, Apply, Outcome, PATH};
 use shoal_spec::model::{Percent, Share};
 use shoal_v1::published::{self, Published, PublishedPort};
+use shoal_v1::warning::Code;
 
 use super::ApplyFlags;
 use crate::definitions::{Definition, Kind};
 use crate::limits::LISTED_ADDRESSES;
-use crate::output::{print_text, printable, report_received, say};
+use crate::output::{print_text, printable, report_received, warn};
 use crate::response::{parse, to_json};
 
 /// Groups the native services that depend on each other.
@@ -142,10 +143,10 @@ pub(super) fn cannot_apply(names: &[&str], failure: Failure) -> Failure {
 pub(super) fn show_addresses(client: &Client, service: &str) -> Result<(), Failure> {
     let published = client.get(published::PATH).and_then(parse::<Published>);
     let published = published.unwrap_or_else(|failure| {
-        say(format!(
-            "warning: cannot list the published ports: {}",
-            failure.error
-        ));
+        warn(
+            Code::Incomplete,
+            format!("cannot list the published ports: {}", failure.error),
+        );
         Published::default()
     });
     for port in published.of(service) {
@@ -155,9 +156,10 @@ pub(super) fn show_addresses(client: &Client, service: &str) -> Result<(), Failu
             let others = (count > 1).then(|| format!(" and {} more", count - 1));
             let (agent, others) = (&first.agent, others.unwrap_or_default());
             let why = &first.error;
-            say(format!(
-                "warning: port {number} is not published on agent {agent}{others}: {why}"
-            ));
+            warn(
+                Code::PortNotPublished,
+                format!("port {number} is not published on agent {agent}{others}: {why}"),
+            );
         }
     }
     Ok(())

@@ -3,6 +3,7 @@
 use shoal_client::client::Client;
 use shoal_client::secrets::{Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::warning::Code;
 
 use super::ChangeFlags;
 use super::local_data::{self, Upload};
@@ -10,7 +11,7 @@ use super::project_plan::Planned;
 use crate::definitions::Definition;
 use crate::definitions::compose::Project;
 use crate::group::Group;
-use crate::output::say;
+use crate::output::{note, report};
 
 /// What must be in the cluster before the services of a project start.
 #[derive(Default)]
@@ -42,7 +43,7 @@ impl<'a> Preparation<'a> {
                     || uploads.iter().any(|it| it.placeholder() == id)
             };
             for id in deployed.filter(|it| it.starts_with('/') && !is_known(it)) {
-                say(planned.describe_omitted(id));
+                report([planned.describe_omitted(id)]);
             }
         }
         let mut secrets = Vec::new();
@@ -61,7 +62,7 @@ impl<'a> Preparation<'a> {
                 // A viewer may plan, but cannot read secrets.
                 Err(failure) => format!("cannot be compared: {}", failure.error),
             };
-            say(format!("note: the secret {name} {state}"));
+            note(Code::SecretStored, format!("the secret {name} {state}"));
             secrets.push((name, value));
         }
         Ok(Preparation { secrets, uploads })

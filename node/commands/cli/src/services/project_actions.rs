@@ -12,7 +12,7 @@ use shoal_v1::project_operations::{
 use shoal_v1::warning::Code;
 
 use super::operation::{self, Follower, output};
-use super::{AlterFlags, ChangeFlags, Lines, await_deployment, many_sites, old_master, removal};
+use super::{AlterFlags, ChangeFlags, Lines, await_deployment, many_sites, old_master};
 use crate::group::{self, Group};
 use crate::list::confirm;
 use crate::output::{OutputForm, report, say, warn};
@@ -144,7 +144,7 @@ fn remove(
     let Some(started) = operation::start(client, &group.path, Verb::Stop, &request)? else {
         return Ok(false);
     };
-    report(removal::abridged(started.findings));
+    report(crate::exposure::abridged(started.findings));
     let stages = &started.operation.stages;
     let last = stages.iter().take_while(|it| it.optional).count();
     let (has_volumes, mut follower) = (

@@ -6,12 +6,13 @@ use shoal_compose::Context;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
+use shoal_v1::warning::{Code, Severity, Warning};
 
 use super::{FileFlags, removal};
 use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
 use crate::images;
-use crate::output::{printable, say};
+use crate::output::{printable, report};
 use crate::response::{found, parse, to_json};
 
 /// The options of `shoal apply` and `shoal plan` for images and Compose projects.
@@ -72,11 +73,8 @@ pub(super) fn load(
             "",
         ));
     }
-    for (label, lines) in [("warning", &plan.warnings), ("note", &plan.notes)] {
-        lines
-            .iter()
-            .for_each(|it| say(format!("{label}: {}", printable(it))));
-    }
+    report(plan.reported(Severity::Warning));
+    report(plan.reported(Severity::Note));
     let removed = plan
         .orphans
         .iter()
@@ -140,12 +138,12 @@ impl Planned {
         Ok(self.plan.context(&outline))
     }
 
-    /// The line about a deployed service that the Compose file omits.
-    pub fn describe_omitted(&self, id: &str) -> String {
+    /// The finding about a deployed service that the Compose file omits.
+    pub fn describe_omitted(&self, id: &str) -> Warning {
         if self.removed.iter().any(|it| it == id) {
-            return format!(
-                "note: {id} is not in the Compose file, so it is stopped and removed first"
-            );
+            let message =
+                format!("{id} is not in the Compose file, so it is stopped and removed first");
+            return Warning::note(Code::Orphan, message).about_service(id);
         }
         let is_recorded = self
             .plan
@@ -157,9 +155,10 @@ impl Planned {
         } else {
             ""
         };
-        format!(
-            "warning: {id} is not in the Compose file, and stays deployed; {flag}`shoal stop {id}` removes it"
-        )
+        let message = format!(
+            "{id} is not in the Compose file, and stays deployed; {flag}`shoal stop {id}` removes it"
+        );
+        Warning::new(Code::Orphan, message).about_service(id)
     }
 
     /// Refuses a project whose deployment would lose or corrupt data.
@@ -172,6 +171,7 @@ impl Planned {
             service,
             recorded,
             conflict,
+            ..
         } in &self.plan.orphans
         {
             let stop = format!("run `shoal stop --wait {service}` first");

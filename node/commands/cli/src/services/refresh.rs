@@ -7,10 +7,11 @@ use shoal_http::query::encode;
 use shoal_spec::apply::{self, Applied, Apply, Outcome};
 use shoal_v1::projects::{self, ProjectPlan, ProjectRequest};
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
+use shoal_v1::warning::Severity;
 use shoal_workload::Workload;
 use shoal_workload::model::Pull;
 
-use crate::output::{printable, say};
+use crate::output::{report, warn};
 use crate::response::{found, parse, to_json};
 
 /// Starts an update if a recorded tag has moved, and returns its JSON output.
@@ -38,18 +39,16 @@ pub(super) fn update(client: &Client, id: &str, force: bool) -> Result<Option<Va
         .map(parse)
         .transpose()?;
     let plan = plan.unwrap_or_default();
-    if let Some(why) = plan.refusals.first() {
-        say(format!(
-            "warning: restarting the recorded build: {}",
-            printable(why)
-        ));
+    if let Some(why) = plan.reported(Severity::Refusal).first() {
+        warn(
+            why.code,
+            format!("restarting the recorded build: {}", why.message),
+        );
     }
     if plan.moved.is_empty() || !plan.refusals.is_empty() {
         return Ok(None);
     }
-    plan.notes
-        .iter()
-        .for_each(|it| say(format!("note: {}", printable(it))));
+    report(plan.reported(Severity::Note));
     plan.complete(id, &mut workload, None)
         .map_err(|it| Failure::new(Exit::Failed, it.to_string(), ""))?;
     let mut request = Apply {

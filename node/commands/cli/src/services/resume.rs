@@ -6,9 +6,10 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::rollouts::{DEFINITIONS_PATH, StoredDefinition};
 use shoal_v1::status::{self, Detail, ServiceSummary};
+use shoal_v1::warning::Code;
 
 use super::{ResumeFlags, ScaleFlags, actions, await_deployment, deployments, history};
-use crate::output::{OutputForm, say};
+use crate::output::{OutputForm, note};
 use crate::response::parse;
 
 pub(super) fn resume(
@@ -72,8 +73,9 @@ pub(super) fn former_scale(
             break;
         }
     }
-    say(format!(
-        "note: {id} was deployed with 0 instances; `shoal scale {id} 1` starts it"
-    ));
+    note(
+        Code::Unchanged,
+        format!("{id} was deployed with 0 instances; `shoal scale {id} 1` starts it"),
+    );
     Ok(None)
 }

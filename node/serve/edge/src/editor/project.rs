@@ -6,10 +6,11 @@ use shoal_document::{Diagnostic, Position};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::state::Api;
-use shoal_serve_native::v1::projects::{Freshness, plan};
+use shoal_serve_native::v1::projects::{Freshness, Unplanned, plan};
 use shoal_spec::read::Object;
 use shoal_v1::preparation::Translated;
-use shoal_v1::projects::{Keys, ProjectPlan, ProjectRequest, keys};
+use shoal_v1::projects::{Keys, Orphan, ProjectPlan, ProjectRequest, keys};
+use shoal_v1::warning::{Code, Kind, Severity, Warning};
 
 use super::file;
 use super::slot::Slot;
@@ -48,47 +49,51 @@ pub(super) fn read(
     );
     let outline = request.describe(translate, others.collect())?;
     let positions = Vec::from_iter(objects.iter().map(|it| (it.name.clone(), it.position)));
-    let locate = |message: &String| {
-        let own = positions
-            .iter()
-            .find(|it| message.split([' ', ':', ',', ';']).any(|word| word == it.0));
-        Diagnostic::new(
-            own.map_or(Position { line: 1, column: 1 }, |it| it.1),
-            message.clone(),
-        )
+    let at = |service: Option<&str>| {
+        let own = positions.iter().find(|it| Some(it.0.as_str()) == service);
+        own.map_or(Position { line: 1, column: 1 }, |it| it.1)
     };
-    let mut plan =
-        inspect(api, caller, master, view, &request, slot).map_err(|why| vec![locate(&why)])?;
-    for orphan in &plan.orphans {
-        match &orphan.conflict {
-            Some(why) => plan.refusals.push(format!("{why}; stop it first")),
-            None => plan.warnings.push(format!(
-                "{} is not in the Compose file, and stays deployed",
-                orphan.service
-            )),
-        }
+    let locate = |it: &Warning| Diagnostic::new(at(it.service()), &it.message).with_code(it.code);
+    let mut plan = inspect(api, caller, master, view, &request, slot)
+        .map_err(|it| vec![Diagnostic::new(at(it.service.as_deref()), it.message)])?;
+    for orphan in plan.orphans.clone() {
+        plan.add(finding(orphan));
     }
     if !plan.refusals.is_empty() {
-        return Err(plan.refusals.iter().map(locate).collect());
+        return Err(plan
+            .reported(Severity::Refusal)
+            .iter()
+            .map(locate)
+            .collect());
     }
     if project.is_some() && !(plan.earlier.is_empty() && plan.local_volumes.is_empty()) {
         warnings.clear();
         objects = read(&plan.context(&outline), warnings)?.0;
     }
-    warnings.extend(plan.warnings.iter().chain(&plan.notes).map(locate));
+    warnings.extend(plan.findings.iter().map(locate));
     let completed = plan.complete_all(
         objects
             .iter_mut()
             .map(|it| (it.name.as_str(), &mut it.spec, it.sites.as_mut())),
     );
-    completed.map_err(|(name, error)| {
-        let own = positions.iter().find(|it| it.0 == name);
-        vec![Diagnostic::new(
-            own.map_or(Position { line: 1, column: 1 }, |it| it.1),
-            error.to_string(),
-        )]
-    })?;
+    completed
+        .map_err(|(name, error)| vec![Diagnostic::new(at(Some(&*name)), error.to_string())])?;
     Ok((objects, request.project))
+}
+
+/// The editor cannot remove an orphan, so a conflict is a refusal. It is placed at the successor.
+fn finding(orphan: Orphan) -> Warning {
+    let id = orphan.service;
+    match orphan.conflict {
+        Some(why) => Warning::refusal(Code::SecondWriter, format!("{why}; stop it first"))
+            .about_all(Kind::Service, orphan.successor)
+            .about_service(id),
+        None => Warning::new(
+            Code::Orphan,
+            format!("{id} is not in the Compose file, and stays deployed"),
+        )
+        .about_service(id),
+    }
 }
 
 /// A small project frees its slot meanwhile, so that a slow registry delays no other editor.
@@ -99,12 +104,15 @@ fn inspect(
     view: &View,
     request: &ProjectRequest,
     slot: &mut Slot,
-) -> Result<ProjectPlan, String> {
+) -> Result<ProjectPlan, Unplanned> {
     let wait = || plan(api, caller, master, &view.state, request, Freshness::Recent);
     let is_small =
         serde_json::to_vec(request).is_ok_and(|it| it.len() <= EDITOR_SMALL_PROJECT_BYTES);
     match is_small && !request.services.is_empty() {
-        true => slot.released(api, wait)?,
+        true => slot.released(api, wait).map_err(|message| Unplanned {
+            service: None,
+            message,
+        })?,
         false => wait(),
     }
 }

@@ -13,10 +13,11 @@ use shoal_spec::read::Kind;
 use shoal_v1::project_operations::Verb;
 use shoal_v1::rollouts::Version;
 use shoal_v1::services::ServiceDetails;
+use shoal_v1::warning::Code;
 
 use super::stop::shares_deployment;
 use crate::group::{self, Group};
-use crate::output::{OutputForm, say};
+use crate::output::{OutputForm, note};
 use crate::services::project_actions::report_unchanged;
 use crate::services::{
     ChangeFlags, Lines, actions, await_deployment, history, list, report, resume,
@@ -85,9 +86,10 @@ impl<'a> ProjectChange<'a> {
     /// Scales the services to 0, dependents first.
     fn suspend(&self) -> Result<(), Failure> {
         for job in self.group.status.jobs.iter().map(|it| &it.job) {
-            say(format!(
-                "note: job {job} is unchanged; `shoal job disable {job}` stops its schedule"
-            ));
+            note(
+                Code::Unchanged,
+                format!("job {job} is unchanged; `shoal job disable {job}` stops its schedule"),
+            );
         }
         let mut stages = self.stages(|id| self.services[id].instances > 0);
         stages.reverse();
@@ -122,12 +124,18 @@ impl<'a> ProjectChange<'a> {
         let mut changed = Vec::<&str>::new();
         for (id, version) in last_release(&histories) {
             if is_automatic(version) {
-                say(format!("note: {id} was already rolled back automatically"));
+                note(
+                    Code::Unchanged,
+                    format!("{id} was already rolled back automatically"),
+                );
                 return report_unchanged(self.form, self.group);
             }
             match histories[id].iter().any(|it| it.rollback_target) {
                 true => changed.push(id),
-                false => say(format!("note: {id} has no earlier healthy release")),
+                false => note(
+                    Code::Unchanged,
+                    format!("{id} has no earlier healthy release"),
+                ),
             }
         }
         if changed.is_empty() {
@@ -198,7 +206,7 @@ impl<'a> ProjectChange<'a> {
             Ok(())
         });
         if !left.is_empty() {
-            say(format!("note: not changed: {}", left.join(", ")));
+            note(Code::Unchanged, format!("not changed: {}", left.join(", ")));
         }
         result
     }

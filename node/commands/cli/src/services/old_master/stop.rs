@@ -42,7 +42,10 @@ pub(in crate::services) fn stop(
     };
     // With rollouts, each service is stopped and warns by itself.
     if group.rollouts.is_empty() {
-        removal::announce(client, services.iter().map(ToString::to_string).collect());
+        crate::exposure::announce_removal(
+            client,
+            services.iter().map(ToString::to_string).collect(),
+        );
     }
     let stopped = super::stop_order::stop_dependents(client, form, group, flags)?;
     let services = Vec::from_iter(

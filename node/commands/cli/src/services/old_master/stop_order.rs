@@ -8,11 +8,12 @@ use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_spec::limits::SITE_STOP_ORDER;
 use shoal_v1::services::{PATH, ServiceEntry, ServiceList};
+use shoal_v1::warning::Code;
 
 use crate::group::{self, Group};
-use crate::output::{OutputForm, say};
+use crate::output::{OutputForm, warn};
 use crate::response::{found, parse};
-use crate::services::{ChangeFlags, actions, await_deployment, removal};
+use crate::services::{ChangeFlags, actions, await_deployment};
 use crate::site_rollouts;
 
 /// What [`stop_dependents`] has removed.
@@ -60,7 +61,7 @@ pub(super) fn stop_dependents(
             open.retain(|it| it.summary.service != id);
             // Without rollouts, the project has warned for all its services.
             if !group.rollouts.is_empty() {
-                removal::announce(client, vec![id.clone()]);
+                crate::exposure::announce_removal(client, vec![id.clone()]);
             }
             let made = actions::remove(client, &id, flags.force)?;
             let made = stopped.services.entry(id.clone()).or_insert(made);
@@ -76,10 +77,13 @@ pub(super) fn stop_dependents(
             )
         };
         if let Err(failure) = waited {
-            say(format!(
-                "warning: the dependencies of {id} may stop before it: {}",
-                failure.error
-            ));
+            warn(
+                Code::StopOrder,
+                format!(
+                    "the dependencies of {id} may stop before it: {}",
+                    failure.error
+                ),
+            );
             break;
         }
     }

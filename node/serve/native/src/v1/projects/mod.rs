@@ -38,6 +38,15 @@ use self::subject::Subject;
 use super::apply::aside;
 use super::{Call, Outcome, allowed};
 
+/// Why a project cannot be planned.
+#[derive(Debug)]
+pub struct Unplanned {
+    /// The id of the invalid service, if one is the cause.
+    pub service: Option<String>,
+    /// The problem.
+    pub message: String,
+}
+
 impl Call<'_> {
     pub(super) async fn plan_project(&self) -> Outcome {
         let mut request: ProjectRequest = self.json()?;
@@ -57,11 +66,11 @@ impl Call<'_> {
             self.caller.clone(),
             self.master.clone(),
         );
-        let invalid = |why| {
+        let invalid = |why: Unplanned| {
             Box::new(reply::problem(
                 StatusCode::BAD_REQUEST,
                 "invalid service",
-                reply::excerpt(&why),
+                reply::excerpt(&why.message),
                 "",
             ))
         };
@@ -89,12 +98,15 @@ pub fn plan(
     state: &State,
     request: &ProjectRequest,
     freshness: Freshness,
-) -> Result<ProjectPlan, String> {
+) -> Result<ProjectPlan, Unplanned> {
     let (sight, mut plan) = (api.policy.sight(caller), ProjectPlan::default());
     let deployed = subject::deployed(state, &sight, request);
     let request = &nfs::keep_local(state, &sight, request, &deployed, &mut plan);
     let subjects = request.services.keys().map(|id| {
-        Subject::read(state, id, request, &deployed).map_err(|why| format!("{id}: {why}"))
+        Subject::read(state, id, request, &deployed).map_err(|why| Unplanned {
+            service: Some(id.clone()),
+            message: format!("{id}: {why}"),
+        })
     });
     let mut subjects = subjects.collect::<Result<Vec<_>, _>>()?;
     let mut inspections = Inspections::new(api, caller, state);

@@ -81,9 +81,10 @@ pub(super) fn find(
         let is_compose = recorded || service.image.as_ref().is_some_and(|it| it.0.docker_defaults);
         let conflict = storage(id, service).into_iter().filter(|it| it.1).find_map(|(own, _)| {
             let (successor, Storage::Named(name) | Storage::Host(name)) = (writers.get(&own)?, &own);
-            Some(format!("{id} is not in the Compose file, and would write to the volume {name} together with {successor}"))
+            Some((format!("{id} is not in the Compose file, and would write to the volume {name} together with {successor}"), (*successor).to_owned()))
         });
-        is_compose.then(|| Orphan { service: id.clone(), recorded, conflict })
+        let (conflict, successor) = conflict.unzip();
+        is_compose.then(|| Orphan { service: id.clone(), recorded, conflict, successor })
     });
     all.collect()
 }
