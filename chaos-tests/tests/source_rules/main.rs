@@ -6,6 +6,7 @@
 
 mod layout;
 mod limits;
+mod messages;
 mod native;
 
 use std::collections::BTreeSet;
