@@ -48,7 +48,7 @@ impl Millis {
     /// # Errors
     /// It is no whole number, or out of range.
     pub fn parse(text: &str) -> Result<Millis, String> {
-        match crate::key::count_of(Duration::from_millis(1), text) {
+        match shoal_api::units::count_of(Duration::from_millis(1), text) {
             Some(number) if (10..=Millis::MOST).contains(&number) => Ok(Millis(number)),
             Some(_) | None => Err(format!(
                 "'{text}' is not a whole number of milliseconds from 10 to {}",

@@ -600,19 +600,6 @@ impl fmt::Display for QuorumSize {
     }
 }
 
-/// Reads a bare number, or a duration that is a whole multiple of `unit`.
-pub(crate) fn count_of(unit: Duration, text: &str) -> Option<u32> {
-    text.parse().ok().or_else(|| {
-        let (nanos, unit) = (
-            shoal_api::units::duration(text)?.as_nanos(),
-            unit.as_nanos(),
-        );
-        u32::try_from(nanos / unit)
-            .ok()
-            .filter(|_| nanos.is_multiple_of(unit))
-    })
-}
-
 /// A time to wait, in whole seconds: 1 to a year.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seconds(pub u32);
@@ -625,7 +612,7 @@ impl Seconds {
     /// # Errors
     /// It is no whole number, or out of range.
     pub fn parse(text: &str) -> Result<Seconds, String> {
-        match count_of(Duration::from_secs(1), text) {
+        match shoal_api::units::count_of(Duration::from_secs(1), text) {
             Some(number) if (1..=Seconds::MOST).contains(&number) => Ok(Seconds(number)),
             Some(_) | None => Err(format!(
                 "'{text}' is not a whole number of seconds from 1 to {}",

@@ -10,6 +10,8 @@ use serde_json::Value;
 
 use super::{Cluster, DEV, PATIENCE, SHOAL, eventually, shoal, text};
 
+const NO_DISK_OR_PORTS: &str = "cpus:2;mem:512;disk:0;ports:0";
+
 /// A framework that takes offers and does nothing with them, while the stream is open.
 struct Idle(TcpStream);
 
@@ -42,12 +44,7 @@ fn rows(document: &Value, list: &str) -> Vec<Value> {
 
 #[test]
 fn offers_and_tasks_are_found_and_a_framework_is_removed() {
-    let dev = Cluster::with_flags(&[
-        "--agents",
-        "2",
-        "--resources",
-        "cpus:2;mem:512;disk:0;ports:0",
-    ]);
+    let dev = Cluster::with_flags(&["--agents", "2", "--resources", NO_DISK_OR_PORTS]);
     let api = dev.api().to_string();
     let idle = Idle::subscribe(&api, "idler");
     eventually(|| rows(&dev.json(&["offers"]), "offers").len() >= 2);
@@ -119,7 +116,7 @@ fn offers_and_tasks_are_found_and_a_framework_is_removed() {
 
 #[test]
 fn a_task_is_explained() {
-    let dev = Cluster::with_flags(&["--resources", "cpus:2;mem:512;disk:0;ports:0"]);
+    let dev = Cluster::with_flags(&["--resources", NO_DISK_OR_PORTS]);
     let script = "echo words; echo trouble >&2; exec sleep 1000";
     let run = ["run", "--detach", "--name", "job", "--", "sh", "-c", script];
     assert!(dev.output(&run).status.success());

@@ -47,6 +47,16 @@ pub fn duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
+/// Reads a bare number, or a duration that is a whole multiple of `unit`.
+pub fn count_of(unit: Duration, text: &str) -> Option<u32> {
+    text.parse().ok().or_else(|| {
+        let (nanos, unit) = (duration(text)?.as_nanos(), unit.as_nanos());
+        u32::try_from(nanos / unit)
+            .ok()
+            .filter(|_| nanos.is_multiple_of(unit))
+    })
+}
+
 fn sum_of_units(mut text: &str) -> Option<f64> {
     let mut total = 0.0;
     loop {
