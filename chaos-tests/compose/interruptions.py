@@ -20,6 +20,7 @@ from testbed import check, step, until
 
 WITNESS = """#!/bin/sh
 trap 'echo "down $1" >> /events/log; exit' TERM
+[ ! -e "/events/broken-$1" ] || exit 1
 echo "up $1 release=$RELEASE $(cat /run/secrets/password /state/setting 2> /dev/null | xargs)" >> /events/log
 while sleep 0.1; do :; done
 """
@@ -144,6 +145,25 @@ class Shop:
         check(client.returncode == 0 or stage == 0, f"{arguments[0]} exits with {client.returncode}: {output}")
         return self.uninterrupted(arguments) if client.returncode != 0 and result == unchanged else result
 
+    def fail_a_stage(self) -> None:
+        """A failed stage stops the later ones without a client, and status reports them until they are changed."""
+
+        def conditions() -> list[str]:
+            return [it["condition"] for it in self.get("status")["problems"]]
+
+        self.check_out(2)
+        self.uninterrupted(APPLY)
+        self.uninterrupted(("suspend", "--wait", "shop"))
+        (self.events / "broken-api").touch()
+        self.cluster.call("POST", "/shoal/v1/projects/shop/resume", {})
+        until("status reports the failed operation", lambda: "project_incomplete" in conditions(), 120)
+        print(self.cluster.attempt("status", "shop").stdout)
+        (self.events / "broken-api").unlink()
+        started = [line.split()[1] for line in self.settle().starts]
+        check(started == ["db", "api"], f"the failed resumption has started {started}")
+        self.uninterrupted(("resume", "--wait", "shop"))
+        check("project_incomplete" not in conditions(), "the problem outlasts its cause")
+
     def cycle(self, title: str, run: Callable[[tuple[str, ...]], Result], expected: list[Result] | None = None) -> list[Result]:
         results = []
         for (release, arguments), wanted in itertools.zip_longest(OPERATIONS, expected or []):
@@ -170,6 +190,7 @@ def main() -> None:
             shop.cycle("killed client", shop.kill_client, expected)
             for stage in range(MOST_STAGES):
                 shop.cycle(f"leader killed at stage {stage}", functools.partial(shop.kill_leader, stage), expected)
+            shop.fail_a_stage()
             print("passed")
 
 

@@ -35,6 +35,16 @@ impl Verb {
             Verb::Stop => "stop",
         }
     }
+
+    /// Its name in a sentence.
+    pub fn noun(self) -> &'static str {
+        match self {
+            Verb::Apply | Verb::Restart | Verb::Rollback => self.as_str(),
+            Verb::Suspend => "suspension",
+            Verb::Resume => "resumption",
+            Verb::Stop => "removal",
+        }
+    }
 }
 
 /// The state of an operation.

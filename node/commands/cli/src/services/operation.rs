@@ -177,7 +177,7 @@ impl<'a> Follower<'a> {
             error,
             ..
         } = &self.operation;
-        let subject = format!("the {} of {project}", verb.as_str());
+        let subject = format!("the {} of {project}", verb.noun());
         let why = match (error, self.operation.state) {
             (Some(error), _) => format!("{subject} failed: {error}"),
             (None, State::Running) => format!("timed out waiting for {subject}, which continues"),

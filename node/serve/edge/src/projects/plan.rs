@@ -338,7 +338,7 @@ impl Project {
             if is_running {
                 let message = format!(
                     "the {} of {other} was still in progress; its remaining stages are cancelled",
-                    earlier.verb().as_str()
+                    earlier.verb().noun()
                 );
                 findings.push(Warning::note(Code::Unchanged, message));
             }

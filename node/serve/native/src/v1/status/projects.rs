@@ -31,7 +31,7 @@ impl Inspector<'_> {
             let names = Vec::from_iter(left.iter().map(|it| it.name.as_str())).join(", ");
             let message = format!(
                 "project {project}: its {} stopped before it changed {names:.300}: {error}",
-                verb.as_str()
+                verb.noun()
             );
             let next = match (first.kind(), first.action()) {
                 (Kind::Volume, Action::Remove) => format!("shoal volumes remove {}", first.name),
