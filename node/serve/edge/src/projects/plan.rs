@@ -90,8 +90,8 @@ impl Project {
         let path = shoal_marathon::resolve("", name)
             .map_err(|_| unknown(name))?
             .to_string();
-        // An apply is authorized for each of its definitions, so that a token for one service can apply that alone.
-        if verb != Verb::Apply {
+        // An apply is authorized for each of its definitions, so a token for one service of the project can apply that.
+        if verb != Verb::Apply || caller.prefix().is_none_or(|it| !it.is_below(&path)) {
             allowed(caller.may_change(&path))?;
         }
         let planner = Planner::new(api, caller, view.clone());
@@ -321,8 +321,8 @@ impl Project {
         let mut running = 0;
         for mut earlier in Operation::all(&self.view.state.records) {
             let (other, is_running) = (&earlier.project, earlier.state() == State::Running);
-            let overlaps =
-                *other == self.path || contains(other, &self.path) || contains(&self.path, other);
+            let mut changes = earlier.stages.iter().flat_map(|it| &it.changes);
+            let overlaps = changes.any(|it| contains(&self.path, &it.name));
             // A restart skips the services that an apply replaces, so both can complete.
             let is_compatible =
                 is_running && self.verb == Verb::Apply && earlier.verb() == Verb::Restart;
@@ -332,7 +332,13 @@ impl Project {
             }
             match earlier.remaining().try_for_each(|it| self.may_cancel(it)) {
                 Ok(()) => {}
-                Err(denied) if is_running => return Err(Box::new(reply::forbidden(&denied))),
+                Err(_) if is_running => {
+                    let error = format!(
+                        "an operation that this caller may not cancel is changing {}",
+                        self.path
+                    );
+                    return Err(problem(StatusCode::CONFLICT, error, "wait until it ends"));
+                }
                 Err(_) => continue,
             }
             if is_running {
