@@ -46,7 +46,7 @@ const PUBLIC: [&str; 17] = [
 /// The beginnings of the routes that a deployer may use, and a viewer may not.
 const WORKLOADS: &str = "images/ /v2/apps /v2/groups /v2/pods /v2/tasks /v2/deployments /v2/queue /v1/scheduler/ \
                          tasks/task/ runs lanes/ jobs/job/ deployments/ rebalance trash/entry/ secrets/secret apply \
-                         site/ site-overrides/ site-rollouts/ named-volumes/ volumes/ services groups/ plan-toml kv/";
+                         site/ site-overrides/ site-rollouts/ named-volumes/ volumes/ services groups/ plan-toml kv/ projects/";
 /// `ops:hush`
 const PASSWORD: &str = "Basic b3BzOmh1c2g=";
 
@@ -292,7 +292,7 @@ async fn a_token_with_a_prefix_reaches_only_routes_that_filter_by_it() {
         .map(|it| it.split_once(' ').unwrap().1.replace("/shoal/v1/", ""));
     let filtered = "/v2/info /v2/plugins /scheduler/jobs lane tasks jobs deployments rollouts history/ definitions/ \
                     scaling traffic/ why/ usage events targets trash images named-volumes secrets teams hostnames tokens/self sso/sign-out \
-                    resolve names networks published ingress traefik specs status plan site overview session kv";
+                    project-operations resolve names networks published ingress traefik specs status plan site overview session kv";
     let filtered: Vec<&str> = WORKLOADS.split(' ').chain(filtered.split(' ')).collect();
     let rest = ["/leader", "/ping", "/redirect", "/v2/leader", "leader"];
     assert_eq!(besides(&paths.collect(), &filtered), rest);

@@ -43,10 +43,8 @@ pub(super) fn read(
             })
         }))
     };
-    let (mut request, others) = (
-        ProjectRequest::default(),
-        with_keys(&objects).filter(|_| project.is_none()),
-    );
+    let mut request = ProjectRequest::default();
+    let others = with_keys(&objects).filter(|_| project.is_none());
     let outline = request.describe(translate, others.collect())?;
     let positions = Vec::from_iter(objects.iter().map(|it| (it.name.clone(), it.position)));
     let at = |service: Option<&str>| {
@@ -60,23 +58,16 @@ pub(super) fn read(
         plan.add(finding(orphan));
     }
     if !plan.refusals.is_empty() {
-        return Err(plan
-            .reported(Severity::Refusal)
-            .iter()
-            .map(locate)
-            .collect());
+        let refusals = plan.reported(Severity::Refusal);
+        return Err(refusals.iter().map(locate).collect());
     }
     if project.is_some() && !(plan.earlier.is_empty() && plan.local_volumes.is_empty()) {
         warnings.clear();
         objects = read(&plan.context(&outline), warnings)?.0;
     }
     warnings.extend(plan.findings.iter().map(locate));
-    let completed = plan.complete_all(
-        objects
-            .iter_mut()
-            .map(|it| (it.name.as_str(), &mut it.spec, it.sites.as_mut())),
-    );
-    completed
+    let all = objects.iter_mut();
+    plan.complete_all(all.map(|it| (it.name.as_str(), &mut it.spec, it.sites.as_mut())))
         .map_err(|(name, error)| vec![Diagnostic::new(at(Some(&*name)), error.to_string())])?;
     Ok((objects, request.project))
 }
