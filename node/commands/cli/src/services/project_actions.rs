@@ -152,18 +152,18 @@ fn remove(
         Follower::new(client, flags, started.operation),
     );
     follow_dependents(client, &mut follower, last)?;
-    let mut changes = Vec::from_iter(
-        follower.operation.stages[..=last]
-            .iter()
-            .flat_map(|it| it.changes.clone()),
-    );
-    // Jobs are gone at once, and only then does the command wait.
-    changes.sort_by_key(|it| (it.sites || it.kind != Kind::Job, !it.sites));
-    for change in &changes {
+    let mut changes = Vec::new();
+    for stage in &follower.operation.stages[..=last] {
+        let has_waited = stage.optional && stage.warning.is_none();
+        changes.extend(stage.changes.iter().map(|it| (it, has_waited && it.sites)));
+    }
+    // What is gone already comes first, and only then does the command wait.
+    changes.sort_by_key(|(it, is_gone)| (!is_gone, it.sites || it.kind != Kind::Job, !it.sites));
+    for (change, is_gone) in changes {
         report_removal(
             client,
             form,
-            (&follower, follower.flags(false)),
+            (&follower, follower.flags(is_gone)),
             group,
             change,
         )?;
