@@ -18,7 +18,7 @@ const FATES = {
   deleted: "are deleted permanently, because the cluster is at format level 1. The trash needs `shoal upgrade finalize`.",
 };
 
-/** @param {Api<"ServiceStatus">} service */
+/** @param {Pick<Api<"ServiceSummary">, "rollout">} service */
 export const isDeploying = ({ rollout }) => ["running", "paused", "canary", "rolling_back"].includes(rollout?.state ?? "");
 
 /** @param {{service: Api<"ServiceStatus">, supersedes?: boolean}} props */

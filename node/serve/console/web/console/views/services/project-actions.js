@@ -5,7 +5,7 @@ import { useResource } from "../../lib/live.js";
 import { href, navigate } from "../../lib/router.js";
 import { Action, report } from "../../ui/actions.js";
 import { Notice } from "../../ui/layout.js";
-import { RemovalWarnings } from "./actions.js";
+import { isDeploying, RemovalWarnings } from "./actions.js";
 
 /** @type {Record<Api<"ProjectVerb">, string>} */
 const NOUNS = { apply: "Deployment", restart: "Restart", suspend: "Suspension", resume: "Resumption", rollback: "Rollback", stop: "Removal" };
@@ -27,7 +27,7 @@ export function ProjectActions({ name, services }) {
     report(operation.stages.length > 0 ? `${NOUNS[verb]} of ${name} started` : `${name} is unchanged`);
   };
   const stop = (/** @type {FormData} */ form) => send("stop", form).then(() => navigate(href("services")));
-  const force = services.some(({ state }) => state === "deploying") && html`
+  const force = services.some(isDeploying) && html`
     <label class="check"><input type="checkbox" name="force" /> Cancel the deployments in progress</label>
   `;
   return html`
