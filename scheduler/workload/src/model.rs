@@ -13,6 +13,7 @@ use std::collections::BTreeMap;
 /// A path starts at a service, a job, a lane or a sidecar. It passes through lists, `*` stands for any name, and
 /// `=WORD` at its end stands for one value. It also covers the keys below it.
 pub const KEY_LEVELS: &[(&str, Feature)] = &[
+    ("colocate", Feature::HostDirectories),
     ("digests", Feature::DockerRules),
     ("dns", Feature::DockerRules),
     ("groups", Feature::DockerRules),
@@ -37,7 +38,9 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("project", Feature::DockerRules),
     ("restart.per_index", Feature::Shards),
     ("snapshots.failover", Feature::VolumeGenerations),
+    ("stay_on_agent", Feature::HostDirectories),
     ("tmpfs.noexec", Feature::DockerRules),
+    ("update.check_start", Feature::StartChecks),
     ("update.max_error_rate", Feature::RouteOptions),
     ("volumes.anonymous", Feature::DockerRules),
     ("volumes.bundle", Feature::Bundles),

@@ -139,6 +139,12 @@ pub enum Feature {
     HostPidPermissions,
     /// Operations on a project that the leader carries out in stages.
     ProjectOperations,
+    /// The ledger records where services write to host directories, and placement keeps related services together.
+    HostDirectories,
+    /// An update that cannot start fails before it stops an instance.
+    StartChecks,
+    /// Agents report the database files in named volumes, and definitions say which volumes need protection.
+    DataSafeguards,
 }
 
 impl Feature {
@@ -203,10 +209,13 @@ impl Feature {
             | Self::UpdateProbes
             | Self::VolumeBaselines
             | Self::VolumeGenerations => FormatLevel(4),
-            Self::DependentRetries
+            Self::DataSafeguards
+            | Self::DependentRetries
+            | Self::HostDirectories
             | Self::HostPidPermissions
             | Self::ProcessExitReasons
-            | Self::ProjectOperations => FormatLevel(5),
+            | Self::ProjectOperations
+            | Self::StartChecks => FormatLevel(5),
         }
     }
 

@@ -26,6 +26,8 @@ table! {
         pub timeout: Option<Duration>,
         /// What a failed update does. Default: `"rollback"`.
         pub on_failure: Option<OnFailure>,
+        /// Whether an update fails at once if no agent could start its instances. With false, it waits. Default: true.
+        pub check_start: Option<bool>,
     }
 }
 

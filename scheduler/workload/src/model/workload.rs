@@ -200,6 +200,12 @@ container! {
         pub backoff: Backoff,
         /// What happens to an instance whose agent is unreachable.
         pub unreachable: Unreachable,
+        /// Whether a single instance stays on the agent that has its writable host directories. A change restarts nothing.
+        /// Default: false, but true for a Compose service.
+        pub stay_on_agent: Option<bool>,
+        /// Whether a Compose service in the host's network prefers the agent of its project's other such services. A change
+        /// restarts nothing. Default: true.
+        pub colocate: Option<bool>,
         /// Lets the service preempt services of a lower priority, and be preempted by those of a higher one.
         pub priority: Option<Priority>,
         /// Takes crash-consistent snapshots of its volumes, and keeps them on another agent. Only a change of `failover` restarts it.

@@ -100,6 +100,8 @@ codes! {
         PrivateKeyInDefinition,
         /// A route loses its authentication or its allowlist.
         RouteUnprotected,
+        /// Labels of another proxy describe a protection that the ingress does not apply.
+        LabelsUnenforced,
         /// A service on internal networks publishes a port.
         InternalPortPublished,
         /// A service can reach the outside from a network that others declare internal.
