@@ -12,6 +12,5 @@ pub mod keyring;
 pub mod limits;
 pub mod members;
 pub mod networks;
-pub mod placement;
 pub mod routes;
 pub mod v1;

@@ -87,10 +87,6 @@ pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 /// Addresses that `/shoal/v1/published` lists for one port. More: counted and not listed.
 pub const PUBLISHED_ADDRESSES: usize = 100;
 
-/// Agents that one reason or problem names. The others are only counted.
-pub const NAMED_AGENTS: usize = 5;
-/// Attempts to put an instance on an agent in one `shoal plan`. More: the plan is marked as incomplete.
-pub const PLAN_ATTEMPTS: usize = 1_000_000;
 /// Pending services and jobs whose placement the cluster's status analyses. The others are listed without a reason.
 pub const STATUS_ANALYSES: usize = 100;
 /// Characters of a command in the list of services. The rest is omitted.

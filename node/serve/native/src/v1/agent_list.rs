@@ -19,7 +19,7 @@ use shoal_v1::overview::Allocation;
 
 use super::paging::Paging;
 use super::{Call, Outcome, drains, names, volumes};
-use crate::placement::{Unavailable, unavailable};
+use shoal_consequences::placement::{Unavailable, unavailable};
 
 /// The values of an agent's `status` and `state`.
 const STATES: [&str; 9] = [

@@ -25,9 +25,9 @@ use shoal_workload::model::Service;
 
 use super::draft::{Planner, may_deploy};
 use super::refusal::Refusal;
-use crate::placement::Cluster;
-use crate::placement::plan::{Change, Changes, forecast};
 use crate::v1::specs;
+use shoal_consequences::placement::Cluster;
+use shoal_consequences::placement::plan::{Change, Changes, forecast};
 
 /// Definitions that were read from Marathon's and Chronos' formats.
 #[derive(Debug, Default)]

@@ -48,7 +48,7 @@ use shoal_v1::status::{Detail, Overview, Problem, Severity};
 
 use super::{Call, Outcome, listing};
 use crate::limits::STATUS_ANALYSES;
-use crate::placement::Cluster;
+use shoal_consequences::placement::Cluster;
 
 impl Call<'_> {
     pub(super) async fn status(&self, route: StatusRoute) -> Outcome {

@@ -11,8 +11,8 @@ use shoal_serve_core::state::Api;
 use shoal_v1::status::{Nodes, Problem, Severity};
 
 use super::problem;
-use crate::limits::NAMED_AGENTS;
-use crate::placement::{Unavailable, unavailable};
+use shoal_consequences::limits::NAMED_AGENTS;
+use shoal_consequences::placement::{Unavailable, unavailable};
 
 /// A voting master.
 pub(super) struct Voter {
