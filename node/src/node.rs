@@ -548,6 +548,11 @@ impl Node {
     fn runtime_config(&self, lifeline: Option<OwnedFd>) -> RuntimeConfig {
         let attributes = self.config.agent_attributes();
         let known = self.config.credentials.as_ref();
+        let mounts = shoal_host::mounts::current();
+        let [network, local] = [true, false].map(|is_network| {
+            let own = mounts.iter().filter(|it| it.1.is_network == is_network);
+            Vec::from_iter(own.map(|(point, _)| point.as_str()))
+        });
         RuntimeConfig {
             data: self.data.agent(),
             info: AgentInfo {
@@ -558,7 +563,8 @@ impl Node {
                 attributes,
                 version: Arc::from(shoal_host::trial::version()),
             }
-            .with_host_pid(self.isolation.permits_host_pid()),
+            .with_host_pid(self.isolation.permits_host_pid())
+            .with_mounts(&network, &local),
             lends: self.config.oversubscribe,
             generation: self.me.generation,
             seed: self.rng.child("agent").next_u64(),

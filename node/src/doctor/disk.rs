@@ -1,13 +1,15 @@
 //! The disk under the data: room, kind, and how long a sync takes.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Mode, OFlags, StatVfsMountFlags};
 use shoal_disk::is_full;
+use shoal_host::mounts::{self, FileSystem};
 
 use super::{Finding, note, ok, wrong};
 use crate::limits::{DOCTOR_ROOM_BYTES, DOCTOR_SYNC_BAD, DOCTOR_SYNC_SLOW};
@@ -63,19 +65,19 @@ fn room(folder: &Path) -> Vec<Finding> {
 
 /// The kind of the file system, as the table of mounts has it.
 fn kind(folder: &Path) -> Finding {
-    let table = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let folder = fs::canonicalize(folder).unwrap_or_else(|_| folder.to_owned());
-    let Some((place, kind)) = mount_of(&table, &folder) else {
+    let Some((place, FileSystem { kind, is_network })) = mount_of(mounts::current(), &folder)
+    else {
         return note("disk kind", "unknown file system type", "");
     };
-    let what = format!("{kind} at {}", place.display());
+    let what = format!("{kind} at {place}");
     match kind.as_str() {
         "tmpfs" | "ramfs" => wrong(
             "disk kind",
             format!("{what} is lost when the machine restarts"),
             "choose a --data directory on a persistent disk",
         ),
-        "nfs" | "nfs4" | "cifs" | "smb3" | "9p" | "ceph" | "fuse.sshfs" => note(
+        _ if is_network => note(
             "disk kind",
             format!("{what} is a network file system"),
             "put a master's log on a local disk: every commit waits for it",
@@ -90,16 +92,10 @@ fn kind(folder: &Path) -> Finding {
 }
 
 /// The mount that holds a folder: of those whose place is above it, the deepest and latest.
-fn mount_of(table: &str, folder: &Path) -> Option<(PathBuf, String)> {
-    let mounts = table.lines().filter_map(|line| {
-        let (left, right) = line.split_once(" - ")?;
-        let place = left.split(' ').nth(4)?.replace("\\040", " ");
-        let kind = right.split(' ').next()?.to_owned();
-        Some((PathBuf::from(place), kind))
-    });
+fn mount_of(mounts: BTreeMap<String, FileSystem>, folder: &Path) -> Option<(String, FileSystem)> {
     mounts
-        .filter(|(place, _)| folder.starts_with(place))
-        .max_by_key(|(place, _)| place.components().count())
+        .into_iter()
+        .rfind(|(place, _)| folder.starts_with(place))
 }
 
 fn sync(folder: &Path) -> Finding {
@@ -173,7 +169,12 @@ mod tests {
         let table = "1 0 254:0 / / rw - ext4 /dev/vda rw\n\
                      2 1 0:5 / /var/lib rw,relatime shared:1 - xfs /dev/vdb rw\n\
                      3 1 0:6 / /var/lib\\040x rw - tmpfs tmpfs rw\n";
-        let kind = |folder: &str| mount_of(table, Path::new(folder)).unwrap().1;
+        let kind = |folder: &str| {
+            mount_of(mounts::parse(table), Path::new(folder))
+                .unwrap()
+                .1
+                .kind
+        };
         assert_eq!(kind("/var/lib/shoal"), "xfs");
         assert_eq!(kind("/var/lib x/shoal"), "tmpfs");
         assert_eq!(kind("/var"), "ext4");

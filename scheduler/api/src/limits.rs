@@ -64,3 +64,6 @@ pub const OVERRIDE_AUTHOR_BYTES: usize = 128;
 
 /// Bytes of an NFS export with its server. More: refused. Source: `MNTPATHLEN` in RFC 1813.
 pub const NFS_EXPORT_BYTES: usize = 1024;
+
+/// Mount points that an agent advertises as attributes. The paths below further network mounts count as local. Ours.
+pub const ADVERTISED_MOUNTS: usize = 64;

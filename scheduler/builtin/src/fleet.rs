@@ -37,6 +37,11 @@ pub trait Fleet {
         true
     }
 
+    /// Whether the format level keeps services with their host directories and their companions.
+    fn has_host_directories(&self) -> bool {
+        true
+    }
+
     /// Which agents have the named volumes.
     fn volumes(&self) -> Option<&crate::services::NamedVolumes> {
         None

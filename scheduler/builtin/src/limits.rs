@@ -182,3 +182,9 @@ pub const SUPERSEDED_COPIES: usize = 256;
 
 /// The most indexes that a message names. It counts the others.
 pub const INDEXES_NAMED: usize = 10;
+
+/// Indexes whose host directories are recorded, and directories that are left behind. At the limit, only one index of
+/// each service is recorded, and no further directory is reported.
+pub const HOST_DIRECTORIES: usize = 100_000;
+/// Removed services whose host directories are remembered. More: the one that was removed first is forgotten.
+pub const REMOVED_DIRECTORY_OWNERS: usize = 10_000;

@@ -19,6 +19,7 @@ pub mod failure;
 pub mod io_runtime;
 pub mod limits;
 pub mod machine;
+pub mod mounts;
 pub mod process_stat;
 pub mod progress;
 pub mod reserve;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -9,10 +10,15 @@ use serde::{Deserialize, Serialize};
 use crate::base::feature::Feature;
 use crate::base::id::{AgentId, Name, NodeId};
 use crate::base::level::FormatLevel;
+use crate::limits::ADVERTISED_MOUNTS;
 use crate::resource::{Amount, Range, Resources};
 
 /// The attribute that says whether an agent permits `pid = "host"`.
 const HOST_PID: &str = "shoal_host_pid";
+/// The attribute that repeats for each mount point of a network file system.
+const NETWORK_MOUNT: &str = "shoal_network_mount";
+/// The attribute that repeats for each mount point of a local file system below those.
+const LOCAL_MOUNT: &str = "shoal_local_mount";
 
 /// An advertised address. An IPv6 host has no brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -151,6 +157,40 @@ impl AgentInfo {
         self
     }
 
+    /// Whether a host path is on a file system that only this agent has. That is assumed unless it advertises otherwise.
+    pub fn is_local_path(&self, path: &str) -> bool {
+        let above = self.attributes.iter().filter_map(|it| {
+            let AttributeValue::Text(point) = &it.value else {
+                return None;
+            };
+            let is_mount = [NETWORK_MOUNT, LOCAL_MOUNT].contains(&&*it.name);
+            (is_mount && Path::new(path).starts_with(&**point)).then_some((point.len(), &it.name))
+        });
+        above.max().is_none_or(|(_, name)| &**name == LOCAL_MOUNT)
+    }
+
+    /// Sets the results of [`AgentInfo::is_local_path`] from the host's mount points of each kind.
+    #[must_use]
+    pub fn with_mounts(mut self, network: &[&str], local: &[&str]) -> AgentInfo {
+        let mut room = ADVERTISED_MOUNTS;
+        for point in network {
+            let below = local.iter().filter(|it| Path::new(it).starts_with(point));
+            let below = below.map(|it| (LOCAL_MOUNT, it));
+            let all = Vec::from_iter([(NETWORK_MOUNT, point)].into_iter().chain(below));
+            // Without all local mounts below it, their data would count as shared.
+            let Some(rest) = room.checked_sub(all.len()) else {
+                continue;
+            };
+            room = rest;
+            self.attributes
+                .extend(all.into_iter().map(|(name, point)| Attribute {
+                    name: Arc::from(name),
+                    value: AttributeValue::Text(Arc::from(*point)),
+                }));
+        }
+        self
+    }
+
     /// Whether the release that the agent reports has a feature.
     pub fn supports(&self, feature: Feature) -> bool {
         FormatLevel::of_agent(&self.version).supports(feature)
@@ -162,5 +202,31 @@ impl AgentInfo {
             AttributeValue::Domain(domain) => Some(domain),
             AttributeValue::Scalar(_) | AttributeValue::Ranges(_) | AttributeValue::Text(_) => None,
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_deepest_advertised_mount_decides_whether_a_path_is_local() {
+        let plain = AgentInfo {
+            node: NodeId(1),
+            name: Name::new("a").unwrap(),
+            http: HostPort::new("a", 1),
+            resources: Resources::new(),
+            attributes: Vec::new(),
+            version: Arc::from("0"),
+        };
+        let info = plain.clone().with_mounts(&["/nas"], &["/", "/nas/disk"]);
+        assert_eq!(info.attributes.len(), 2);
+        let paths = ["/nas", "/nas/db", "/nas/disk/db", "/nastier", "/srv"];
+        assert_eq!(
+            paths.map(|it| info.is_local_path(it)),
+            [false, false, true, true, true]
+        );
+        let crowded = plain.with_mounts(&["/nas", "/b"], &["/nas/disk"; ADVERTISED_MOUNTS]);
+        assert!(crowded.is_local_path("/nas/db") && !crowded.is_local_path("/b"));
     }
 }

@@ -32,11 +32,13 @@ pub struct Filter<'a> {
     /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
     /// constraints that exclude that agent.
     follows_move: bool,
+    /// The agent that has the service's host directories, if it stays with them.
+    directory_agent: Option<AgentId>,
     has_host_ports: bool,
     pub(crate) is_system: bool,
     /// Whether each instance has its own agent. Apply has then enforced UNIQUE and MAX_PER already.
     pub(crate) is_pinned: bool,
-    /// The agents that hold an instance of a system service.
+    /// The agents that hold an instance of a system service, or one that still uses the host directories.
     pub(crate) occupied: BTreeSet<AgentId>,
     loads: BTreeMap<AgentId, u32>,
     pub(crate) progress: Progress,
@@ -59,6 +61,7 @@ impl<'a> Filter<'a> {
                 && needs.volumes.iter().any(|it| was_moved(&it.name)),
             is_system: (needs.service).is_some_and(|spec| spec.kind == ServiceKind::Everywhere),
             has_host_ports: fleet.has_host_ports(),
+            directory_agent: None,
             is_pinned: false,
             occupied: BTreeSet::new(),
             loads: BTreeMap::new(),
@@ -71,6 +74,11 @@ impl<'a> Filter<'a> {
             }
         }
         filter
+    }
+
+    /// Excludes every agent but the one that has the service's host directories.
+    pub fn stay_on(&mut self, agent: AgentId) {
+        self.directory_agent = Some(agent);
     }
 
     /// Records a task on an agent.
@@ -146,6 +154,7 @@ impl<'a> Filter<'a> {
             self.occupied.contains(&agent).then_some(Obstacle::Occupied),
             is_elsewhere.then_some(Obstacle::AssignedElsewhere),
             self.volumes.obstacle(agent),
+            (self.directory_agent.is_some_and(|it| it != agent)).then_some(Obstacle::HostDirectory),
         ];
         let constraints = self.spread.obstacles(info, is_rebalanced);
         let constraints =

@@ -92,6 +92,8 @@ pub enum Obstacle {
     VolumesElsewhere,
     /// The agent cannot mount the named volume with this name.
     NamedVolume(Arc<str>, VolumeState),
+    /// The service stays with its host directories, which are on another agent.
+    HostDirectory,
     /// The resources are offered to an external framework.
     Offered,
 }
@@ -114,6 +116,7 @@ impl Obstacle {
             | Obstacle::NoDisk
             | Obstacle::VolumesElsewhere
             | Obstacle::NamedVolume(..)
+            | Obstacle::HostDirectory
             | Obstacle::Offered => false,
         }
     }
@@ -143,6 +146,7 @@ impl Cause {
             | Obstacle::Crowded(_)
             | Obstacle::Occupied
             | Obstacle::AssignedElsewhere
+            | Obstacle::HostDirectory
             | Obstacle::Offered => (0, Cause::Constraint),
             Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => (1, Cause::Scarce("volumes")),
             Obstacle::NoDisk => (1, Cause::Scarce("disk")),

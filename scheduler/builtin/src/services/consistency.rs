@@ -44,6 +44,9 @@ impl Services {
                 format!("{deployment}"),
             );
         }
+        if let Some(service) = self.stray_directories() {
+            return violation("host directories have owners", format!("{service}"));
+        }
         match self.stray_index_row() {
             Some(owner) => violation("index rows have owners", owner),
             None => Ok(()),

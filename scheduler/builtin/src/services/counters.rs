@@ -20,6 +20,8 @@ pub(crate) enum Counter {
     Roles,
     /// Automatic rollbacks.
     Rollbacks,
+    /// The last service that was created before the ledger recorded host directories.
+    LastOlderService,
 }
 
 /// Allocates the numbers of services, instances and deployments. A missing row counts as 0.
@@ -43,7 +45,7 @@ impl Counters {
         self.rows.get(&counter).map_or(0, |count| count.0)
     }
 
-    fn set(&mut self, counter: Counter, value: u64) {
+    pub(super) fn set(&mut self, counter: Counter, value: u64) {
         self.rows.insert(counter, Count(value));
     }
 

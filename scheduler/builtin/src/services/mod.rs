@@ -99,6 +99,7 @@ pub use scheduling::preemption::{Eviction, Occupancy, RoomGiven, RoomMade, make_
 pub use sites::Sites;
 use snapshot::tables;
 pub use timers::Timers;
+pub use volumes::directories::{Directories, LeftDirectories};
 pub use volumes::homes::HomeRow;
 pub use volumes::layers::keeps_layers;
 pub use volumes::named::NamedVolumes;

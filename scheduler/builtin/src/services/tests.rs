@@ -229,6 +229,7 @@ impl World {
         let trigger = self.services.trigger(instance, state);
         if self.services.observe(instance, &seen, self.now, &mut out) {
             let (service, now) = (instance.service, self.now.with(&self.agents));
+            self.services.record_directories(instance, now);
             let (mut full, mut expected) = (self.services.clone(), out.clone());
             full.reconcile(service, now, &mut expected);
             self.services

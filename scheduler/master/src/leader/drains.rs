@@ -61,7 +61,12 @@ impl DrainSupervisor {
         now: Instant,
     ) -> Option<DrainCommand> {
         let movable = instances.iter();
-        let movable = movable.filter(|one| !matches!(one.step, Step::Volumes | Step::System));
+        let movable = movable.filter(|one| {
+            !matches!(
+                one.step,
+                Step::Volumes | Step::Directories(_) | Step::System
+            )
+        });
         let is_overdue = row.deadline() <= now;
         let is_unmarked =
             |one: &InstanceProgress| !state.services.instances.is_migrating(one.instance);

@@ -84,11 +84,13 @@ impl Applier<'_> {
             Some(LedgerCommand::PinsWanted(roles)) => self.want_pins(roles),
             Some(LedgerCommand::Charter(command)) => self.apply_charter(command),
             Some(LedgerCommand::LevelRaised(level)) => {
+                let before = self.state.level();
                 self.state.format.raise(level);
                 // This changes nothing in a ledger whose instances have indexes.
                 if !level1::counts_instances(self.state.level()) {
                     self.state.services.assign_all_indexes(level);
                 }
+                self.begin_directories(before);
                 self.recheck_pins();
                 self.state.claim_all_hostnames();
                 Outcome::Charter

@@ -18,6 +18,7 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Short(_, name, _) => name,
         Obstacle::Port(..) | Obstacle::ValuesTaken => "ports",
         Obstacle::NoDisk | Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => "volumes",
+        Obstacle::HostDirectory => "host_directory",
         Obstacle::Offered => "offered",
     }
 }
@@ -75,6 +76,14 @@ pub fn describe(
         Obstacle::NoDisk => "no free disk matches the type and size of a volume".to_owned(),
         Obstacle::VolumesElsewhere => "the instance's volumes are on another agent".to_owned(),
         Obstacle::NamedVolume(name, state) => format!("the volume {name} {}", volume_state(state)),
+        Obstacle::HostDirectory => {
+            let paths = needs.service.iter().flat_map(|it| it.host_directories());
+            format!(
+                "the data in the host directory {:.200} is on another agent; to start without it, set \
+                 `stay_on_agent = false`",
+                Vec::from_iter(paths).join(", ")
+            )
+        }
         Obstacle::Offered => {
             "the free resources are offered to another framework; see `shoal offers`".to_owned()
         }

@@ -64,6 +64,11 @@ impl Definitions {
         self.services.iter()
     }
 
+    /// The services below a group, at any depth.
+    pub fn below(&self, group: &str) -> impl Iterator<Item = (&ServiceId, &ServiceRow)> + use<'_> {
+        self.services.range(ServiceId::below(group))
+    }
+
     pub(super) fn lookup(&self, service: u64) -> Option<(&ServiceId, &ServiceRow)> {
         let Named(id) = self.names.get(&service)?;
         self.services.get(id).map(|row| (id, row))

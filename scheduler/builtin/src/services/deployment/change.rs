@@ -93,6 +93,7 @@ impl Services {
         let actions = self.write_changes(version, changes, &layers, now, out);
         for (id, spec) in &before {
             self.limit_update((id, spec.as_deref()), &scope, undoes.is_some());
+            self.redefine_directories(id, spec.as_deref(), now);
         }
         let ids: Vec<ServiceId> = versions.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.definitions.write_groups(version, &ids, groups);

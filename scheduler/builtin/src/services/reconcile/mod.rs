@@ -59,7 +59,9 @@ impl Services {
         let Some(goal) = row.map(|row| row.goal.clone()) else {
             return;
         };
-        if !self.sites.are_timers_paused(service, *now) {
+        // An expunged instance could still write to the directories when its agent returns.
+        let keeps_directories = self.hands_over_directories(service, &goal.spec);
+        if !self.sites.are_timers_paused(service, *now) && !keeps_directories {
             self.expunge_overdue(service, &goal.spec, now.time, out);
         }
         self.drop_outdated(service);
@@ -125,6 +127,7 @@ impl Services {
             return;
         }
         self.indexes.release(service, released);
+        self.release_directories(service, released);
         self.volumes.mark_released(service, released, now.wall);
         let surplus = self.instances.identified(service).filter(|(.., identity)| {
             identity.is_some_and(|identity| released.contains(&identity.index))
@@ -150,6 +153,7 @@ impl Services {
             range: self.indexes.range_of(row),
             fleet: now.fleet,
             total: members.len(),
+            hands_over_directories: self.hands_over_directories(row.number, &row.goal.spec),
         };
         let mut actions = rollout.decide(Replica::all(self.indexes.rows(row.number), members));
         if now.bugs.has(shoal_api::Bug::StopBeforeReplacement) {

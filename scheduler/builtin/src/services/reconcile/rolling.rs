@@ -173,6 +173,8 @@ pub(super) struct Rollout<'a> {
     pub(super) total: usize,
     /// The starts that wait for the backoff of their index, or that its restart limit forbids.
     pub(super) delayed: BTreeSet<(u32, Generation)>,
+    /// Whether the single instance stays with its host directories.
+    pub(super) hands_over_directories: bool,
 }
 
 impl Rollout<'_> {
@@ -181,6 +183,13 @@ impl Rollout<'_> {
         Actions {
             stop: self.stops(&replicas),
             start: self.starts(&replicas),
+        }
+    }
+
+    fn bounds(&self) -> (u32, u32) {
+        match self.hands_over_directories {
+            true => (0, self.goal.instances),
+            false => self.goal.bounds(),
         }
     }
 
@@ -249,7 +258,7 @@ impl Rollout<'_> {
         };
         let least = match self.is_system() {
             true => system::minimum_healthy(&self.goal.spec, ready().count()),
-            false => self.goal.bounds().0,
+            false => self.bounds().0,
         };
         let available = ready().flat_map(|replica| {
             let current = replica.current().map(|one| one.id);
@@ -305,9 +314,12 @@ impl Rollout<'_> {
 
     fn starts(&self, replicas: &[Replica<'_>]) -> Vec<(u32, Generation)> {
         let (goal, spec) = (self.goal, &self.goal.spec);
-        // Two instances of one index would share an agent, a volume or a writable layer.
-        let is_exclusive =
-            self.is_system() || spec.has_volumes() || goal.hands_over() || spec.hands_over_export();
+        // Two instances of one index would share an agent, a volume, a host directory or a writable layer.
+        let is_exclusive = self.is_system()
+            || spec.has_volumes()
+            || goal.hands_over()
+            || spec.hands_over_export()
+            || self.hands_over_directories;
         let (mut vacant, mut updated, mut migrated) = (Vec::new(), Vec::new(), Vec::new());
         for replica in replicas.iter().filter(|one| one.current().is_none()) {
             let start = match replica.target {
@@ -331,7 +343,7 @@ impl Rollout<'_> {
         updated.sort_by_key(|(rank, _)| *rank);
         let is_strict = spec.upgrade.is_strict();
         let is_updating = goal.former.is_some() && goal.pace != Pace::Held;
-        let most = goal.bounds().1 as usize;
+        let most = self.bounds().1 as usize;
         // A migration may start one extra instance even if updates may not.
         let most_moving = most.max(goal.instances as usize + usize::from(!is_strict));
         let most_vacant = match !self.is_system() && (is_updating || is_strict) {

@@ -222,6 +222,7 @@ impl Services {
             ..seen.findings
         };
         self.observe(id, &Seen { findings, ..*seen }, *now, out);
+        self.record_directories(id, now);
     }
 
     /// Handles an orphan whose volumes moved after the backup. Returns false if it uses the older copy, and stops it.

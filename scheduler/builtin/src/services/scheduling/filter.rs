@@ -7,10 +7,10 @@ use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, Resources, ServiceId, Se
 
 use super::stateful;
 use crate::limits::BALANCE_WAIT;
-use crate::placement::{ANY_INSTANCE, Affinity, Cause, Filter, Needs, Obstacle, Target};
+use crate::placement::{ANY_INSTANCE, Affinity, Candidate, Cause, Filter, Needs, Obstacle, Target};
 use crate::services::instances::is_inactive;
 use crate::services::instances::table::IdentityRow;
-use crate::services::launch::Definition;
+use crate::services::launch::{Definition, Open};
 use crate::services::volumes::resize::Resize;
 use crate::services::{Context, Fate, InstanceRow, ServiceRow, Services, supports_level};
 
@@ -34,6 +34,16 @@ impl Services {
                 if !filter.occupied.contains(&agent) && now.fleet.is_stopping(agent, row.number) {
                     filter.occupied.insert(agent);
                 }
+            }
+        }
+        let id = self.lookup(row.number).map(|(id, _)| id);
+        if let Some(agent) = id.and_then(|id| self.directory_agent(id, spec, now.fleet)) {
+            filter.stay_on(agent);
+            // An instance that was unreachable may still run there.
+            let mut placed = self.instances_of(row.number).filter_map(|it| it.1.placed());
+            let is_pending = self.instances_of(row.number).any(|it| it.1.is_pending());
+            if is_pending && placed.any(|it| it.agent == agent) {
+                filter.occupied.insert(agent);
             }
         }
         if !filter.is_pinned {
@@ -165,30 +175,51 @@ impl Services {
         }
     }
 
-    /// Makes a pending instance wait briefly for the agent that has its layer, if it fits there and is not `excluded`.
-    pub(super) fn prefer_layer(
+    /// Makes a pending instance wait briefly for the agent of its companions or of its layer, if it fits there and is not
+    /// `excluded`.
+    pub(super) fn prefer(
         &self,
         (instance, definition): (InstanceId, Definition<'_>),
         filter: &mut Filter<'_>,
-        excluded: [&BTreeSet<AgentId>; 2],
+        open: &[Open<'_>],
+        excluded: &[&BTreeSet<AgentId>],
         now: Context<'_>,
     ) {
-        let (index, config) = (definition.index, definition.spec.config);
-        let Some(layer) = self.volumes.predecessor(instance.service, index, config) else {
+        let Some((id, row)) = self.service_of(instance) else {
             return;
         };
-        let agent = layer.agent.into();
-        let waits = self.numbered(instance.service).is_some_and(|row| {
-            (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
-                || self.instances.waits_for_balance(row, now)
-        });
-        if waits
-            && excluded.iter().all(|it| !it.contains(&agent))
-            && now.fleet.is_schedulable(agent)
-            && Target::of(now.fleet, agent).is_some_and(|it| filter.fit(instance, &it).is_some())
-        {
-            filter.affinities.insert(instance, Affinity::Only(agent));
+        let (index, spec) = (definition.index, definition.spec);
+        let layer = self
+            .volumes
+            .predecessor(instance.service, index, spec.config);
+        let layer = layer.filter(|_| !spec.is_resident());
+        let companions = self.companion_agents((id, spec), open, now.fleet);
+        if layer.is_none() && companions.is_empty() {
+            return;
         }
+        let waits = (row.delay.until..row.delay.until + BALANCE_WAIT).contains(&now.time)
+            || self.instances.waits_for_balance(row, now);
+        let is_offered = |agent: &AgentId| {
+            let mut own = open.iter().filter(|it| it.target.agent == *agent);
+            own.any(|it| {
+                it.is_open_to(&spec.holding.role) && filter.fit(instance, &it.target).is_some()
+            })
+        };
+        let mut agents =
+            Vec::from_iter(companions.into_iter().filter(|it| waits || is_offered(it)));
+        if let Some(layer) = layer.filter(|_| waits) {
+            // An older service that merely restarts keeps its agent and its files.
+            let at = if self.is_older(id) { 0 } else { agents.len() };
+            agents.insert(at, layer.agent.into());
+        }
+        let found = agents.into_iter().find(|agent| {
+            excluded.iter().all(|it| !it.contains(agent))
+                && now.fleet.is_schedulable(*agent)
+                && Target::of(now.fleet, *agent)
+                    .is_some_and(|it| filter.fit(instance, &it).is_some())
+        });
+        let affinity = found.map(|agent| (instance, Affinity::Only(agent)));
+        filter.affinities.extend(affinity);
     }
 
     /// The agents that pending instances pass over, because a better one is `offered` or is about to be.

@@ -110,7 +110,12 @@ impl<'a> Forecast<'a> {
             let moved = self.moved.get(&id).copied();
             moved.or((!leaves(id)).then_some(placed.agent))
         });
-        Filter::new(Needs::service(spec), self.fleet, agents)
+        let mut filter = Filter::new(Needs::service(spec), self.fleet, agents);
+        let id = self.services.lookup(service).map(|(id, _)| id);
+        if let Some(agent) = id.and_then(|id| self.services.directory_agent(id, spec, self.fleet)) {
+            filter.stay_on(agent);
+        }
+        filter
     }
 
     /// Takes the resources of a replacement from a target.

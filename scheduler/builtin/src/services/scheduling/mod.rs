@@ -6,3 +6,4 @@ pub(super) mod planner;
 pub(super) mod preemption;
 mod rebalance;
 pub(super) mod stateful;
+mod ties;

@@ -210,7 +210,7 @@ impl Planner {
             cursor.visited += 1;
             search.work += PLACEMENT_WORK;
             let avoided = &cursor.avoided;
-            services.prefer_layer((instance, own), &mut filter, [avoided, &closed], now);
+            services.prefer((instance, own), &mut filter, open, &[avoided, &closed], now);
             let found = search.find(&*open, &mut filter, instance, |filter, one| {
                 let agent = one.target.agent;
                 let is_emptier = |it: &Target<'_>| filter.load(it.agent) < filter.load(agent);
@@ -246,12 +246,16 @@ pub(super) fn siblings(open: &[Open<'_>], row: &ServiceRow) -> Vec<usize> {
     if row.goal.former.is_none() {
         return Vec::new();
     }
-    let tasks = open.iter().enumerate().flat_map(|(at, one)| {
+    Vec::from_iter(planned(open).filter(|it| it.1 == row.number).map(|it| it.0))
+}
+
+/// For each instance that a plan has placed so far, the position of its offer and the number of its service.
+pub(super) fn planned(open: &[Open<'_>]) -> impl Iterator<Item = (usize, u64)> {
+    open.iter().enumerate().flat_map(|(at, one)| {
         let unbuilt = one.placement.unbuilt.iter().map(|it| &it.0);
         let claims = unbuilt.chain(&one.placement.claims);
         claims.map(move |claim| (at, claim.instance.service))
-    });
-    Vec::from_iter(tasks.filter(|it| it.1 == row.number).map(|it| it.0))
+    })
 }
 
 impl Backlog {

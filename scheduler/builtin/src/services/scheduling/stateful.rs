@@ -75,6 +75,7 @@ pub(crate) fn place(
                 own.is_some_and(|own| return_home(service, home, own, fixed).is_some())
             }
             None => {
+                services.prefer((service.2, service.1), &mut rules, open, &[], now);
                 let found =
                     search.find(open, &mut rules, service.2, |_, it| it.placement.is_empty());
                 found.is_some_and(|(at, _)| {

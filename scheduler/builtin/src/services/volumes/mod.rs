@@ -1,6 +1,7 @@
 //! The volumes of services: where they are, how they are reserved and resized, and how they reach a trash.
 
 pub(super) mod carry;
+pub(super) mod directories;
 mod disks;
 mod generations;
 pub(super) mod homes;
@@ -21,13 +22,14 @@ use shoal_ledger::{Proto, Table};
 use super::section;
 use super::snapshot::tables;
 use carry::CarryRow;
+use directories::Directories;
 use homes::{HomeIndexRow, HomeRow};
 use layers::LayersRow;
 use named::NamedVolumes;
 use transfers::{Subject, Transfers};
 use trash::TrashMoves;
 
-/// The persistent data of services: homes, named volumes and writable layers, and their transfers.
+/// The persistent data of services: homes, named volumes, host directories and writable layers, and their transfers.
 ///
 /// # Invariants
 /// - only existing homes have an index;
@@ -46,6 +48,7 @@ pub struct Volumes {
     /// Keyed by subject. The location of the copy is in the home or the binding, not in this row.
     generations: Table<String, Proto<VolumeGeneration>>,
     pub named: NamedVolumes,
+    pub directories: Directories,
     /// Moves and restores.
     pub transfers: Transfers,
     /// The volumes that are on their way to a trash.
@@ -61,6 +64,7 @@ impl Default for Volumes {
             carries: Table::new(section(63)),
             generations: Table::new(section(71)),
             named: NamedVolumes::default(),
+            directories: Directories::default(),
             transfers: Transfers::default(),
             trash: TrashMoves::default(),
         }
@@ -69,7 +73,7 @@ impl Default for Volumes {
 
 tables!(
     Volumes: homes = 13, home_indexes = 16, kept_layers = 62, carries = 63, generations = 71; named,
-    transfers, trash
+    directories, transfers, trash
 );
 
 impl Volumes {

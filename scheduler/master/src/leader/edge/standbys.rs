@@ -209,7 +209,12 @@ impl<'a> Service<'a> {
     fn wanted(&self, deadlines: &mut Deadlines) -> usize {
         let (services, declared) = (&self.state.services, wanted(self.spec));
         let Some(subject) = self.state.restorable_volume(self.site, self.row) else {
-            return if self.spec.has_volumes() { 0 } else { declared };
+            let directory = services.directory_agent(self.id, self.spec, &self.state.fleet());
+            return if self.spec.has_volumes() || directory.is_some() {
+                0
+            } else {
+                declared
+            };
         };
         let due = self
             .site

@@ -9,7 +9,7 @@ use shoal_api::{
     AgentId, AgentInfo, Capability, Feature, FormatLevel, InstanceId, Resources, TaskKey,
     host_ports,
 };
-use shoal_builtin::services::{Consequence, Context, NamedVolumes};
+use shoal_builtin::services::{Consequence, Context, Moment, NamedVolumes};
 use shoal_builtin::{Fleet, Services};
 use shoal_offers::{Offers, OffersCommand};
 
@@ -85,6 +85,10 @@ impl Fleet for Agents<'_> {
         self.level.supports(Feature::HostPidPermissions)
     }
 
+    fn has_host_directories(&self) -> bool {
+        self.level.supports(Feature::HostDirectories)
+    }
+
     fn is_stopping(&self, id: AgentId, service: u64) -> bool {
         self.offers.tasks_of_agent(id).any(|task| {
             task.row.kill.is_some()
@@ -141,6 +145,16 @@ impl Applier<'_> {
         );
         self.apply_consequences(consequences);
         result
+    }
+
+    /// Records the host directories of running instances, if the level has just reached that feature.
+    pub(crate) fn begin_directories(&mut self, before: FormatLevel) {
+        let (level, feature) = (self.state.level(), Feature::HostDirectories);
+        if level.supports(feature) && !before.supports(feature) {
+            self.change_services(|services, now, _| {
+                services.begin_directories(Moment { level, ..*now }.with(now.fleet));
+            });
+        }
     }
 
     /// Runs the jobs that deployments wait for. Returns whether a deployment has continued or failed.

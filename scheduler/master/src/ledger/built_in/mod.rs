@@ -374,6 +374,9 @@ impl Applier<'_> {
         };
         let matters = services.observe(instance, &seen, now, &mut out);
         self.apply_consequences(out);
+        if matters {
+            self.change_services(|services, now, _| services.record_directories(instance, now));
+        }
         matters.then_some((instance.service, trigger))
     }
 

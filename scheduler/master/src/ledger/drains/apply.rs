@@ -122,6 +122,9 @@ impl Applier<'_> {
         }
         let mut touched = BTreeSet::new();
         for id in instances_on(self.state, agent) {
+            if pinned(self.state, id).is_some() {
+                continue;
+            }
             let services = &mut self.state.services;
             let is_marked = services.instances.is_migrating(id)
                 && services.instances.migration_target(id).is_none();
@@ -159,10 +162,10 @@ impl Applier<'_> {
         let mark_gone = row.mark_gone;
         let (mut instances, mut unmoved) = (Vec::new(), Vec::new());
         for id in instances_on(self.state, agent) {
-            let Some((service, row)) = self.state.services.service_of(id) else {
+            let Some((service, _)) = self.state.services.service_of(id) else {
                 continue;
             };
-            let reason = match pinned(&row.goal.spec) {
+            let reason = match pinned(self.state, id) {
                 // A system service loses its instance with the agent, and needs no replacement.
                 Some(Step::System) => continue,
                 Some(step) => step.describe(self.state),
@@ -196,6 +199,9 @@ impl Applier<'_> {
             let Some(target) = offers.agent(*to).filter(|_| offers.orders(*to).is_none()) else {
                 continue;
             };
+            if pinned(self.state, *instance).is_some() {
+                continue;
+            }
             let message = format!("rebalancing to {}", target.info.name);
             let services = &mut self.state.services;
             if !services.instances.is_migrating(*instance) && services.migrate(*instance, Some(*to))

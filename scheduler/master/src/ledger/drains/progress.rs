@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, InstanceId, Instant, ServiceSpec};
+use shoal_api::{AgentId, InstanceId, Instant};
 use shoal_builtin::Fleet;
 use shoal_builtin::placement::Cause;
 use shoal_builtin::services::{Fate, Forecast, InstanceRow, Move, NoPlacement, Placed};
@@ -43,6 +43,8 @@ pub enum Step {
     GivenUp,
     /// It has persistent volumes.
     Volumes,
+    /// It stays with the host directories of the service with this number.
+    Directories(u64),
     /// It belongs to a system service.
     System,
 }
@@ -51,7 +53,11 @@ impl Step {
     /// Whether the instance cannot migrate as the cluster is now. A system instance does not need to.
     pub fn is_blocked(self) -> bool {
         match self {
-            Step::Unplaceable(_) | Step::OverQuota | Step::GivenUp | Step::Volumes => true,
+            Step::Unplaceable(_)
+            | Step::OverQuota
+            | Step::GivenUp
+            | Step::Volumes
+            | Step::Directories(_) => true,
             Step::Queued
             | Step::Placing
             | Step::Backoff
@@ -84,6 +90,15 @@ impl Step {
                     return format!("no other agent has enough free {name}");
                 }
             },
+            Step::Directories(service) => {
+                let row = state.services.numbered(service);
+                let paths = row.iter().flat_map(|it| it.goal.spec.host_directories());
+                return format!(
+                    "it stays with its host directory {:.200} on this agent; to move it without that data, set \
+                     `stay_on_agent = false`",
+                    Vec::from_iter(paths).join(", ")
+                );
+            }
             Step::Queued => "waiting until the service's upgrade strategy allows a replacement",
             Step::Placing => "its replacement is waiting for an offer",
             Step::Backoff => "its replacement is delayed, because instances of the service failed",
@@ -96,11 +111,16 @@ impl Step {
     }
 }
 
-/// Why instances of this definition never migrate, if so.
-pub(crate) fn pinned(spec: &ServiceSpec) -> Option<Step> {
-    match spec.kind == ServiceKind::Everywhere {
-        true => Some(Step::System),
-        false => spec.has_volumes().then_some(Step::Volumes),
+/// Why an instance never migrates, if so.
+pub(crate) fn pinned(state: &State, instance: InstanceId) -> Option<Step> {
+    let services = &state.services;
+    let spec = &services.numbered(instance.service)?.goal.spec;
+    if spec.kind == ServiceKind::Everywhere {
+        Some(Step::System)
+    } else if services.is_tied_by_directories(instance, &state.fleet()) {
+        Some(Step::Directories(instance.service))
+    } else {
+        spec.has_volumes().then_some(Step::Volumes)
     }
 }
 
@@ -199,7 +219,7 @@ pub(crate) fn step_of(state: &State, instance: InstanceId, now: Instant) -> Step
     let Some((_, service)) = services.service_of(instance) else {
         return Step::Queued;
     };
-    if let Some(step) = pinned(&service.goal.spec) {
+    if let Some(step) = pinned(state, instance) {
         return step;
     }
     let replacement = services.instances.replacement_of(instance);

@@ -1,10 +1,10 @@
 //! Derives the moves of a drain with `--move-volumes`. An agent sends one move at a time.
 
-use shoal_api::{AgentId, Instant};
+use shoal_api::{AgentId, InstanceId, Instant};
 use shoal_builtin::services::InstanceRow;
 use shoal_builtin::services::transfers::{Phase, Start, Subject};
 
-use super::DrainRow;
+use super::{DrainRow, Step};
 use crate::ledger::state::State;
 
 /// What the volumes on a draining agent wait for.
@@ -54,6 +54,19 @@ pub fn volume_step(state: &State, agent: AgentId, subject: &Subject) -> VolumeSt
         }
     }
     let subjects = state.moves_with(subject);
+    let (services, fleet) = (&state.services, state.fleet());
+    for number in services.services_using(subjects.iter().cloned()) {
+        let found = services.service_of(InstanceId {
+            service: number,
+            number: 0,
+        });
+        if let Some((id, row)) = found
+            && services.directory_agent(id, &row.goal.spec, &fleet) == Some(agent)
+        {
+            let why = Step::Directories(number).describe(state);
+            return VolumeStep::Blocked(format!("{id} uses them, and {why}"));
+        }
+    }
     let start = state.choose_target(subject).and_then(|to| {
         let start = Start::of_move(subject.clone(), to);
         state.check_source(&start, &subjects).map(|_| start)

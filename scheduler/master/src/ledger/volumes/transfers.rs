@@ -439,6 +439,9 @@ impl Applier<'_> {
     pub(crate) fn follow_lost_machine(&mut self, agent: AgentId) {
         if self.state.is_removed(agent) {
             self.state.services.volumes.mark_lost(agent);
+            if self.state.services.volumes.directories.forget_agent(agent) {
+                self.revive_volume_users();
+            }
         }
     }
 
