@@ -76,6 +76,7 @@ macro_rules! words {
 }
 
 mod check;
+mod compose;
 mod constraint;
 mod container;
 mod digest;
@@ -94,6 +95,7 @@ mod task;
 mod workload;
 
 pub use check::{Check, Health, PortRef, Ready};
+pub use compose::ProjectVolumes;
 pub use constraint::Constraint;
 pub use container::{Capabilities, Device, Dns, Hook, Pid, Tmpfs, Ulimit, UlimitRange, Word};
 pub use digest::ImageDigest;

@@ -39,6 +39,8 @@ pub struct StopProject {
     pub force: bool,
     /// Whether its named volumes then move to the trash. External volumes stay, and those that others use.
     pub volumes: bool,
+    /// Whether `volumes` includes those that stand for relative directories of a Compose file, such as `./data`.
+    pub directories: bool,
     /// After this time, a stage that is still in progress fails, and the later ones never start. The default is 600.
     pub timeout_seconds: Option<f64>,
 }

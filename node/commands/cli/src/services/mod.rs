@@ -103,7 +103,7 @@ fn run_ordinary(
         ServicesCommand::Restart(flags) => actions::restart(client, form, flags),
         ServicesCommand::Suspend(flags) => actions::suspend(client, form, flags),
         ServicesCommand::Stop(flags) if flags.volumes => {
-            project_actions::stop_with_volumes(client, form, &flags.target)
+            project_actions::stop_with_volumes(client, form, &flags.target, flags.directories)
         }
         ServicesCommand::Stop(flags) => actions::stop(client, form, &flags.target),
         ServicesCommand::History(flags) => history::history(client, form, flags),
@@ -239,6 +239,9 @@ pub struct StopFlags {
     /// Wait for a project to stop, then move its named volumes to the trash. Volumes that others use stay.
     #[arg(short, long)]
     pub volumes: bool,
+    /// With --volumes, also remove the volumes of relative directories in a Compose file, such as ./data.
+    #[arg(long, requires = "volumes")]
+    pub directories: bool,
 }
 
 /// `shoal resume`.

@@ -95,6 +95,7 @@ pub(super) fn stop_with_volumes(
     client: &Client,
     form: OutputForm,
     flags: &AlterFlags,
+    directories: bool,
 ) -> Result<(), Failure> {
     let path = format!("/{}", flags.service.trim_matches('/'));
     if super::list::fetch(client)?.contains_key(&path)
@@ -121,24 +122,26 @@ pub(super) fn stop_with_volumes(
         form,
         &group,
         flags,
-        Some(&named_volumes::list(client)?),
+        Some((&named_volumes::list(client)?, directories)),
     )? {
         true => Ok(()),
-        false => old_master::stop_with_volumes(client, form, &group, flags),
+        false => old_master::stop_with_volumes(client, form, &group, flags, directories),
     }
 }
 
-/// With the cluster's `volumes`, it removes the project's too. Returns false if the cluster needs an upgrade for it.
+/// With the cluster's `volumes` and `--directories`, it removes the project's too. Returns false if the cluster needs an upgrade for it.
 fn remove(
     client: &Client,
     form: OutputForm,
     group: &Group,
     flags: ChangeFlags,
-    volumes: Option<&[NamedVolume]>,
+    volumes: Option<(&[NamedVolume], bool)>,
 ) -> Result<bool, Failure> {
+    let (volumes, directories) = volumes.unzip();
     let request = StopProject {
         force: flags.force,
         volumes: volumes.is_some(),
+        directories: directories.unwrap_or_default(),
         timeout_seconds: Some(flags.timeout.as_secs_f64()),
     };
     let Some(started) = operation::start(client, &group.path, Verb::Stop, &request)? else {

@@ -18,6 +18,7 @@ use shoal_spec::limits::SITE_STOP_ORDER;
 use shoal_spec::operations::{Action, Kind, contains};
 use shoal_spec::read::{self, MultiSite};
 use shoal_v1::project_operations::StopProject;
+use shoal_workload::model::ProjectVolumes;
 
 use super::plan::{Draft, Project, allowed, others, problem};
 
@@ -162,7 +163,7 @@ pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, B
         ));
     }
     if request.volumes {
-        stages.extend(Some(volumes(project)?).filter(|it| !it.changes.is_empty()));
+        stages.extend(Some(volumes(project, request)?).filter(|it| !it.changes.is_empty()));
     }
     let findings = project
         .planner
@@ -267,8 +268,8 @@ fn remove_jobs(
     Ok(())
 }
 
-fn volumes(project: &Project) -> Result<Stage, Box<Reply>> {
-    let (path, external, mut stage) = (&project.path, external_volumes(project), Stage::default());
+fn volumes(project: &Project, request: &StopProject) -> Result<Stage, Box<Reply>> {
+    let (path, kept, mut stage) = (&project.path, project_volumes(project), Stage::default());
     for volume in project
         .planner
         .named_volumes(&project.master)
@@ -277,12 +278,11 @@ fn volumes(project: &Project) -> Result<Stage, Box<Reply>> {
     {
         let mut change = Change::new(Kind::Volume, &volume.name, Action::Remove);
         let user = volume.used_by.iter().find(|it| !contains(path, it));
-        let is_external = volume.name[path.len()..]
-            .split(['/', '@'])
-            .any(|it| external.contains(it));
+        let directory = kept.directory_reason(path, &volume.name);
         change.message = user
             .map(|it| format!("{it} uses it"))
-            .or_else(|| is_external.then(|| "it may be external".to_owned()));
+            .or_else(|| kept.external_reason(path, &volume.name))
+            .or(directory.filter(|_| !request.directories));
         change.is_unchanged = change.message.is_some();
         if !change.is_unchanged {
             project
@@ -294,9 +294,8 @@ fn volumes(project: &Project) -> Result<Stage, Box<Reply>> {
     Ok(stage)
 }
 
-/// The last segments of their names. The earlier container rules do not record `external`, so all their volumes count.
-fn external_volumes(project: &Project) -> BTreeSet<String> {
-    let (mut specs, mut names) = (Specs::default(), BTreeSet::new());
+fn project_volumes(project: &Project) -> ProjectVolumes {
+    let (mut specs, mut volumes) = (Specs::default(), ProjectVolumes::default());
     for (name, row) in project
         .view
         .state
@@ -313,12 +312,7 @@ fn external_volumes(project: &Project) -> BTreeSet<String> {
     let containers = services
         .flat_map(|it| Vec::from_iter(it.sidecars.values().cloned().chain([it.container()])));
     for own in containers.chain(specs.document.job.values().map(|it| it.container())) {
-        let is_unknown = own
-            .image
-            .is_some_and(|it| it.0.docker_defaults && !it.0.docker_rules);
-        let kept = own.volumes.iter().filter(|it| it.external || is_unknown);
-        names
-            .extend(kept.filter_map(|it| Some(it.source.as_ref()?.rsplit('/').next()?.to_owned())));
+        volumes.add(&own);
     }
-    names
+    volumes
 }

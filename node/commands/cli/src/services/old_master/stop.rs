@@ -6,6 +6,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::export::{self, Specs};
 use shoal_v1::deployments::{self, DeploymentList};
+use shoal_workload::model::ProjectVolumes;
 
 use crate::group::{self, Group};
 use crate::list::confirm;
@@ -96,25 +97,23 @@ pub(in crate::services) fn stop_with_volumes(
     form: OutputForm,
     project: &Group,
     flags: ChangeFlags,
+    directories: bool,
 ) -> Result<(), Failure> {
     let path = &project.path;
-    let external = external_volumes(client, project)?;
+    let kept = project_volumes(client, project)?;
     stop(client, form, project, flags)?;
     let mut volumes = named_volumes::list(client)?;
     volumes.retain(|it| group::contains(path, &it.name));
     let mut result = Ok(());
     for volume in &volumes {
         let name = &volume.name;
-        match volume.used_by.iter().find(|it| !group::contains(path, it)) {
-            Some(user) => say(format!("the volume {name} stays, because {user} uses it")),
-            None if name[path.len()..]
-                .split(['/', '@'])
-                .any(|part| external.iter().any(|it| it == part)) =>
-            {
-                say(format!(
-                    "the volume {name} stays, because it may be external"
-                ));
-            }
+        let user = volume.used_by.iter().find(|it| !group::contains(path, it));
+        let reason = user
+            .map(|it| format!("{it} uses it"))
+            .or_else(|| kept.external_reason(path, name))
+            .or(kept.directory_reason(path, name).filter(|_| !directories));
+        match reason {
+            Some(why) => say(format!("the volume {name} stays, because {why}")),
             // A refusal does not keep the other volumes.
             None => result = result.and(named_volumes::remove(client, form, name)),
         }
@@ -122,9 +121,8 @@ pub(in crate::services) fn stop_with_volumes(
     result
 }
 
-/// The last segments of their names. The earlier container rules do not record `external`, so all their volumes count.
-fn external_volumes(client: &Client, project: &Group) -> Result<Vec<String>, Failure> {
-    let mut names = Vec::new();
+fn project_volumes(client: &Client, project: &Group) -> Result<ProjectVolumes, Failure> {
+    let mut volumes = ProjectVolumes::default();
     for member in project.members() {
         let Specs { document, .. } =
             parse(client.get(&format!("{}/{}", export::PATH, encode(member)))?)?;
@@ -133,16 +131,10 @@ fn external_volumes(client: &Client, project: &Group) -> Result<Vec<String>, Fai
             .values()
             .flat_map(|it| it.sidecars.values().cloned().chain([it.container()]));
         for own in services.chain(document.job.values().map(|it| it.container())) {
-            let is_unknown = own
-                .image
-                .is_some_and(|it| it.0.docker_defaults && !it.0.docker_rules);
-            let kept = own.volumes.iter().filter(|it| it.external || is_unknown);
-            names.extend(
-                kept.filter_map(|it| Some(it.source.as_ref()?.rsplit('/').next()?.to_owned())),
-            );
+            volumes.add(&own);
         }
     }
-    Ok(names)
+    Ok(volumes)
 }
 
 /// Whether a deployment in progress changes services both inside and outside a group.
