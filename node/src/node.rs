@@ -525,6 +525,7 @@ impl Node {
             &self.api,
         );
         publish::report_nfs(feed.clone(), &agent);
+        publish::report_databases(feed.clone(), &agent);
         publish::follow_session(feed, &agent);
         tokio::spawn(networks.run(sources, stopped));
         shoal_edge_shell::site::agent::start(&agent.window, &self.gossip, site_routes);

@@ -124,6 +124,15 @@ pub fn report_nfs(feed: Feed, agent: &AgentRuntime) {
     });
 }
 
+/// Reports the named volumes that hold database files to the masters, which refuse a second writer.
+pub fn report_databases(feed: Feed, agent: &AgentRuntime) {
+    tokio::spawn(agent.window.clone().watch_databases(move |all| {
+        let found = all.found().take(shoal_proxy::limits::DATABASE_VOLUMES);
+        let found = found.map(|(volume, engine)| (volume.to_owned(), engine.to_owned()));
+        feed.report(|it| it.databases = found.collect());
+    }));
+}
+
 /// Reconnects the feed whenever the session returns, because TCP can take minutes to notice the outage.
 pub fn follow_session(feed: Feed, agent: &AgentRuntime) {
     let mut status = agent.window.status.clone();

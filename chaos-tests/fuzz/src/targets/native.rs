@@ -165,6 +165,7 @@ fn route_messages() -> Vec<Vec<u8>> {
         forwarding: Some(Default::default()),
         nfs: Some(Default::default()),
         secret_files: vec![Default::default()],
+        databases: [Default::default()].into(),
         floating: Some(Default::default()),
         failures: vec![Failure {
             service: route.service.clone(),

@@ -89,6 +89,8 @@ fn legacy_streams(request: &FeedRequest) -> Vec<LegacyStream> {
     network.network = rest.network.take();
     forwarding.forwarding = rest.forwarding.take();
     floating.floating = rest.floating.take();
+    // Such a master ignores them, so they are not worth a connection.
+    rest.databases.clear();
     let reports = [rest, network, forwarding, floating]
         .into_iter()
         .filter(|it| it.encoded_len() > 0);

@@ -58,3 +58,5 @@ pub const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 pub const PROBE_RETRY: Duration = Duration::from_secs(2);
 /// Entries of `secrets_dir` that an agent reports. More: `shoal secret set` does not warn of them.
 pub const SECRET_FILES: usize = 1_000;
+/// Named volumes with database files that an agent reports. More: a second writer of the others is not refused.
+pub const DATABASE_VOLUMES: usize = 1_000;

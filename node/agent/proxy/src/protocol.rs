@@ -118,6 +118,9 @@ pub struct Greeting {
     /// The secret names that files in its `secrets_dir` claim.
     #[prost(string, repeated, tag = "88")]
     pub secret_files: Vec<String>,
+    /// The engine of each named volume that holds database files, by the volume's full name.
+    #[prost(btree_map = "string, string", tag = "85")]
+    pub databases: std::collections::BTreeMap<String, String>,
 }
 
 /// An agent's problems with forwarding logs and metrics. An empty message means none.

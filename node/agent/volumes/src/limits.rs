@@ -34,3 +34,15 @@ pub const SCRUB_BYTES: u64 = 32 * 1024 * 1024;
 pub const SNAPSHOT_LOCK: Duration = Duration::from_millis(200);
 /// Bytes in the header of one edited file. More: refused.
 pub const SYNC_HEADER_BYTES: u64 = 64 * 1024;
+/// Levels of directories below a volume's root that are searched for database files. Deeper ones are not found.
+pub const DATABASE_DEPTH: usize = 4;
+/// Entries of a volume that one such scan lists. Later ones are not found.
+pub const DATABASE_ENTRIES: usize = 2_000;
+/// Entries that it lists of one directory, so that a large one does not hide the others.
+pub const DATABASE_DIRECTORY_ENTRIES: usize = 500;
+/// Files whose first bytes it reads. Later ones are known only by their names.
+pub const DATABASE_HEADERS: usize = 64;
+/// The shortest pause between two scans. It grows to a quarter of the time since a task of the volume changed.
+pub const DATABASE_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The longest such pause.
+pub const DATABASE_PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -38,6 +38,8 @@ pub struct Hub {
     pub nfs: Reports<String>,
     /// The secret names that files on agents claim.
     pub secret_files: Reports<Vec<String>>,
+    /// The engines of the named volumes that hold database files.
+    databases: Reports<BTreeMap<String, String>>,
     /// The services to which agents cannot forward clients.
     pub broken_paths: Reports<Vec<Failure>>,
     /// The holders of floating addresses.
@@ -94,6 +96,11 @@ impl Hub {
             .get(node)
             .map(|it| it.1.clone())
             .unwrap_or_default()
+    }
+
+    /// The engine whose files an agent has found in the named volume with this full name, such as `PostgreSQL`.
+    pub fn database_in(&self, node: NodeId, volume: &str) -> Option<String> {
+        self.databases.get(node)?.get(volume).cloned()
     }
 
     /// Serves one agent. The offered routes must come from a linearizable read that began after it connected.
@@ -195,6 +202,11 @@ impl Hub {
         let files = Vec::from_iter(files.map(|it| printable(it)));
         self.secret_files
             .set(node, stamp, Some(files).filter(|it| !it.is_empty()));
+        let databases = report.databases.iter();
+        let databases = databases.take(shoal_proxy::limits::DATABASE_VOLUMES);
+        let databases = BTreeMap::from_iter(databases.map(|it| (printable(it.0), printable(it.1))));
+        self.databases
+            .set(node, stamp, Some(databases).filter(|it| !it.is_empty()));
         self.floating.store(node, stamp, report.floating);
         self.networks.store(node, stamp, report.network);
     }

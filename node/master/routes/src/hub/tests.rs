@@ -197,6 +197,14 @@ async fn tables_and_changing_reports_share_one_connection() {
                 tokio::task::yield_now().await;
             }
         }
+        for engine in [Some("Redis".to_owned()), None] {
+            let found = engine.iter().map(|it| ("/shop/db".to_owned(), it.clone()));
+            feed.report(|it| it.databases = found.collect());
+            while hub.database_in(PEER, "/shop/db") != engine {
+                tokio::task::yield_now().await;
+            }
+            assert_eq!(hub.database_in(PEER, "/shop/uploads"), None);
+        }
     };
     tokio::select! {
         () = feed.run(masters, Some(&received)) => unreachable!("the feed never ends"),
