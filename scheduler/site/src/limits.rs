@@ -64,8 +64,8 @@ pub const FLOATING_RESTART: Duration = Duration::from_secs(30);
 pub const FLOATING_PATIENCE: Duration = Duration::from_secs(2);
 /// Interval of gratuitous ARP, for clients that missed a move. Ours.
 pub const FLOATING_REANNOUNCE: Duration = Duration::from_secs(4);
-/// The fewest members of a site that grant a lease. Ours: a majority of two tolerates no failure.
-pub const LEASE_MEMBERS: usize = 3;
+/// The fewest members of a site that grant a lease.
+pub const LEASE_MEMBERS: usize = shoal_api::site::LEASE_MEMBERS;
 /// Interval at which a task asks for its lease, or renews it. Ours.
 pub const LEASE_RENEWAL: Duration = Duration::from_secs(1);
 /// How long an answer counts, and how long a claim without a majority keeps its promises. Ours: one lost round.

@@ -49,6 +49,9 @@ pub(super) fn add_index_rules(root: &Key, service: &Service, spec: &mut ServiceS
         root.refuse_if(is_system, "kill_first", why);
         spec.demands.push(Rule::HighestIndex.into());
     }
+    if service.update.check_start == Some(false) {
+        spec.demands.push(Rule::NoStartCheck.into());
+    }
     if service.restart.per_index {
         let why = "cannot be combined with `site` or `instances = \"all\"`";
         root.refuse_if(

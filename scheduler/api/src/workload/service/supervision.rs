@@ -39,6 +39,8 @@ pub enum Rule {
     HighestIndex,
     /// Failures, the backoff and the restart limit count for each index. Only masters read it.
     PerIndex,
+    /// An update waits even if no agent could ever start its instances. Only masters read it.
+    NoStartCheck,
 }
 
 impl Rule {
@@ -55,6 +57,7 @@ impl Rule {
             Rule::Ordered(_) => Feature::DependencyOrder.level(),
             Rule::StartsOnApply => Feature::DockerRules.level(),
             Rule::HighestIndex | Rule::PerIndex => Feature::Shards.level(),
+            Rule::NoStartCheck => Feature::StartChecks.level(),
         }
     }
 }
@@ -121,7 +124,7 @@ impl Supervision<'_> {
                 Rule::Exclusive => all.is_exclusive = true,
                 Rule::Ordered(paths) => all.ordered = Some(paths),
                 Rule::StartsOnApply => (all.stays_finished, all.starts_on_apply) = (true, true),
-                Rule::HighestIndex | Rule::PerIndex => {}
+                Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck => {}
             }
         }
         all
@@ -168,7 +171,7 @@ impl TaskSpec {
 impl Demand {
     /// Whether it is a rule of the whole service, which no task carries.
     pub fn is_for_masters(&self) -> bool {
-        matches!(self, Demand::Supervision(it) if matches!(**it, Rule::HighestIndex | Rule::PerIndex))
+        matches!(self, Demand::Supervision(it) if matches!(**it, Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck))
     }
 }
 
@@ -177,6 +180,11 @@ impl ServiceSpec {
         self.demands
             .iter()
             .any(|it| matches!(it, Demand::Supervision(own) if **own == *rule))
+    }
+
+    /// Whether it lacks [`Rule::NoStartCheck`].
+    pub fn checks_start(&self) -> bool {
+        !self.has_rule(&Rule::NoStartCheck)
     }
 
     /// Whether it has [`Rule::PerIndex`].

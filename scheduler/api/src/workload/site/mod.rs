@@ -30,6 +30,9 @@ pub const REMOTE_SILENCE: Duration = Duration::from_secs(30);
 /// How long such an agent waits for a connection to a master, which takes four round trips.
 pub const REMOTE_DIAL: Duration = Duration::from_secs(15);
 
+/// The fewest members of a site that grant a lease. Ours: a majority of two tolerates no failure.
+pub const LEASE_MEMBERS: usize = 3;
+
 /// Begins the status message of a task that waits for the lease of its exclusive service.
 pub const LEASE_WAIT: &str = "waiting for the exclusive lease";
 

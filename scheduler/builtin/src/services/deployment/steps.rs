@@ -12,6 +12,9 @@ use crate::services::{
 impl Services {
     /// Begins the actions of the current step, except those that wait at a gate.
     pub(super) fn begin_step(&mut self, number: u64, now: Context<'_>, out: &mut Vec<Consequence>) {
+        if self.hold_if_blocked(number, now) {
+            return;
+        }
         for action in self.deployments.step(number).to_vec() {
             if action.kind == ActionKind::Stop {
                 // The instances of the first step stopped when their service was removed.

@@ -103,7 +103,8 @@ impl Services {
         out: &mut Vec<Consequence>,
     ) -> bool {
         let due = self.gates.closed.iter().filter(|(_, gate)| {
-            !gate.0.is_prefetching && gate.0.awaited.is_empty() && !self.recovery.is_on_hold(*now)
+            let is_next = gate.0.blocked.is_none() && gate.0.awaited.is_empty();
+            is_next && !gate.0.is_prefetching && !self.recovery.is_on_hold(*now)
         });
         let mut has_acted = false;
         for service in Vec::from_iter(due.map(|(service, _)| *service)) {

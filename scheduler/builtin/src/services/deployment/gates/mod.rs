@@ -1,13 +1,15 @@
 //! Gates: what a deployment waits for before it changes the goal of a service. From format level 3.
 //!
-//! A service first waits for its dependencies in the same step (`dependencies`). Then agents download the new images and
-//! files (`prefetch`), and the jobs in `depends_on` run (`jobs`).
+//! A step begins only if an agent could start each remaining update (`start`). A service then waits for its dependencies
+//! in the same step (`dependencies`). Then agents download the new images and files (`prefetch`), and the jobs in
+//! `depends_on` run (`jobs`).
 //!
 //! Until the gate opens, the service keeps its old goal, so an instance that crashes is replaced with the old definition.
 
 mod dependencies;
 mod jobs;
 pub(crate) mod prefetch;
+pub(crate) mod start;
 #[cfg(test)]
 mod tests;
 
@@ -42,12 +44,15 @@ struct Gate {
     /// While there are any, the other conditions are not set yet. From format level 4.
     #[prost(message, repeated, tag = "50")]
     awaited: Vec<dependencies::Awaited>,
+    /// The service that cannot start, and why. The other conditions are not set yet. From format level 5.
+    #[prost(string, optional, tag = "85")]
+    blocked: Option<String>,
 }
 
 /// What running deployments wait for.
 ///
 /// # Invariants
-/// - each closed gate belongs to the current step of a running deployment;
+/// - each closed gate belongs to the current step of a running deployment, or to a later step of a blocked one;
 /// - each job run belongs to a running deployment.
 #[derive(Clone, Debug)]
 pub struct Gates {
@@ -71,13 +76,17 @@ tables!(Gates: closed = 39, runs = 40);
 impl Gates {
     /// Forgets the gates and the job runs of a deployment that has ended.
     pub(super) fn remove_deployment(&mut self, deployment: DeploymentId) {
-        let gates = self.of_deployment(deployment.0);
-        for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
-            self.closed.remove(&service);
-        }
+        self.open_all(deployment.0);
         let runs = self.runs.iter().filter(|(key, _)| key.0 == deployment.0);
         for key in Vec::from_iter(runs.map(|(key, _)| key.clone())) {
             self.runs.remove(&key);
+        }
+    }
+
+    fn open_all(&mut self, deployment: u64) {
+        let gates = self.of_deployment(deployment);
+        for service in Vec::from_iter(gates.map(|(service, _)| *service)) {
+            self.closed.remove(&service);
         }
     }
 
@@ -99,6 +108,9 @@ impl Services {
     /// What the deployment of a service waits for before it starts or replaces instances.
     pub fn gate(&self, service: u64) -> Option<String> {
         let Proto(gate) = self.gates.closed.get(&service)?;
+        if let Some(why) = &gate.blocked {
+            return Some(format!("blocked by {why}"));
+        }
         if let Some(first) = gate.awaited.first() {
             return self.describe_wait(first);
         }
@@ -139,8 +151,7 @@ impl Services {
             is_prefetching: is_update && self.needs_prefetch(row),
             needs_jobs: (is_update || row.goal.instances == 0)
                 && !self.definitions.job_dependencies(&row.spec).is_empty(),
-            job: None,
-            awaited: Vec::new(),
+            ..Gate::default()
         };
         (gate.is_prefetching || gate.needs_jobs) && {
             self.gates.closed.insert(action.number, Proto(gate));
@@ -161,17 +172,24 @@ impl Services {
     /// When `update.timeout` expires at a closed gate. If a site reconnects, the timeout restarts from `goal.since`.
     fn gate_deadline(&self, service: u64) -> Option<Instant> {
         let (Proto(gate), row) = (self.gates.closed.get(&service)?, self.numbered(service)?);
+        if gate.blocked.is_some() {
+            return Some(Instant::from_nanos(gate.since));
+        }
         let limit = row.spec.trial.limit.filter(|_| gate.awaited.is_empty())?;
         Some(Instant::from_nanos(gate.since).max(row.goal.since) + limit)
     }
 
-    /// Fails a deployment that has waited at a gate for longer than `update.timeout`.
+    /// Fails a deployment that is blocked, or has waited at a gate for longer than `update.timeout`.
     pub(super) fn evaluate_gate(
         &mut self,
         service: u64,
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
+        let gate = self.gates.closed.get(&service);
+        if let Some(Proto(gate)) = gate.filter(|it| it.0.blocked.is_some()) {
+            return self.evaluate_blocked(gate.deployment, now, out);
+        }
         match self.gate_deadline(service).zip(self.gate(service)) {
             Some((deadline, _)) if now.time < deadline => {
                 self.timers.set(deadline, Due::Service(service))
@@ -197,7 +215,6 @@ impl Services {
         }
     }
 
-    /// Rolls the deployment back if a failed instance would, and pauses it otherwise.
     fn fail_gate(
         &mut self,
         service: u64,
@@ -205,8 +222,22 @@ impl Services {
         now: Context<'_>,
         out: &mut Vec<Consequence>,
     ) {
-        let Some(((number, action), row)) = self.gated_action(service).zip(self.numbered(service))
-        else {
+        if let Some((number, action)) = self.gated_action(service) {
+            let action = action.clone();
+            self.fail_action(number, &action, cause, now, out);
+        }
+    }
+
+    /// Rolls the deployment back if a failed instance would, and pauses it otherwise.
+    fn fail_action(
+        &mut self,
+        number: u64,
+        action: &Action,
+        cause: &str,
+        now: Context<'_>,
+        out: &mut Vec<Consequence>,
+    ) {
+        let Some(row) = self.numbered(action.number) else {
             return;
         };
         let why = format!("{} was not deployed: {cause}", action.service);
@@ -218,7 +249,7 @@ impl Services {
             && (self.deployments.get(&number))
                 .is_some_and(|it| it.before.iter().all(|(_, spec)| spec.is_some()));
         let pauses = trial.verdict.pauses() || !is_judged || !can_undo;
-        self.mark_deployment(number, pauses.then_some(service), &why);
+        self.mark_deployment(number, pauses.then_some(action.number), &why);
         match pauses {
             true => self.pause(number, Arc::from(why), now, out),
             false => self.roll_back(number, Arc::from(why), now, out),

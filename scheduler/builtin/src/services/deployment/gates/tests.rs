@@ -3,9 +3,14 @@
 use std::time::Duration;
 
 use shoal_api::job::{JobSpec, Trigger};
-use shoal_api::service::ServiceKind;
-use shoal_api::{FormatLevel, Image, InstanceId, TaskState};
+use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
+use shoal_api::site::SitePolicy;
+use shoal_api::task::Demand;
+use shoal_api::{
+    Attribute, AttributeValue, FormatLevel, Image, InstanceId, Resources, TaskState, supervision,
+};
 
+use super::start::StartObstacle;
 use super::*;
 use crate::extension::WORKLOAD_PREFIX;
 use crate::jobs::tests::{every, name, spec as job_spec};
@@ -263,4 +268,136 @@ fn a_gate_times_out_and_does_not_exist_at_level_2() {
     stack.assert_rolled_back(&old);
     stack.world.now.level = FormatLevel(2);
     assert_eq!(stack.deploy(update), 1);
+}
+
+/// A stop-first definition without downloads.
+fn plain(config: u64) -> ServiceSpec {
+    let mut spec = native(config, &[]);
+    spec.upgrade.minimum = 0;
+    spec
+}
+
+fn on_host(config: u64, host: &str) -> ServiceSpec {
+    let mut spec = plain(config);
+    spec.task.constraints.push(Constraint {
+        field: Field::Hostname,
+        rule: Rule::Is(host.into()),
+    });
+    spec
+}
+
+#[test]
+fn an_update_that_no_agent_can_start_keeps_the_old_instances() {
+    let mut large = plain(2);
+    large.task.resources = Resources::parse("cpus:1;mem:5000").unwrap();
+    let mut newer = plain(2);
+    newer.demands.push(supervision::Rule::StartsOnApply.into());
+    for (update, cause) in [
+        (
+            on_host(2, "agent7"),
+            "violates its constraint on `hostname`",
+        ),
+        (large, "has 4096 MiB of memory, and an instance needs 5000"),
+        (newer, "is too old"),
+    ] {
+        let mut stack = Stack::new();
+        stack.deploy(plain(1));
+        let old = stack.instances();
+        stack.deploy(update);
+        assert_eq!(stack.web().spec.config, 2, "a plan sees the new definition");
+        stack.world.pass(Duration::ZERO);
+        stack.assert_rolled_back(&old);
+        let (_, rollback) = stack.world.services.deployments.all().last().unwrap();
+        let why = rollback.undoes.as_deref().unwrap();
+        assert!(why.contains(cause), "{why}");
+    }
+}
+
+#[test]
+fn only_permanent_obstacles_to_checked_updates_of_running_services_count() {
+    let mut unchecked = on_host(2, "agent7");
+    (unchecked.demands).push(supervision::Rule::NoStartCheck.into());
+    let mut foreign = on_host(2, "agent7");
+    foreign.definition.clear();
+    let scaled = ServiceSpec {
+        instances: 99,
+        ..plain(1)
+    };
+    let newest = FormatLevel::NEWEST;
+    for (old, update, level) in [
+        (plain(1), on_host(2, "agent1"), newest),
+        (plain(1), unchecked, newest),
+        (plain(1), foreign, newest),
+        (plain(1), scaled, newest),
+        (plain(1), on_host(2, "agent7"), FormatLevel(4)),
+        (on_host(1, "agent8"), on_host(2, "agent7"), newest),
+    ] {
+        let mut stack = Stack::new();
+        stack.world.now.level = level;
+        stack.world.agents.cordoned.insert(1);
+        stack.deploy(old);
+        stack.deploy(update.clone());
+        stack.world.pass(Duration::ZERO);
+        assert_eq!(*stack.web().goal.spec, update);
+    }
+}
+
+#[test]
+fn a_blocked_update_holds_its_dependencies_until_an_agent_fits() {
+    let mut stack = Stack::new();
+    let all = |config, mut web: ServiceSpec| {
+        web.dependencies.push("/db".into());
+        web.trial.verdict = Verdict::Pause;
+        [("/db", plain(config)), ("/web", web)]
+    };
+    stack.world.set(&all(1, plain(1))).unwrap();
+    assert_eq!(stack.place_all(), 2);
+    let deployed = stack.world.set(&all(2, on_host(2, "agent2"))).unwrap();
+    let (deployment, how) = (deployed.unwrap().deployment, Steer::Resume);
+    for is_last in [false, true] {
+        stack.world.pass(Duration::ZERO);
+        assert_eq!(stack.place_all(), 0);
+        let row = stack.world.services.deployment(deployment).unwrap();
+        let why = row.paused.as_deref().unwrap();
+        assert!(why.starts_with("/web was not deployed: no agent"), "{why}");
+        if is_last {
+            stack.world.agents = World::new(3).agents;
+        }
+        let resume = ServicesCommand::Steer { deployment, how };
+        stack.world.apply(resume).unwrap();
+    }
+    stack.world.pass(Duration::ZERO);
+    assert_eq!(stack.place_all(), 2);
+    assert!(!stack.world.services.deployment(deployment).unwrap().runs());
+}
+
+#[test]
+fn an_exclusive_service_needs_three_agents_in_its_site() {
+    let mut spec = plain(1);
+    let policy = SitePolicy {
+        site: "shop".into(),
+        standby: 0,
+        takeover_after: MINUTE,
+    };
+    spec.demands = vec![
+        Demand::Site(policy.into()),
+        supervision::Rule::Exclusive.into(),
+    ];
+    let obstacle = |members| {
+        let mut world = World::new(4);
+        for (_, info) in world.agents.list.iter_mut().take(members) {
+            info.version = env!("CARGO_PKG_VERSION").into();
+            info.attributes.push(Attribute {
+                name: shoal_api::site::ATTRIBUTE.into(),
+                value: AttributeValue::Text("shop".into()),
+            });
+        }
+        (world.services).start_obstacle(&id("/db"), &spec, &world.agents)
+    };
+    let expected = StartObstacle::SiteTooSmall {
+        site: "shop".to_owned(),
+        agents: 2,
+        needed: 3,
+    };
+    assert_eq!((obstacle(2), obstacle(3)), (Some(expected), None));
 }
