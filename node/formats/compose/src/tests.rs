@@ -1,6 +1,7 @@
 //! Loads and translates projects in memory.
 
 mod loading;
+mod traefik;
 mod translation;
 
 use std::collections::BTreeMap;

@@ -14,6 +14,7 @@ mod names;
 mod network;
 mod nfs;
 mod runtime;
+mod traefik;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -84,6 +85,7 @@ pub fn translate(
     names::check(project, report)?;
     let local = local::survey(project, files, context, &mut result, report)?;
     let (is_stack, mut services) = (deploy::is_stack(project), BTreeMap::new());
+    let middlewares = traefik::Middlewares::of(project);
     for (name, written) in project.root.entries("services") {
         let is_sidecar = names::main(project, name) != name;
         let mut service = Service {
@@ -106,6 +108,7 @@ pub fn translate(
         network::translate(&mut service);
         deploy::translate(&mut service);
         extension::apply(&mut service);
+        middlewares.check(&mut service);
         differences::of_service(name, service.rest, service.report);
         services.insert(name.as_str(), service.native);
     }
