@@ -107,6 +107,11 @@ pub fn list(records: &Records) -> impl Iterator<Item = Summary> {
     heads.filter_map(|(name, head)| Some(head.summary(name.parse().ok()?)))
 }
 
+/// Whether the cluster has a secret of this name.
+pub fn exists(records: &Records, name: &SecretName) -> bool {
+    head(records, name).is_ok()
+}
+
 /// Decrypts one version of a secret; the latest by default.
 ///
 /// # Errors

@@ -5,10 +5,11 @@ use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use serde::{Deserialize, Serialize};
 use shoal_api::{AgentId, Timestamp};
-use shoal_builtin::services::Download;
+use shoal_builtin::services::{Download, Prerequisites};
 use shoal_http::limits::HTTP_BODY_BYTES;
 use shoal_http::query::encode;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_secrets::store;
 
 use crate::state::Api;
 
@@ -59,6 +60,13 @@ pub async fn request(
                 )
             }
             Download::CarryOver(carry) => ("/carry-over".to_owned(), serde_json::to_vec(carry)),
+            Download::Prerequisites(all) => {
+                let rest = without_cluster_secrets(master, all.clone()).await?;
+                if rest == Prerequisites::default() {
+                    continue;
+                }
+                ("/prerequisites".to_owned(), serde_json::to_vec(&rest))
+            }
             Download::CachedFile(url) | Download::File(url) => {
                 let containers = downloads.iter().filter(|it| *it == download).count() as u32;
                 let file = StagedFile {
@@ -90,4 +98,15 @@ pub async fn request(
         }
     }
     Ok(())
+}
+
+async fn without_cluster_secrets(
+    master: &Mailbox,
+    mut all: Prerequisites,
+) -> Result<Prerequisites, DownloadError> {
+    let state = shoal_master_shell::records::read(master).await;
+    let state = state.map_err(|error| DownloadError::Unreachable(error.to_string()))?;
+    let exists = |name| store::exists(&state.records, &name);
+    all.secrets.retain(|it| !it.name.parse().is_ok_and(exists));
+    Ok(all)
 }

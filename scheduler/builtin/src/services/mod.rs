@@ -68,6 +68,7 @@ pub use deployment::autoscale::{Leaning, Measurement, Resized, ScaleRow};
 use deployment::change::ChangeSet;
 pub use deployment::gates::Gates;
 pub use deployment::gates::prefetch::{Download, Prefetch, Prefetched, Recipient, downloads};
+pub use deployment::gates::prerequisites::Prerequisites;
 pub use deployment::gates::start::StartObstacle;
 pub use deployment::table::Deployments;
 use deployment::verify::Verifications;

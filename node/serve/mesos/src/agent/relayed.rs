@@ -103,6 +103,7 @@ impl Relayed {
                 shoal_serve_core::blobs::receive(&self.window, request)
             }
             "/prefetch" => self.prefetch(request).await,
+            "/prerequisites" => self.prerequisites(request).await,
             "/carry-over" => self.carry_over(request).await,
             "/since" => self.since(asked).await,
             "/log-times" => self.log_times(asked).await,
@@ -145,6 +146,18 @@ impl Relayed {
             return refused(StatusCode::BAD_REQUEST, "an image is required");
         };
         match self.window.pull_image(image, secret).await {
+            Ok(()) => reply::empty(StatusCode::NO_CONTENT),
+            Err(why) => refused(StatusCode::CONFLICT, why),
+        }
+    }
+
+    async fn prerequisites(&self, request: Request<Incoming>) -> Reply {
+        let (parts, incoming) = request.into_parts();
+        let bytes = body::read(&parts.headers, incoming).await;
+        let Ok(needed) = serde_json::from_slice(&bytes.unwrap_or_default()) else {
+            return refused(StatusCode::BAD_REQUEST, "prerequisites are required");
+        };
+        match self.window.check_prerequisites(needed).await {
             Ok(()) => reply::empty(StatusCode::NO_CONTENT),
             Err(why) => refused(StatusCode::CONFLICT, why),
         }

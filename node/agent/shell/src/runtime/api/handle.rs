@@ -12,6 +12,7 @@ use shoal_api::overrides::{Command, Refusal};
 use shoal_api::session::{FileError, FilePiece, FileRead};
 use shoal_api::task::Assignment;
 use shoal_api::{AgentId, AgentInfo, ContainerId, TaskKey, Timestamp};
+use shoal_builtin::services::Prerequisites;
 use shoal_client::exec::{ExecRequest, Wanted};
 use shoal_mesos::agent::Usage;
 use tokio::net::TcpStream;
@@ -33,6 +34,7 @@ use crate::runtime::containerizer::{exec, trial_task};
 use crate::runtime::executors::callers::ExecutorInput;
 use crate::runtime::executors::tokens::Token;
 use crate::runtime::housekeeping::Housekeeper;
+use crate::runtime::isolators::selection::IsolatorSet;
 use crate::runtime::lanes::{LaneStreams, Lanes};
 use crate::runtime::output::logs::Logs;
 use crate::runtime::sandbox::files::Files;
@@ -263,6 +265,25 @@ impl AgentHandle {
             )
         });
         done.await.map_err(|error| error.to_string())?
+    }
+
+    /// Checks what a launch would check of the host, before an update stops the instance that it replaces.
+    ///
+    /// # Errors
+    /// Why the launch would fail.
+    pub async fn check_prerequisites(&self, needed: Prerequisites) -> Result<(), String> {
+        self.with_live_tasks(move |context, _| {
+            let isolation = &context.isolation;
+            (needed.secrets.iter()).try_for_each(|it| context.require_secret_file(it))?;
+            (needed.mounts.iter()).try_for_each(|it| isolation.check_host_mount(it))?;
+            isolation.device_nodes(&needed.devices)?;
+            // A Docker daemon may run the container, and decides for itself.
+            if needed.is_privileged && context.docker.is_none() {
+                isolation.check_privileged(&IsolatorSet::of_agent(isolation))?;
+            }
+            Ok(())
+        })
+        .await
     }
 
     /// Keeps the data of a container for a carry-over.

@@ -36,8 +36,16 @@ pub(crate) struct Node {
 impl Isolation {
     /// The nodes for a task's `devices`.
     pub(crate) fn devices(&self, spec: &TaskSpec) -> Result<Vec<Node>, String> {
+        self.device_nodes(spec.settings().devices)
+    }
+
+    /// The nodes for these devices, if the agent allows them.
+    pub(crate) fn device_nodes<'a>(
+        &self,
+        devices: impl IntoIterator<Item = &'a Device>,
+    ) -> Result<Vec<Node>, String> {
         let mut nodes = Vec::new();
-        for device in spec.settings().devices {
+        for device in devices {
             let added = self.add_device(device, &mut nodes);
             added.map_err(|why| format!("cannot use the device {}: {why}", device.host))?;
         }

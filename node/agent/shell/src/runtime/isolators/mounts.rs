@@ -88,8 +88,7 @@ impl Isolation {
                 (owner, access),
                 &mut mounts.fixtures,
             );
-            let target = target
-                .map_err(|why| format!("cannot mount the volume at '{}': {why}", mounted.at))?;
+            let target = target.map_err(|why| cannot_mount(mounted, &why))?;
             if !mounted.read_only {
                 mounts.writes.push(match target.is_folder {
                     true => Place::Folder(text(&target.path)?),
@@ -163,6 +162,15 @@ impl Isolation {
         Ok(target)
     }
 
+    /// Fails if the mount is of a host path that is missing or not allowed.
+    pub(crate) fn check_host_mount(&self, mounted: &Mounted) -> Result<(), String> {
+        let Mount::Host(path) = &mounted.what else {
+            return Ok(());
+        };
+        let found = self.allowed(path, mounted.read_only);
+        found.map(drop).map_err(|why| cannot_mount(mounted, &why))
+    }
+
     /// Resolves a host path, and checks it against `host_paths`.
     fn allowed(&self, path: &str, read_only: bool) -> Result<Found, String> {
         let found = find(Path::new(path)).map_err(|error| format!("{path}: {error}"))?;
@@ -178,6 +186,10 @@ impl Isolation {
             false => Err(format!("{path} is read-only for tasks on this agent")),
         }
     }
+}
+
+fn cannot_mount(mounted: &Mounted, why: &str) -> String {
+    format!("cannot mount the volume at '{}': {why}", mounted.at)
 }
 
 pub(crate) fn text(path: &Path) -> Result<String, String> {

@@ -1,14 +1,15 @@
 //! Gates: what a deployment waits for before it changes the goal of a service. From format level 3.
 //!
 //! A step begins only if an agent could start each remaining update (`start`). A service then waits for its dependencies
-//! in the same step (`dependencies`). Then agents download the new images and files (`prefetch`), and the jobs in
-//! `depends_on` run (`jobs`).
+//! in the same step (`dependencies`). Then agents confirm its `prerequisites` and download the new images and files
+//! (`prefetch`), and the jobs in `depends_on` run (`jobs`).
 //!
 //! Until the gate opens, the service keeps its old goal, so an instance that crashes is replaced with the old definition.
 
 mod dependencies;
 mod jobs;
 pub(crate) mod prefetch;
+pub(crate) mod prerequisites;
 pub(crate) mod start;
 #[cfg(test)]
 mod tests;
@@ -148,7 +149,7 @@ impl Services {
         let gate = Gate {
             deployment,
             since: now.time.as_nanos(),
-            is_prefetching: is_update && self.needs_prefetch(row),
+            is_prefetching: is_update && self.needs_prefetch(row, now.level),
             needs_jobs: (is_update || row.goal.instances == 0)
                 && !self.definitions.job_dependencies(&row.spec).is_empty(),
             ..Gate::default()

@@ -9,8 +9,9 @@ use shoal_api::container::Settings;
 use shoal_api::layer::CarryOver;
 use shoal_api::service::ServiceKind;
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, Image, ServiceSpec, Timestamp};
+use shoal_api::{AgentId, FormatLevel, Image, ServiceSpec, Timestamp};
 
+use super::prerequisites::Prerequisites;
 use crate::fleet::Fleet;
 use crate::limits::PREFETCH_SPARE_AGENTS;
 use crate::placement::spread::Spread;
@@ -31,6 +32,8 @@ pub enum Download {
     File(Arc<str>),
     /// The data of the container that it replaces, which the agent must keep and have room to copy.
     CarryOver(CarryOver),
+    /// No download, but what the agent must confirm first.
+    Prerequisites(Prerequisites),
 }
 
 /// The downloads that the update of one service waits for.
@@ -101,7 +104,7 @@ pub fn downloads(spec: &ServiceSpec) -> Vec<Download> {
 }
 
 /// Whether each replacement starts on the agent of the instance that it replaces.
-fn is_pinned(spec: &ServiceSpec) -> bool {
+pub(super) fn is_pinned(spec: &ServiceSpec) -> bool {
     spec.kind == ServiceKind::Everywhere || spec.has_volumes()
 }
 
@@ -117,7 +120,7 @@ fn missing(row: &ServiceRow) -> Vec<Download> {
         let is_reused = match download {
             Download::Image(image, _) => !image.fresh && stays(row),
             Download::CachedFile(_) => true,
-            Download::File(_) | Download::CarryOver(_) => false,
+            Download::File(_) | Download::CarryOver(_) | Download::Prerequisites(_) => false,
         };
         !(is_reused && row.goal.former.is_none() && old.contains(download))
     });
@@ -133,7 +136,7 @@ impl Gates {
 
 impl Services {
     /// Whether an update may stop a working instance before its replacement has downloaded what it needs.
-    pub(super) fn needs_prefetch(&self, row: &ServiceRow) -> bool {
+    pub(super) fn needs_prefetch(&self, row: &ServiceRow, level: FormatLevel) -> bool {
         let (spec, instances) = (Arc::clone(&row.spec), row.spec.instances);
         let (least, _) = Goal {
             spec,
@@ -142,9 +145,13 @@ impl Services {
         }
         .bounds();
         !self.volumes.carry_overs(row).is_empty()
-            || (least < instances || stays(row))
+            || (least < instances
+                || stays(row)
+                || self.hands_over_directories(row.number, &row.spec))
                 && self.at_stake(row).next().is_some()
                 && !missing(row).is_empty()
+            || self.at_stake(row).any(|it| it.lost.is_none())
+                && self.prerequisites(row, level).is_some()
     }
 
     /// The old instances that are serving, or are unreachable and may be.
@@ -182,10 +189,15 @@ impl Services {
             {
                 hosts.entry(source.agent.into()).or_insert(1);
             }
+            let needed = self.prerequisites(row, now.level).into_iter();
+            let needed = needed.map(Download::Prerequisites);
             let carried = carried.into_iter().map(Download::CarryOver);
-            let spares = spares(&row.spec, now.fleet)
+            let may_move = !self.hands_over_directories(row.number, &row.spec);
+            let spares = (may_move
+                .then(|| spares(&row.spec, now.fleet))
                 .into_iter()
-                .map(|it| (it, Recipient::Spare));
+                .flatten())
+            .map(|it| (it, Recipient::Spare));
             let mut agents = BTreeMap::from_iter(spares);
             agents.extend(
                 hosts
@@ -196,7 +208,7 @@ impl Services {
                 deployment: gate.0.deployment,
                 service: *service,
                 version: row.version,
-                downloads: carried.chain(missing(row)).collect(),
+                downloads: needed.chain(carried).chain(missing(row)).collect(),
                 agents,
             })
         });

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use shoal_api::job::{JobSpec, Trigger};
+use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
 use shoal_api::site::SitePolicy;
 use shoal_api::task::Demand;
@@ -400,4 +401,44 @@ fn an_exclusive_service_needs_three_agents_in_its_site() {
         needed: 3,
     };
     assert_eq!((obstacle(2), obstacle(3)), (Some(expected), None));
+}
+
+#[test]
+fn an_agent_confirms_the_secrets_of_an_instance_that_it_replaces_in_place() {
+    let secret = Secret {
+        name: "db".into(),
+        place: SecretPlace::Template,
+    };
+    let newest = FormatLevel::NEWEST;
+    for (kind, level, is_checked, is_asked) in [
+        (ServiceKind::Everywhere, newest, true, true),
+        (ServiceKind::Everywhere, newest, false, false),
+        (ServiceKind::Everywhere, FormatLevel(4), true, false),
+        (ServiceKind::Counted, newest, true, false),
+    ] {
+        let [old, mut new] = [1, 2].map(|config| ServiceSpec {
+            kind: kind.clone(),
+            ..plain(config)
+        });
+        new.demands.push(Demand::Secrets(vec![secret.clone()]));
+        (new.demands).extend((!is_checked).then(|| supervision::Rule::NoStartCheck.into()));
+        let mut stack = Stack::new();
+        stack.world.now.level = level;
+        for (_, info) in &mut stack.world.agents.list {
+            info.version = env!("CARGO_PKG_VERSION").into();
+        }
+        stack.deploy(old);
+        let old = stack.instances();
+        stack.deploy(new);
+        assert_eq!(stack.web().goal.spec.config == 1, is_asked);
+        if is_asked {
+            let prefetch = stack.prefetches().remove(0);
+            let [Download::Prerequisites(needed)] = &prefetch.downloads[..] else {
+                panic!("{prefetch:?}");
+            };
+            assert_eq!(needed.secrets, std::slice::from_ref(&secret));
+            stack.report(&prefetch, Some("no such secret"));
+            stack.assert_rolled_back(&old);
+        }
+    }
 }

@@ -16,6 +16,7 @@ use shoal_api::TaskSpec;
 use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::secret::{Secret, SecretPlace};
 use shoal_api::task::{Assignment, Demand};
+use shoal_client::secrets::SecretName;
 use shoal_host::cancel::Cancel;
 use shoal_keeper::protocol::Identity;
 use shoal_secrets::limits::TASK_BYTES as BYTES;
@@ -106,6 +107,16 @@ impl AgentContext {
         Ok((Cow::Owned(with), variables))
     }
 
+    /// Fails unless `secrets_dir` has a secret that the cluster lacks.
+    pub(crate) fn require_secret_file(&self, secret: &Secret) -> Result<(), String> {
+        let why = match Name::of(secret).filter(|_| self.secrets.is_some()) {
+            _ if self.isolation.is_local(secret) => return Ok(()),
+            Some(Name::Secret(name)) => absent(&name),
+            Some(Name::Kv(_)) | None => "it is not in this agent's secrets_dir".to_owned(),
+        };
+        Err(cannot_load(secret, &why))
+    }
+
     /// The secrets of a running task. After a restart of the agent it loads them again, which blocks.
     ///
     /// # Errors
@@ -187,7 +198,7 @@ impl AgentContext {
         for (secret, name) in secrets.iter().zip(names) {
             let value = match name {
                 Some(name) => remote.expose(&name).map(<[u8]>::to_vec).ok_or_else(|| match name {
-                    Name::Secret(name) => format!("it does not exist; create it with `shoal secret set {name}`"),
+                    Name::Secret(name) => absent(&name),
                     Name::Kv(path) => format!("it does not exist, or its ACL forbids reading; create it with `shoal kv put {path} VALUE`"),
                 }),
                 None if secret.kv_path().is_some() => Err("masters deliver values only over TLS".to_owned()),
@@ -218,6 +229,10 @@ fn cannot_load(secret: &Secret, why: &str) -> String {
         Some(path) => format!("cannot load {path} from the key-value store: {why}"),
         None => format!("cannot load secret '{}': {why}", secret.name),
     }
+}
+
+fn absent(name: &SecretName) -> String {
+    format!("it does not exist; create it with `shoal secret set {name}`")
 }
 
 fn too_large() -> String {
