@@ -109,6 +109,8 @@ conditions! {
         "No connected agent stores a loaded image.";
     DATA_AT_RISK = "data_at_risk", "service", Some(PROBLEM_ALERT),
         "A Compose service has no volume for a VOLUME of its image.";
+    HOST_DIRECTORY_LEFT = "host_directory_left", "service", Some(PROBLEM_ALERT),
+        "An instance has moved to another agent, and its data in a local host directory has not.";
     UPGRADE_HALTED = "upgrade_halted", "upgrade", Some(PROBLEM_ALERT),
         "A new binary failed on a node, which runs its previous one.";
     UPGRADE_STALLED = "upgrade_stalled", "upgrade", Some(PROBLEM_ALERT),

@@ -17,8 +17,10 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Occupied => "occupied",
         Obstacle::Short(_, name, _) => name,
         Obstacle::Port(..) | Obstacle::ValuesTaken => "ports",
-        Obstacle::NoDisk | Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => "volumes",
-        Obstacle::HostDirectory => "host_directory",
+        Obstacle::NoDisk
+        | Obstacle::VolumesElsewhere
+        | Obstacle::NamedVolume(..)
+        | Obstacle::HostDirectory => "volumes",
         Obstacle::Offered => "offered",
     }
 }

@@ -5,6 +5,7 @@ mod checks;
 mod cluster;
 mod deadlines;
 mod definitions;
+mod directories;
 mod floating;
 mod forwarding;
 mod images;

@@ -222,9 +222,16 @@ impl<'a> Inspector<'a> {
         if let Some((name, _)) =
             site.filter(|_| state != "dark" && (!is_deploying || standbys.serving > 0))
         {
-            problems.extend(sites::standby_problem(id, name, standbys));
+            problems.extend(sites::standby_problem(id, name, standbys).map(|mut it| {
+                let (spec, fleet) = (&row.goal.spec, self.view.state.fleet());
+                if !spec.has_volumes() && services.directory_agent(id, spec, &fleet).is_some() {
+                    it.message += "; a standby would lack its host directories, so it needs `stay_on_agent = false`";
+                }
+                it
+            }));
         }
         problems.extend(self.lease_problem(id, row));
+        problems.extend(super::directories::left(&self.view.state, id, row));
         let (latest, is_recent) = (summary.rollout.as_ref(), age < Some(STATUS_FAILED_ROLLOUT));
         problems.extend(latest.and_then(|rollout| rollout_problem(id, rollout, is_recent)));
         (summary, placement)
