@@ -202,6 +202,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
         // Marathon's format cannot hold these keys, so the definition changes its form and keeps its hash.
         [None, Some(mut after)]
             if after.snapshots.is_some()
+                || after.stay_on_agent.or(after.colocate).is_some()
                 || after.restart.per_index
                 || after.update.max_error_rate.is_some()
                 || after.all_ports().any(|(_, it)| {
@@ -210,6 +211,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
                 || after.kill_first == highest =>
         {
             after.snapshots = None;
+            (after.stay_on_agent, after.colocate) = (None, None);
             after.update.max_error_rate = None;
             let of_sidecars = after
                 .sidecars

@@ -608,3 +608,26 @@ fn an_edit_of_the_health_checks_keeps_the_native_keys_of_each() {
         assert_eq!(merged.health, new.health, "{before:?} to {after:?}");
     }
 }
+
+#[test]
+fn the_keys_of_placement_restart_nothing_and_survive_an_update_through_marathon() {
+    for key in ["stay_on_agent = false", "colocate = false"] {
+        for level in [2, 3] {
+            let (old, mut new) = (stored("", level).unwrap(), stored(key, 5).unwrap());
+            let wanted = export::service(&new).native;
+            export::keep_equivalent(&id(), &old, &mut new);
+            assert_eq!(
+                (new.config, export::service(&new).native),
+                (old.config, wanted)
+            );
+        }
+        let old = stored(key, 5).unwrap();
+        let mut given = shoal_marathon::with_defaults(shoal_marathon::stored(&old));
+        given["labels"]["team"] = json!("shop");
+        let new = marathon_update(&id(), Some(&old), &given).unwrap().unwrap();
+        assert_eq!(
+            Ok(new.spec),
+            stored(&format!("{key}\nlabels.team = 'shop'"), 5)
+        );
+    }
+}
