@@ -408,6 +408,11 @@ pub const INJECTIONS: &[Injection] = {
             Bug::ServersetsForgetInstances,
             &[crate::invariants::serving_members_stay::NAME],
         ),
+        injection(
+            World::Whole,
+            Machine(ForgetDirectories),
+            &[crate::invariants::directories_keep_their_service::NAME],
+        ),
         injection(S, Machine(ForgetVolumeIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         injection(S, Machine(ForgetOrphanIndex), &[VOLUMES_KEEP_THEIR_INDEX]),
         injection(S, Machine(IgnoreAgentChanges), &[ONE_SYSTEM_INSTANCE]),

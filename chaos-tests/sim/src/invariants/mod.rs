@@ -9,6 +9,7 @@ mod certificates_are_kept;
 mod convergence;
 mod dark_sites_are_spared;
 mod delivery_is_kept;
+pub mod directories_keep_their_service;
 mod drains_keep_minimum;
 mod equal_hashes;
 pub(crate) mod evictions_keep_their_order;
@@ -635,8 +636,9 @@ impl Watch {
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
         let mut watch = Watch::of_services().with_controllers(Groups::Sites);
-        let own: [Box<dyn Invariant>; 9] = [
+        let own: [Box<dyn Invariant>; 10] = [
             Box::new(indexes_are_dense::IndexesAreDense),
+            Box::new(directories_keep_their_service::DirectoriesKeepTheirService::default()),
             Box::new(addresses_are_unique::AddressesAreUnique::default()),
             Box::new(snapshots_read_back::SnapshotsReadBack),
             Box::new(named_volumes_are_shared::NamedVolumesAreShared),

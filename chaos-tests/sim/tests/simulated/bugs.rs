@@ -127,6 +127,11 @@ fn bugs_in_services_are_found() {
 }
 
 #[test]
+fn a_service_that_leaves_its_host_directory_is_found() {
+    find_all(World::Whole, &["ForgetDirectories"]);
+}
+
+#[test]
 fn bugs_in_sites_are_found() {
     let names = ["DecideRightAfterBoot", "TimersRunInTheDark"];
     find_all(World::Sites, &names);

@@ -63,6 +63,8 @@ pub enum Bug {
     IgnoreLateReports,
     /// A volume loses its index when its instance ends.
     ForgetVolumeIndex,
+    /// A service that is created again forgets the agent of its host directories.
+    ForgetDirectories,
     /// System services do not follow changes of the agents.
     IgnoreAgentChanges,
     /// Services do not wait for the agents after a restore.

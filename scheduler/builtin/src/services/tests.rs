@@ -22,6 +22,7 @@ use super::scheduling::planner;
 use super::*;
 use crate::Fleet;
 
+mod directories;
 mod indexes;
 mod layers;
 pub(super) mod sidecars;

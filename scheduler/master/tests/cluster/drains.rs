@@ -1,7 +1,9 @@
 //! Migrating drains and rebalancing, with agents whose tasks start when a test says so and stop at once.
 
+use shoal_api::isolation::{Mount, Mounted};
 use shoal_api::reservation::KeptVolume;
 use shoal_api::service::{Constraint, Field, Rule, ServiceKind};
+use shoal_api::task::Demand;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::services::{Others, Scale, ServiceChange, Wanted};
 use shoal_master::State;
@@ -42,6 +44,10 @@ impl Fleet {
     fn new(racks: &[&str]) -> Fleet {
         let mut cluster = Cluster::new(1);
         cluster.run(Duration::from_secs(5));
+        Fleet::of(cluster, racks)
+    }
+
+    fn of(cluster: Cluster, racks: &[&str]) -> Fleet {
         let mut fleet = Fleet {
             cluster,
             agents: Vec::new(),
@@ -432,4 +438,44 @@ fn the_order_of_moves_does_not_conflict_with_group_by() {
     let mut healthy = fleet.healthy();
     healthy.sort_unstable();
     assert_eq!((healthy, fleet.fewest), (vec![2, 3, 3], 8));
+}
+
+/// A Compose service with a host directory.
+fn on_directory() -> ServiceSpec {
+    let mut spec = web(1);
+    spec.definition = r#"{"workload":{"service":{"project":"shop"}}}"#.into();
+    spec.demands.push(Demand::Mounts(vec![Mounted {
+        at: "/data".into(),
+        read_only: false,
+        what: Mount::Host("/srv/db".into()),
+    }]));
+    spec
+}
+
+#[test]
+fn an_instance_stays_with_its_host_directory_until_its_agent_is_gone() {
+    let mut fleet = on_first(&["a", "b"], on_directory());
+    assert_eq!(fleet.forecast(0), [Step::Directories(fleet.web())]);
+    fleet.drain(0, 600, false);
+    fleet.run(30);
+    assert!(fleet.is_drained(0) && fleet.unmoved(0)[0].contains("/srv/db"));
+    assert_eq!(fleet.healthy(), [0, 0]);
+    let agent = fleet.agents[0].0;
+    fleet.ask(Request::OrderAgent(AgentOrder::Gone { agent }));
+    fleet.run(2);
+    assert_eq!(fleet.healthy(), [0, 1]);
+}
+
+#[test]
+fn a_service_from_before_the_upgrade_migrates_and_leaves_its_directory() {
+    let mut fleet = Fleet::of(Cluster::upgraded_from("0.4.0"), &["a"]);
+    fleet.deploy("/web", on_directory());
+    fleet.join("b");
+    fleet.ask(Request::FinalizeUpgrade);
+    fleet.drain(0, 600, false);
+    fleet.run(10);
+    assert_eq!(fleet.healthy(), [0, 1]);
+    let (services, id) = (&fleet.state().services, ServiceId::new("/web").unwrap());
+    let left = services.left_directories(&id);
+    assert!(left.iter().map(|it| it.from).eq([fleet.agents[0].0]));
 }

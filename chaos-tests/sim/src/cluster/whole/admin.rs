@@ -81,6 +81,7 @@ impl Cluster {
         requests.extend(self.operate_certificates());
         requests.extend(self.operate_layers());
         requests.extend(self.operate_shards());
+        requests.extend(self.operate_directories());
         requests.extend(self.operate_project());
         requests.extend(self.maintain_jobs());
         requests.extend(self.next_change());

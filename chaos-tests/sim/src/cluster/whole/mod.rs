@@ -8,6 +8,7 @@ pub(super) mod alerts;
 pub(crate) mod autoscaler;
 pub(super) mod certificates;
 mod clock;
+mod directories;
 pub(super) mod evictions;
 mod features;
 mod files;

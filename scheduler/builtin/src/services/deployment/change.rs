@@ -87,15 +87,14 @@ impl Services {
         }
         self.begin_carries(carries);
         let spec_of = |id| self.service(id).map(|row| Arc::clone(&row.spec));
-        let before = changes.iter().map(|it| &it.service);
-        let before = Vec::from_iter(before.map(|id| (id.clone(), spec_of(id))));
+        let ids = Vec::from_iter(changes.iter().map(|it| it.service.clone()));
+        let before = Vec::from_iter(ids.iter().map(|id| (id.clone(), spec_of(id))));
         let versions = Vec::from_iter(changes.iter().map(|it| (it.service.clone(), it.known)));
         let actions = self.write_changes(version, changes, &layers, now, out);
         for (id, spec) in &before {
             self.limit_update((id, spec.as_deref()), &scope, undoes.is_some());
             self.redefine_directories(id, spec.as_deref(), now);
         }
-        let ids: Vec<ServiceId> = versions.iter().map(|(id, _)| id.clone()).collect();
         let groups = self.definitions.write_groups(version, &ids, groups);
         let root = RootRow {
             services: versions,

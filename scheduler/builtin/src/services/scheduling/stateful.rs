@@ -37,7 +37,7 @@ pub(crate) fn place(
         by_index.entry(index).or_default().push((home, agent));
     }
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
-    let (mut returning, mut new) = (Vec::new(), Vec::new());
+    let (mut returning, mut new, mut placed) = (Vec::new(), Vec::new(), 0);
     for (instance, definition) in services.pending(row, definition) {
         let service = (id, definition, instance);
         match by_index.get_mut(&definition.index).and_then(Vec::pop) {
@@ -60,7 +60,6 @@ pub(crate) fn place(
             None => new.push((service, None)),
         }
     }
-    let mut placed = 0;
     // A new home takes a whole offer, so returning instances go first.
     for (service, home) in returning.into_iter().chain(new) {
         if placed == most {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{AgentId, Feature, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, Bug, Feature, InstanceId, ServiceId, ServiceSpec};
 use shoal_ledger::{Proto, Table};
 
 use crate::limits::{HOST_DIRECTORIES, REMOVED_DIRECTORY_OWNERS};
@@ -164,6 +164,18 @@ impl Directories {
         }
         !lost.is_empty()
     }
+
+    /// Adds removed services with the location of `id`, up to the one with this number.
+    #[cfg(test)]
+    pub(crate) fn copy_removed(&mut self, id: &ServiceId, last: usize, now: Moment) {
+        let location = self.of(id).next().unwrap().1.clone();
+        for number in self.removed.len()..=last {
+            let copy = ServiceId::new(&format!("/copy{number}")).unwrap();
+            self.locations
+                .insert((copy.clone(), 0), Proto(location.clone()));
+            self.retire(&copy, now);
+        }
+    }
 }
 
 /// Whether an instance has started, and is neither stopping nor unreachable.
@@ -299,6 +311,9 @@ impl Services {
                 && Keys::of(old).stay_on_agent != Keys::of(new).stay_on_agent
         });
         self.volumes.directories.removed.remove(id);
+        if old.is_none() && now.bugs.has(Bug::ForgetDirectories) {
+            self.volumes.directories.retain_indexes(id, |_| false);
+        }
         if has_changed {
             self.volumes.directories.clear_left(id);
             // No deployment step follows. The tick reconciles the service, and asks again for declined offers.
