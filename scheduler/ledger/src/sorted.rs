@@ -171,6 +171,23 @@ impl<K: Ord + Clone, V: Clone> Sorted<K, V> {
         found.then(|| &self.branches[place.branch].below[place.chunk].below[place.row].1)
     }
 
+    /// The keys of the chunks that `other` does not share, which include every row that was written since one map was
+    /// cloned from the other. It skips shared branches, so the work follows the number of writes.
+    pub fn unshared<'a>(&'a self, other: &'a Sorted<K, V>) -> impl Iterator<Item = &'a K> {
+        let branch_of = |key: &K| {
+            let after = other.branches.partition_point(|it| it.first <= *key);
+            other.branches.get(after.checked_sub(1)?)
+        };
+        let branches = self.branches.iter().filter(move |own| {
+            branch_of(&own.first).is_none_or(|it| !Arc::ptr_eq(&it.below, &own.below))
+        });
+        let chunks = branches.flat_map(|it| it.below.iter()).filter(move |own| {
+            let mut theirs = branch_of(&own.first).into_iter().flat_map(|it| &*it.below);
+            !theirs.any(|it| Arc::ptr_eq(&it.below, &own.below))
+        });
+        chunks.flat_map(|it| it.below.iter().map(|(key, _)| key))
+    }
+
     /// Whether there is such a key.
     pub fn contains(&self, key: &K) -> bool {
         self.find(key).1

@@ -128,6 +128,12 @@ where
         self.rows.contains(key)
     }
 
+    /// The keys whose rows may differ from those of an earlier clone, including removed ones. A key can occur twice.
+    pub fn written_since<'a>(&'a self, earlier: &'a Table<K, V>) -> impl Iterator<Item = &'a K> {
+        let (new, old) = (&self.rows, &earlier.rows);
+        new.unshared(old).chain(old.unshared(new))
+    }
+
     /// Sets the value of a key; the one it had before comes back.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let hash = self.hash_of(&key, &value);

@@ -221,6 +221,11 @@ impl Jobs {
         self.catalog.jobs.iter()
     }
 
+    /// The table of jobs, from which a cache learns what has changed.
+    pub fn table(&self) -> &Table<JobName, JobRow> {
+        &self.catalog.jobs
+    }
+
     /// The job that is due first, and when.
     pub fn next_time(&self) -> Option<(Timestamp, u64)> {
         self.catalog.times.first().map(|((at, job), _)| (*at, *job))

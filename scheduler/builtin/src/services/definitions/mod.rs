@@ -87,6 +87,11 @@ impl Definitions {
         self.services.hash()
     }
 
+    /// The table of services, from which a cache learns what has changed.
+    pub fn table(&self) -> &Table<ServiceId, ServiceRow> {
+        &self.services
+    }
+
     /// The system services, each with its number.
     pub fn system_services(&self) -> impl Iterator<Item = (u64, &ServiceRow)> {
         let all = self.services.iter().map(|(_, row)| row);
