@@ -45,6 +45,8 @@ codes! {
     Locked = "locked",
     /// The request is probably a mistake, and `force` confirms it.
     NeedsForce = "needs_force",
+    /// The change would give a volume a second writer, and `allow_second_writer` confirms it.
+    SecondWriter = "second_writer",
     /// The agent does not have these resources free.
     InsufficientResources = "insufficient_resources",
     /// The request exceeds a size limit or a storage quota.

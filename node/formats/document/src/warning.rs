@@ -26,8 +26,11 @@ pub struct Warning {
     /// What it is about. The definition that causes it comes first.
     #[serde(default)]
     pub objects: Vec<Object>,
-    /// The problem and its fix.
+    /// The problem. It includes the fix if `remedy` is empty.
     pub message: String,
+    /// The command or the edit that avoids the problem.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub remedy: String,
 }
 
 /// How serious a finding is.
@@ -93,6 +96,7 @@ impl Warning {
             severity: Severity::Warning,
             objects: Vec::new(),
             message: message.into(),
+            remedy: String::new(),
         }
     }
 
@@ -110,6 +114,31 @@ impl Warning {
     #[must_use]
     pub fn with_severity(self, severity: Severity) -> Warning {
         Warning { severity, ..self }
+    }
+
+    /// The same finding with a remedy.
+    #[must_use]
+    pub fn with_remedy(self, remedy: impl Into<String>) -> Warning {
+        let remedy = remedy.into();
+        Warning { remedy, ..self }
+    }
+
+    /// Its message and its remedy as one sentence.
+    pub fn line(&self) -> String {
+        match self.remedy.is_empty() {
+            true => self.message.clone(),
+            false => format!("{}; {}", self.message, self.remedy),
+        }
+    }
+
+    /// Sorts the worst finding first: by severity, then by class.
+    pub fn rank(&self) -> (u8, Class) {
+        let severity = match self.severity {
+            Severity::Refusal => 0,
+            Severity::Warning => 1,
+            Severity::Note => 2,
+        };
+        (severity, self.class)
     }
 
     /// Adds an object.
@@ -160,19 +189,25 @@ impl fmt::Display for Warning {
             Severity::Warning => "warning",
             Severity::Note => "note",
         };
-        write!(f, "{label}: {}", self.message)
+        write!(f, "{label}: {}", self.line())
     }
 }
 
 /// The list of strings that a response has beside its findings, for clients before release 0.5.
 pub fn messages(findings: &[Warning]) -> Vec<String> {
-    findings.iter().map(|it| it.message.clone()).collect()
+    findings.iter().map(Warning::line).collect()
+}
+
+/// The same without the notes, which those clients would print as warnings.
+pub fn warnings(findings: &[Warning]) -> Vec<String> {
+    let all = findings.iter().filter(|it| it.severity != Severity::Note);
+    all.map(Warning::line).collect()
 }
 
 /// The findings that belong to a response's list of strings. A master before release 0.5 sends only the strings, which
 /// then get [`Code::Other`] and this severity.
 pub fn received(severity: Severity, messages: &[String], findings: &[Warning]) -> Vec<Warning> {
-    let coded = BTreeMap::from_iter(findings.iter().map(|it| (&it.message, it)));
+    let coded = BTreeMap::from_iter(findings.iter().map(|it| (it.line(), it)));
     let find = |message: &String| match coded.get(message) {
         Some(found) => (*found).clone(),
         None => Warning::new(Code::Other, message).with_severity(severity),
@@ -197,7 +232,7 @@ mod tests {
             (it.code, it.class, it.service()),
             (Code::Other, Class::Data, Some("/b"))
         );
-        assert_eq!(it.to_string(), "warning: m");
+        assert_eq!(it.to_string(), "warning: m; r");
     }
 
     #[test]

@@ -25,6 +25,28 @@ pub enum Class {
     Advice,
 }
 
+impl Class {
+    /// The classes of consequences.
+    pub const MODELS: [Class; 4] = [
+        Class::Data,
+        Class::Connections,
+        Class::Exposure,
+        Class::Needs,
+    ];
+
+    /// Its name in JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Class::Data => "data",
+            Class::Connections => "connections",
+            Class::Exposure => "exposure",
+            Class::Needs => "needs",
+            Class::Definition => "definition",
+            Class::Advice => "advice",
+        }
+    }
+}
+
 macro_rules! codes {
     ($($class:ident { $($(#[$doc:meta])* $variant:ident,)* })*) => {
         /// The kind of a warning. A released name never changes.
@@ -66,7 +88,13 @@ codes! {
         VolumeStaysLocal,
         /// Volumes are deleted, or lost with their agent.
         VolumesLost,
-        /// Two services would write to one volume.
+        /// A volume loses its only snapshots with their agent.
+        SnapshotsLost,
+        /// An instance moves away from its host directory.
+        HostDirectoryLeft,
+        /// A service stays on the agent that has its host directory.
+        StaysOnAgent,
+        /// A volume gains a second writer.
         SecondWriter,
         /// The data in an image's `VOLUME` does not last.
         ImageVolumeDiscarded,
@@ -80,6 +108,14 @@ codes! {
         FilesNotCopied,
     }
     Connections {
+        /// A service no longer reaches one that it uses.
+        ConnectionBroken,
+        /// A `site` separates services that share a private network.
+        CutOffBySite,
+        /// Services in the host's network run on different agents.
+        LoopbackSplit,
+        /// A host name or a published port is no longer served, or only at other addresses.
+        RouteRemoved,
         /// Other agents will serve a service's ports and host names.
         SiteChanged,
         /// A new gossip key cuts agents off from their site.
@@ -100,6 +136,8 @@ codes! {
         PrivateKeyInDefinition,
         /// A route loses its authentication or its allowlist.
         RouteUnprotected,
+        /// A protected port has another way in.
+        ProtectionBypassed,
         /// Labels of another proxy describe a protection that the ingress does not apply.
         LabelsUnenforced,
         /// A service on internal networks publishes a port.
@@ -114,6 +152,14 @@ codes! {
         NotEnforced,
     }
     Needs {
+        /// No agent can start a service or a job.
+        CannotStart,
+        /// A service loses instances that are not replaced.
+        ServiceStops,
+        /// The masters or a site lose their majority.
+        MajorityLost,
+        /// Instances are replaced on other agents.
+        InstancesMove,
         /// A version needs a secret that the cluster lacks.
         SecretMissing,
         /// A file on an agent takes precedence over a secret.
