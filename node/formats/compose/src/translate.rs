@@ -115,6 +115,18 @@ pub fn translate(
     differences::of_project(project, context, report);
     dependencies(project, &mut services, report);
     deploy::start_conditions(project, context, &mut services);
+    nest_sidecars(project, &mut services)?;
+    let services = services
+        .into_iter()
+        .map(|(name, it)| (names::service(project, name), it));
+    result.document.make("service").map().extend(services);
+    escape(&mut result.document);
+    report.warnings.sort();
+    report.check().map(|()| result)
+}
+
+/// Moves each service that shares the network of another into that one's `sidecars`.
+fn nest_sidecars<'a>(project: &'a Project, services: &mut BTreeMap<&'a str, Node>) -> Option<()> {
     let sidecars =
         Vec::from_iter(services.extract_if(.., |name, _| names::main(project, name) != *name));
     for (name, sidecar) in sidecars {
@@ -124,13 +136,7 @@ pub fn translate(
             .insert(names::label(name), sidecar);
         main.put_default("pod.restart_sidecars", true);
     }
-    let services = services
-        .into_iter()
-        .map(|(name, it)| (names::service(project, name), it));
-    result.document.make("service").map().extend(services);
-    escape(&mut result.document);
-    report.warnings.sort();
-    report.check().map(|()| result)
+    Some(())
 }
 
 /// One service during its translation.
