@@ -45,7 +45,7 @@ OPERATIONS: list[tuple[int, tuple[str, ...]]] = [
     (2, ("restart", "--wait", "shop")),
     (2, ("suspend", "--wait", "shop")),
     (2, ("resume", "--wait", "shop")),
-    (2, ("stop", "--volumes", "shop")),
+    (2, ("stop", "--volumes", "--directories", "shop")),
 ]
 MOST_STAGES = 4
 MOST_CONNECTIONS = 200

@@ -90,6 +90,36 @@ fn a_viewer_plans_within_its_prefix_and_cannot_apply() {
 }
 
 #[test]
+fn an_update_that_cannot_start_keeps_the_old_instance() {
+    let cluster = Cluster::start(1, 1);
+    let path = cluster.scratch("db.toml");
+    let apply = |mounts: &str, keys: &str| {
+        let file = format!(
+            "[service.db]\ncommand = 'exec sleep 1000'\nupdate.watch = '0s'\n\
+             volumes = [{mounts}]\n{keys}"
+        );
+        fs::write(&path, file).unwrap();
+        cluster.output(&["apply", "--wait", path.to_str().unwrap()])
+    };
+    let data = "{ path = 'data', source = 'data' }";
+    let host = format!("{data}, {{ path = 'h', host = '/none' }}");
+    assert!(apply(data, "").status.success());
+    for (mounts, keys, cause) in [
+        ("", "cpus = 9000", "an instance needs 9000"),
+        (data, "env.A.secret = 'none'", "cannot load secret 'none'"),
+        (&host, "", "cannot mount"),
+    ] {
+        let output = apply(mounts, keys);
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(1), "{text}");
+        let (_, why) = text.split_once("/db was not deployed").expect(&text);
+        assert!(why.contains(cause), "{text}");
+        assert_eq!(cluster.json(&["ps", "--all"])["total"], 1);
+    }
+    cluster.end();
+}
+
+#[test]
 fn a_rollout_waits_for_its_job_and_its_downloads() {
     let cluster = Cluster::start(1, 1);
     let path = cluster.scratch("shop.toml");

@@ -10,7 +10,8 @@ const SERVICES: &str = r#"
 [service."shop/store"]
 command = "exec sleep 1000"
 memory = "16MiB"
-volumes = [{ path = "own", source = "shop/own" }, { path = "kept", source = "kept", external = true }, { path = "shared", source = "shop/shared" }]
+volumes = [{ path = "own", source = "shop/own" }, { path = "kept", source = "kept", external = true }, { path = "shared", source = "shop/shared" },
+    { path = "data", source = "dir-data", no_copy = true }]
 update = { watch = "0s" }
 
 [service."shop/migrate"]
@@ -96,13 +97,27 @@ fn a_project_is_changed_as_a_whole() {
         1
     );
 
-    assert_eq!(dev.output(&["stop", "-v", "reader"]).status.code(), Some(2));
-    run("stop -v shop");
-    let volumes = dev.json(&["volumes", "list"]);
-    let left = volumes["named_volumes"].as_array().unwrap().iter();
-    assert_eq!(
-        Value::from_iter(left.map(|it| it["name"].clone())),
-        json!(["/shop/kept", "/shop/shared"])
-    );
+    stop_with_volumes(&dev, file);
     dev.end();
+}
+
+fn stop_with_volumes(dev: &Cluster, file: &str) {
+    assert_eq!(dev.output(&["stop", "-v", "reader"]).status.code(), Some(2));
+    let left = || {
+        let volumes = dev.json(&["volumes", "list"]);
+        let all = volumes["named_volumes"].as_array().unwrap().iter();
+        Value::from_iter(all.map(|it| it["name"].clone()))
+    };
+    let said = text(&dev.output(&["stop", "-v", "shop"]).stderr);
+    assert!(
+        said.contains("`shoal volumes remove /shop/dir-data`"),
+        "{said}"
+    );
+    assert_eq!(
+        left(),
+        json!(["/shop/dir-data", "/shop/kept", "/shop/shared"])
+    );
+    dev.run(&["apply", "-f", file, "--wait"]);
+    dev.run(&["stop", "-v", "--directories", "shop"]);
+    assert_eq!(left(), json!(["/shop/kept", "/shop/shared"]));
 }

@@ -147,6 +147,30 @@ fn an_error_names_the_line_and_the_key() {
 }
 
 #[test]
+fn a_translation_shows_container_names_and_relative_directories() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("compose.yaml");
+    let sidecar = " b: {image: i, network_mode: 'service:a'";
+    for (keys, rest, has_name) in [
+        ("", String::new(), false),
+        ("container_name: a", String::new(), true),
+        ("network_mode: bridge", String::new(), false),
+        ("", format!("{sidecar}}}"), false),
+        ("", format!("{sidecar}, container_name: c}}"), true),
+    ] {
+        let own = format!("image: i, volumes: ['./d:/d', 'dir-v:/v'], {keys}");
+        let text = format!("name: p\nvolumes: {{dir-v: {{}}}}\nservices:\n a: {{{own}}}\n{rest}");
+        std::fs::write(&file, &text).unwrap();
+        let (files, flags) = ([file.clone()], VariableFlags::default());
+        let all = load(&files, &flags, Warnings::Print).unwrap();
+        let service = all[0].service().unwrap();
+        assert_eq!(service.has_container_name(), has_name, "{text}");
+        let directories = service.volumes.iter().map(|it| it.is_from_directory());
+        assert_eq!(Vec::from_iter(directories), [true, false]);
+    }
+}
+
+#[test]
 fn strict_refuses_lost_data_and_exposed_keys_but_no_advice() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("compose.yaml");
