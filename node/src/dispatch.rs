@@ -12,6 +12,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_http::{gzip, query};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::lease::Lease;
+use shoal_serve_core::review::IsDryRun;
 use shoal_serve_core::route::{self, Door, Endpoint, Page, Routed};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{access, audit, authentication, basics, copy, cors, listing, origin};
@@ -54,6 +55,9 @@ async fn respond(
         .filter(|_| request.method() == Method::OPTIONS)
     {
         return cors::preflight(origin);
+    }
+    if routed.as_ref().is_some_and(|it| it.is_dry_run) {
+        request.extensions_mut().insert(IsDryRun);
     }
     let endpoint = routed.as_ref().map(|it| &it.endpoint);
     shoal_serve_core::websocket::adopt_token(endpoint, request.headers_mut());
@@ -128,6 +132,8 @@ async fn dispatch(
     request: Request<Incoming>,
 ) -> Reply {
     let master = api.master.get().filter(|_| door == Door::Node);
+    let read_only = master.filter(|_| routed.is_dry_run).map(Mailbox::read_only);
+    let master = read_only.as_ref().or(master);
     if !routed.route.accepts(request.method()) && needs_method_check(&routed.endpoint, master) {
         return reply::method_not_allowed(routed.route.allow);
     }

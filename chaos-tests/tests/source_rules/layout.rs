@@ -83,7 +83,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("security", "master-shell secrets"),
     ("edge-shell", "agent-shell gossip-shell proxy"),
     ("floating", "agent-shell gossip-shell proxy"),
-    ("consequences", "certificates v1"),
+    ("consequences", "certificates security v1"),
     (
         "serve-core",
         "chaos consequences edge-shell routes security",

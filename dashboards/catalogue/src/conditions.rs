@@ -111,6 +111,10 @@ conditions! {
         "A Compose service has no volume for a VOLUME of its image.";
     HOST_DIRECTORY_LEFT = "host_directory_left", "service", Some(PROBLEM_ALERT),
         "An instance has moved to another agent, and its data in a local host directory has not.";
+    NEIGHBOUR_CUT_OFF = "neighbour_cut_off", "service", Some(PROBLEM_ALERT),
+        "A site or another agent separates a service from one that it uses.";
+    ROUTE_BYPASSED = "route_bypassed", "service", Some(PROBLEM_ALERT),
+        "A protected port in a private network also has a host port.";
     UPGRADE_HALTED = "upgrade_halted", "upgrade", Some(PROBLEM_ALERT),
         "A new binary failed on a node, which runs its previous one.";
     UPGRADE_STALLED = "upgrade_stalled", "upgrade", Some(PROBLEM_ALERT),

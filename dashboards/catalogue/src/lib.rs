@@ -236,6 +236,8 @@ catalogue! {
         "Rolling restarts that this master started because a secret of a service changed.";
     PROJECT_OPERATIONS = Kind::Counter, "shoal_project_operations_total", ["result"],
         "Project operations with several stages that this master ended while it led, by result: finished or failed.";
+    CONSEQUENCES = Kind::Counter, "shoal_consequences_total", ["class"],
+        "Warnings about the changes that this master accepted, by class. Dry runs do not count.";
     POST_START_HOOKS = Kind::Counter, "shoal_agent_post_start_hooks_total", ["result"],
         "Starts of tasks after which this node's agent ran post-start hooks, by result: ok, failed or timeout.";
     TASK_HOOKS = Kind::Counter, "shoal_agent_pre_stop_hooks_total", ["result"],

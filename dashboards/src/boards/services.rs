@@ -154,6 +154,12 @@ fn deployments() -> Row {
                 ),
             ),
             lines(
+                "Warnings about changes",
+                Unit::PerSecond,
+                "{{class}}",
+                format!("sum by (class) ({})", rate(&catalogue::CONSEQUENCES, &[])),
+            ),
+            lines(
                 "Age of unfinished deployments",
                 Unit::Seconds,
                 "{{service}}",

@@ -78,6 +78,14 @@ fn standing(row: &AgentSummary) -> String {
 /// # Errors
 /// What the API says; that it is not confirmed.
 pub fn gone(client: &Client, form: OutputForm, flags: &GoneFlags) -> Result<(), Failure> {
+    if flags.review.ends(
+        client,
+        form,
+        &order_path(&flags.agent, "gone"),
+        &PlainAgentOrder {},
+    )? {
+        return Ok(());
+    }
     if !flags.yes {
         confirmed(client, &flags.agent, "Mark agent", "as gone")?;
     }
@@ -115,7 +123,11 @@ pub(crate) fn order(
     verb: &str,
     body: &impl Serialize,
 ) -> Result<Value, Failure> {
-    client.post(&format!("{PATH}/{}/{verb}", encode(agent)), &to_json(body))
+    client.post(&order_path(agent, verb), &to_json(body))
+}
+
+pub(crate) fn order_path(agent: &str, verb: &str) -> String {
+    format!("{PATH}/{}/{verb}", encode(agent))
 }
 
 /// Asks whoever sits at the terminal for the agent's name, so that nobody loses one by a habit.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 
 use crate::flags::{ago, seconds};
+use crate::review::ReviewFlags;
 
 /// `shoal agents`.
 #[derive(Args, Clone, Debug)]
@@ -17,6 +18,9 @@ pub struct AgentsFlags {
 /// `shoal gone`.
 #[derive(Args, Clone, Debug)]
 pub struct GoneFlags {
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     pub yes: bool,
@@ -26,7 +30,14 @@ pub struct GoneFlags {
 
 /// `shoal drain`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_args(|it| match it.get_id().as_str() {
+    "dry_run" | "classes" => it.conflicts_with_all(["status", "keep_tasks"]),
+    _ => it,
+}))]
 pub struct DrainFlags {
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
     /// Refuse if an instance cannot migrate, and never take a service below its minimum healthy.
     #[arg(long, conflicts_with_all = ["now", "grace", "keep_tasks"])]
     pub safe: bool,

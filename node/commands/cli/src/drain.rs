@@ -13,7 +13,7 @@ use shoal_v1::drain::{
     NEEDS_UPGRADE, Phase, migrate_path,
 };
 
-use crate::agents::{confirmed, cordon, order};
+use crate::agents::{confirmed, cordon, order_path};
 use crate::agents_flags::DrainFlags;
 use crate::foreign::old_master::is_at_level_1;
 use crate::limits;
@@ -44,6 +44,10 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
         })?;
         return confirm(form, &to_json(&status), &describe(&status));
     }
+    let (path, body) = request(flags, is_immediate(flags));
+    if flags.review.ends(client, form, &path, &body)? {
+        return Ok(());
+    }
     if flags.mark_gone && !flags.yes {
         confirmed(client, agent, "Drain agent", "and mark it as gone")?;
     }
@@ -69,37 +73,53 @@ pub fn run(client: &Client, form: OutputForm, flags: &DrainFlags) -> Result<(), 
     confirm(form, &document, &format!("agent {id} {word}\n"))
 }
 
+fn is_immediate(flags: &DrainFlags) -> bool {
+    flags.now || flags.grace.is_some()
+}
+
+/// The path and the body of an immediate or a migrating drain.
+fn request(flags: &DrainFlags, is_immediate: bool) -> (String, Value) {
+    let (mark_gone, seconds) = (flags.mark_gone, |it: Option<std::time::Duration>| {
+        it.map(|it| it.as_secs_f64())
+    });
+    if is_immediate {
+        let body = ImmediateDrain {
+            grace: seconds(flags.grace),
+            mark_gone,
+        };
+        return (order_path(&flags.agent, "drain"), to_json(&body));
+    }
+    let body = DrainRequest {
+        deadline: seconds(flags.deadline),
+        timeout: seconds(flags.timeout),
+        safe: flags.safe,
+        mark_gone,
+    };
+    let query = if flags.move_volumes {
+        "?move_volumes=true"
+    } else {
+        ""
+    };
+    (migrate_path(&flags.agent) + query, to_json(&body))
+}
+
 /// Starts the drain. Returns the API's answer, and the status if the drain is a migrating one.
 fn start(client: &Client, flags: &DrainFlags) -> Result<(Value, Option<DrainStatus>), Failure> {
-    let stop_now = || {
-        let grace = flags.grace.map(|grace| grace.as_secs_f64());
-        let body = ImmediateDrain {
-            grace,
-            mark_gone: flags.mark_gone,
-        };
-        order(client, &flags.agent, "drain", &body)
+    let send = |is_immediate| {
+        let (path, body) = request(flags, is_immediate);
+        client.post(&path, &body)
     };
-    if flags.now || flags.grace.is_some() {
-        return Ok((stop_now()?, None));
+    if is_immediate(flags) {
+        return Ok((send(true)?, None));
     }
-    let request = DrainRequest {
-        deadline: flags.deadline.map(|deadline| deadline.as_secs_f64()),
-        timeout: flags.timeout.map(|timeout| timeout.as_secs_f64()),
-        safe: flags.safe,
-        mark_gone: flags.mark_gone,
-    };
-    let mut path = migrate_path(&flags.agent);
-    if flags.move_volumes {
-        path.push_str("?move_volumes=true");
-    }
-    match client.post(&path, &to_json(&request)) {
+    match send(false) {
         Ok(document) => Ok((document.clone(), Some(parse(document)?))),
         Err(failure) if !is_unsupported(client, &failure) => Err(failure),
         Err(_) if flags.safe || flags.move_volumes || flags.deadline.is_some() => {
             Err(unsupported())
         }
         Err(_) => {
-            let document = stop_now()?;
+            let document = send(true)?;
             say(format_args!(
                 "notice: {NEEDS_UPGRADE}, so all tasks stop now; see `shoal upgrade status`"
             ));

@@ -6,12 +6,14 @@ use clap::{Args, Subcommand};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::ingress::{Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH};
+use shoal_v1::responses::Empty;
 use shoal_workload::model::{Duration, Size};
 
-use crate::exposure::{Notes, warn_of_agent_names};
+use crate::exposure::warn_of_agent_names;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, table};
 use crate::response::{read, to_json};
+use crate::review::ReviewFlags;
 use grants::Change;
 pub use grants::{IssuerCommand, IssuerFlags, WildcardCommand};
 
@@ -21,7 +23,7 @@ pub enum IngressCommand {
     /// Enable the ingress, or change the settings that you name.
     Enable(Box<EnableFlags>),
     /// Stop the ingress. Its settings and certificates stay.
-    Disable,
+    Disable(ReviewFlags),
     /// Show the settings, and the certificate of each host name.
     Status,
     /// Print the certificate of the private CA.
@@ -46,6 +48,9 @@ pub enum IngressCommand {
 /// `shoal ingress enable`.
 #[derive(Clone, Debug, Args)]
 pub struct EnableFlags {
+    /// What to do about its consequences.
+    #[command(flatten)]
+    review: ReviewFlags,
     /// The HTTP port, or 0 for none. At first 80.
     #[arg(long, value_name = "PORT")]
     http_port: Option<u16>,
@@ -134,9 +139,18 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
         IngressCommand::Issuer(command) => return grant(command.into_change()),
         IngressCommand::Wildcard(command) => return grant(command.into_change()),
         IngressCommand::Enable(flags) => {
-            post("enable", Some(to_json(&IngressChange::from(*flags))))?
+            let (review, body) = (flags.review.clone(), to_json(&IngressChange::from(*flags)));
+            if review.ends(client, form, &format!("{PATH}/enable"), &body)? {
+                return Ok(());
+            }
+            post("enable", Some(body))?
         }
-        IngressCommand::Disable => post("disable", None)?,
+        IngressCommand::Disable(review) => {
+            if review.ends(client, form, &format!("{PATH}/disable"), &Empty {})? {
+                return Ok(());
+            }
+            post("disable", None)?
+        }
         IngressCommand::Renew {
             hostnames,
             new_ca: ca,
@@ -146,7 +160,7 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
     let ingress: Ingress = read(&document)?;
     let text = match command {
         IngressCommand::Enable(_)
-        | IngressCommand::Disable
+        | IngressCommand::Disable(_)
         | IngressCommand::Issuer(_)
         | IngressCommand::Wildcard(_) => settings(&ingress),
         IngressCommand::Status => settings(&ingress) + &state(&ingress),
@@ -161,7 +175,6 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
     confirm(form, &document, &text)?;
     if matches!(command, IngressCommand::Enable(_)) && form == OutputForm::Table {
         warn_of_agent_names(client, &ingress.on);
-        Notes::of_ingress().print(client);
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ use clap::Subcommand;
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
-use shoal_http::query::encode;
 use shoal_v1::lifecycle::{
     CONFINE_IMAGES_PATH, CaStatus, ClusterStatus, ConfineImages, ENFORCE_PATH, Enforce, NODES_PATH,
     NodeEntry, NodeList, NodeTrust, ROTATE_CA_PATH, ROTATE_GOSSIP_KEY_PATH, STATUS_PATH,
@@ -20,6 +19,7 @@ use crate::list::confirm;
 use crate::members::some_of;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, report};
 use crate::response::{parse, read, to_json};
+use crate::review::ReviewFlags;
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -38,6 +38,9 @@ pub enum LifecycleCommand {
         /// Do not ask for confirmation at a terminal.
         #[arg(long)]
         yes: bool,
+        /// What to do about its consequences.
+        #[command(flatten)]
+        review: ReviewFlags,
     },
     /// Replace the CA and all certificates. Tasks keep running; join tokens become invalid.
     RotateCa,
@@ -88,15 +91,10 @@ pub fn run(client: &Client, form: OutputForm, command: &LifecycleCommand) -> Res
                 &COLUMNS,
             )
         }
-        LifecycleCommand::Evict { node, yes } => {
-            // A failed lookup must not prevent the eviction.
-            let preview = client.get(&format!("{NODES_PATH}?evict={}", encode(node)));
-            report(
-                preview
-                    .and_then(parse::<NodeList>)
-                    .into_iter()
-                    .flat_map(|it| it.findings),
-            );
+        LifecycleCommand::Evict { node, yes, review } => {
+            if review.ends(client, form, &evict_path(node), &empty)? {
+                return Ok(());
+            }
             if !yes && std::io::stdin().is_terminal() {
                 let node = printable(node);
                 let question = format!(

@@ -4,10 +4,12 @@ use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList, PATH};
+use shoal_v1::responses::Empty;
 
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional};
 use crate::response::{read, to_json};
+use crate::review::ReviewFlags;
 
 pub(crate) const COLUMNS: [ColumnOf<NamedVolume>; 4] = [
     ColumnOf::new("NAME", |row| row.name.clone()),
@@ -26,8 +28,17 @@ pub(crate) fn list(client: &Client) -> Result<Vec<NamedVolume>, Failure> {
     }
 }
 
-pub(crate) fn remove(client: &Client, form: OutputForm, name: &str) -> Result<(), Failure> {
-    let document = client.send("POST", &format!("{PATH}/{}/remove", encode(name)), None)?;
+pub(crate) fn remove(
+    client: &Client,
+    form: OutputForm,
+    name: &str,
+    review: &ReviewFlags,
+) -> Result<(), Failure> {
+    let path = format!("{PATH}/{}/remove", encode(name));
+    if review.ends(client, form, &path, &Empty {})? {
+        return Ok(());
+    }
+    let document = client.send("POST", &path, None)?;
     report_removal(form, &read(&document)?)
 }
 

@@ -9,6 +9,8 @@ use shoal_api::Resources;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::warning::{self, Code, Severity, Warning};
 
+pub use crate::findings::report;
+
 /// One column of a table: its heading, and how to get its text out of a row.
 #[derive(Debug)]
 pub struct ColumnOf<Row> {
@@ -102,16 +104,12 @@ pub fn say(text: impl fmt::Display) {
     let _unread = writeln!(io::stderr(), "{}", escaped(&text.to_string()));
 }
 
-/// Prints findings to standard error, one line each. Every warning and note of the command line goes through here.
-pub fn report(findings: impl IntoIterator<Item = Warning>) {
-    for finding in findings {
-        say(printable(&finding.to_string()));
-    }
-}
-
 /// Prints the warnings of a response, which has them as strings and, from release 0.5, as findings.
 pub fn report_received(messages: &[String], findings: &[Warning]) {
-    report(warning::received(Severity::Warning, messages, findings));
+    match findings.is_empty() {
+        true => report(warning::received(Severity::Warning, messages, findings)),
+        false => report(findings.to_vec()),
+    }
 }
 
 /// Prints a warning of the command line itself.

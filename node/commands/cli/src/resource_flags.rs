@@ -34,6 +34,9 @@ pub enum VolumesCommand {
     Remove {
         /// The volume's full name, such as shop/pgdata.
         volume: String,
+        /// What to do about its consequences.
+        #[command(flatten)]
+        review: crate::review::ReviewFlags,
     },
 }
 

@@ -113,7 +113,9 @@ pub fn volumes(
         Some(VolumesCommand::Create(flags)) => create(client, form, flags),
         Some(VolumesCommand::Data(command)) => crate::volumes::run(client, form, command),
         Some(VolumesCommand::Destroy(flags)) => destroy(client, form, flags),
-        Some(VolumesCommand::Remove { volume }) => named_volumes::remove(client, form, volume),
+        Some(VolumesCommand::Remove { volume, review }) => {
+            named_volumes::remove(client, form, volume, review)
+        }
     }
 }
 

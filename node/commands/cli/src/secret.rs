@@ -13,10 +13,12 @@ use shoal_client::secrets::{
     Listing, NewValue, PATH, Revealed, SecretName, SecretValue, Stored, Summary,
 };
 use shoal_host::failure::{Exit, Failure};
+use shoal_v1::responses::Empty;
 
 use crate::exec::Raw;
 use crate::list::{confirm, filtered};
 use crate::output::{ColumnOf, OutputForm, calendar, print_json, print_rows, report_received};
+use crate::review::{Previewed, ReviewFlags};
 
 /// `shoal secret`.
 #[derive(Clone, Debug, Subcommand)]
@@ -50,6 +52,9 @@ pub enum SecretCommand {
         /// Delete it even if a service, job or task refers to it.
         #[arg(long)]
         force: bool,
+        /// What to do about its consequences.
+        #[command(flatten)]
+        review: ReviewFlags,
     },
 }
 
@@ -87,19 +92,27 @@ pub fn run(
             let Listing { secrets, .. } = parse(&document)?;
             print_rows(form, &document, &secrets, &COLUMNS)
         }
-        SecretCommand::Delete { name, force } => {
+        SecretCommand::Delete {
+            name,
+            force,
+            review,
+        } => {
             let path = format!("{}/delete?force={force}", name.route());
-            let deleted = client
-                .send("POST", &path, None)
-                .map_err(|failure| Failure {
-                    hint: failure.hint.replace("?force=true", "--force"),
-                    ..failure
-                })?;
+            let with_flag = |failure: Failure| Failure {
+                hint: failure.hint.replace("?force=true", "--force"),
+                ..failure
+            };
+            let previewed = review
+                .preview(client, form, &path, &Empty {})
+                .map_err(with_flag)?;
+            if previewed == Previewed::Done {
+                return Ok(());
+            }
+            let deleted = client.send("POST", &path, None).map_err(with_flag)?;
             confirm(form, &deleted, &format!("deleted secret {name}\n"))?;
-            let Stored {
-                warnings, findings, ..
-            } = parse(&deleted)?;
-            report_received(&warnings, &findings);
+            if previewed == Previewed::Unsupported {
+                report_received(&parse::<Stored>(&deleted)?.warnings, &[]);
+            }
             Ok(())
         }
     }

@@ -56,7 +56,7 @@ fn fetch<T: DeserializeOwned>(client: &Client, path: &str) -> Result<Option<T>, 
     }
 }
 
-fn path(kind: Kind, name: &str, verb: &str) -> String {
+pub(crate) fn path(kind: Kind, name: &str, verb: &str) -> String {
     format!("{PATH}/{}{verb}?kind={}", encode(name), kind.table())
 }
 
@@ -318,12 +318,7 @@ pub(crate) fn rollback(
     wanted: &MultiSite,
     wait: Wait,
 ) -> Result<(), Failure> {
-    let preview = path(wanted.kind, &wanted.name, "") + "&rollback=true";
-    let before = fetch::<SiteRollout>(client, &preview).ok().flatten();
     let (rollout, name) = (post(client, wanted, "rollback")?, &wanted.name);
-    if let Some(before) = before {
-        report_received(&before.rollback_warnings, &before.rollback_findings);
-    }
     let restored = rollout.restores.unwrap_or_default();
     let Some(timeout) = wait else {
         let line = format!("{name}: rollback to version {restored} started\n");
@@ -341,12 +336,6 @@ pub(crate) fn remove(
     wanted: &MultiSite,
     wait: Wait,
 ) -> Result<(), Failure> {
-    if wanted.kind == Kind::Service
-        && let Ok(Some(before)) = find_exact(client, wanted.kind, &wanted.name)
-    {
-        let members = before.sites.into_iter().filter_map(|it| it.member);
-        crate::exposure::announce_removal(client, members.collect());
-    }
     report_removal(client, form, &post(client, wanted, "remove")?, wait)
 }
 

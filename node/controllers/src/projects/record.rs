@@ -181,6 +181,13 @@ impl Stage {
         );
     }
 
+    /// Its commands, until it starts.
+    pub fn steps(&self) -> impl Iterator<Item = Step> {
+        self.steps
+            .iter()
+            .filter_map(|it| postcard::from_bytes(it).ok())
+    }
+
     /// Removes the commands, and returns them. `None` if one is unreadable.
     pub(super) fn take_steps(&mut self) -> Option<Vec<Step>> {
         self.steps

@@ -294,7 +294,8 @@ impl Inventory {
         })
     }
 
-    pub(crate) fn new<'a>(
+    /// The hosts of these services, oldest first, without passwords.
+    pub fn new<'a>(
         settings: Settings,
         services: impl Iterator<Item = (&'a ServiceId, &'a ServiceSpec)>,
         records: &Records,

@@ -68,7 +68,11 @@ fn site_of(spec: &ServiceSpec) -> Option<Arc<str>> {
     spec.site().map(|it| Arc::clone(&it.site))
 }
 
-fn load(
+/// The content of a password file, after `used` bytes of other ones.
+///
+/// # Errors
+/// Why the ingress cannot use it.
+pub fn load(
     records: &Records,
     key: Option<&ClusterKey>,
     name: &str,

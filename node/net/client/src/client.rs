@@ -97,6 +97,8 @@ pub struct Client {
     /// How long it waits for more of an answer.
     patience: Duration,
     access: Arc<Access>,
+    /// A query parameter that every change sets to `true`.
+    confirmation: Option<&'static str>,
 }
 
 /// Parses the text of `--addr`.
@@ -152,6 +154,7 @@ impl Client {
             answered: Arc::default(),
             patience: limits::CLIENT_READ,
             access: Arc::new(access),
+            confirmation: None,
         }
     }
 
@@ -191,6 +194,14 @@ impl Client {
         wide
     }
 
+    /// A client that sets this query parameter to `true` in every request but a `GET`.
+    pub fn confirming(&self, parameter: &'static str) -> Client {
+        Client {
+            confirmation: Some(parameter),
+            ..self.clone()
+        }
+    }
+
     /// One client for each of its addresses, with this timeout.
     pub fn each(&self, patience: Duration) -> Vec<Client> {
         let one = |endpoint: &Endpoint| self.only(endpoint.clone(), patience);
@@ -203,6 +214,7 @@ impl Client {
             answered: Arc::default(),
             patience,
             access: Arc::clone(&self.access),
+            confirmation: self.confirmation,
         }
     }
 
@@ -437,6 +449,12 @@ impl Client {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Answer, Failure> {
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let confirmed = self
+            .confirmation
+            .filter(|_| method != "GET")
+            .map(|it| format!("{path}{separator}{it}=true"));
+        let path = confirmed.as_deref().unwrap_or(path);
         let request = Request::new(method, path, body.map(Value::to_string).unwrap_or_default());
         let Err::<Infallible, _>(answer) =
             self.exchange(request, |response| self.read(response).map(Err))?;

@@ -6,6 +6,7 @@ pub mod access_log;
 pub mod agents;
 pub mod backups;
 pub mod chaos;
+pub mod consequences;
 pub mod deployments;
 pub mod drain;
 pub mod events;

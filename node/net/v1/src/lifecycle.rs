@@ -75,9 +75,6 @@ pub struct CaStatus {
 pub struct NodeList {
     /// Nodes that were issued a certificate, and live members without one.
     pub nodes: Vec<NodeEntry>,
-    /// The consequences of evicting the node that the parameter `evict` names.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub findings: Vec<Warning>,
 }
 
 /// One node.

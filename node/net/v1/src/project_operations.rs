@@ -62,8 +62,6 @@ pub struct ApplyProject {
     pub files: Vec<EditedFiles>,
     /// After this time, a stage that is still in progress fails, and the later ones never start. The default is 600.
     pub timeout_seconds: Option<f64>,
-    /// Whether to check the request only.
-    pub dry_run: bool,
 }
 
 /// What `PUT volumes/files` would receive.
@@ -100,7 +98,7 @@ pub struct ProjectOperations {
 /// Changes to a project, in stages. The leader starts a stage when the one before it has succeeded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct ProjectOperation {
-    /// Its id. Null after a dry run, and if the request itself made all changes.
+    /// Its id. Null if the request itself made all changes.
     pub id: Option<u64>,
     /// The absolute path of the project.
     pub project: String,

@@ -1,4 +1,80 @@
 //! Predicts what a change does, without making it.
+//!
+//! [`analyze`] looks at the ledger twice, as it is and as the [`Change`] would leave it. Four models compare the two views,
+//! and each difference is a consequence. A condition that the change does not alter is not reported.
+//!
+//! | Model | It knows |
+//! | --- | --- |
+//! | `data` | Where a workload keeps data, its writers, its agents and its copies |
+//! | `connections` | Which services and clients reach a service |
+//! | `exposure` | Every way into a port, and the protection on each |
+//! | `needs` | What a workload needs to start, and what becomes of it without an agent |
+//!
+//! Nothing here reads a clock or does IO. The models find the neighbours of a workload through the [`Index`], and never
+//! visit the others. Checks of a file alone belong to its translator.
 
+mod change;
+mod connections;
+mod data;
+mod definition;
+mod exposure;
+mod index;
 pub mod limits;
+mod loss;
+mod needs;
 pub mod placement;
+pub mod releases;
+mod report;
+#[cfg(test)]
+mod tests;
+mod world;
+
+use shoal_api::ServiceId;
+use shoal_v1::warning::{Severity, Warning};
+
+pub use change::{Change, Departure, Exit};
+pub use data::policies::external;
+pub use index::Index;
+pub use loss::loss;
+pub use needs::ingress::{IngressAgents, unmeasured};
+pub use world::{Context, Reports};
+
+use definition::Id;
+use world::{Comparison, World};
+
+/// The consequences of a change that the caller may know, the worst first.
+pub fn analyze(context: &Context<'_>, change: &Change) -> Vec<Warning> {
+    compare(&Comparison::new(context, change))
+}
+
+fn compare(both: &Comparison<'_>) -> Vec<Warning> {
+    let mut all = Vec::new();
+    data::compare(both, &mut all);
+    connections::compare(both, &mut all);
+    exposure::compare(both, &mut all);
+    needs::compare(both, &mut all);
+    report::calm(all, both.after.change.is_for_sites)
+}
+
+/// The part of [`analyze`] for an API whose responses have no place for a warning: a second writer that is refused, and a
+/// protected path that falls to another service.
+pub fn objections(context: &Context<'_>, change: &Change) -> Vec<Warning> {
+    let (both, mut all) = (Comparison::new(context, change), Vec::new());
+    data::writers::compare(&both, &mut all);
+    all.retain(|it| it.severity == Severity::Refusal);
+    all.extend(exposure::protected_routes::uncovered(&both));
+    all
+}
+
+/// The conditions of a service that a change once reported and that still hold, for `shoal status`.
+pub fn standing(context: &Context<'_>, id: &ServiceId) -> Vec<Warning> {
+    let (world, mut all) = (World::current(context), Vec::new());
+    if let Some(own) = world
+        .get(&Id::Service(id.clone()))
+        .filter(|it| world.runs(it))
+    {
+        connections::standing(&world, &own, &mut all);
+        exposure::standing(&own, &mut all);
+    }
+    all
+}

@@ -4,3 +4,9 @@
 pub const NAMED_AGENTS: usize = 5;
 /// Attempts to put an instance on an agent in one `shoal plan`. More: the plan is marked as incomplete.
 pub const PLAN_ATTEMPTS: usize = 1_000_000;
+/// Names that one consequence lists. The others are counted, and are among its objects.
+pub const LISTED_NAMES: usize = 5;
+/// Consequences of one code that have a line of their own. One more line stands for the rest.
+pub const FINDINGS_PER_CODE: usize = 8;
+/// Agents that are asked for the traffic of one service. More: their requests are left out.
+pub const TRAFFIC_AGENTS: usize = 64;

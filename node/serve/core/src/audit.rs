@@ -9,6 +9,7 @@ use shoal_auth::audit::request;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply::{self, Reply};
 
+use crate::review::IsDryRun;
 use crate::route::chronos::Chronos;
 use crate::route::marathon::{Marathon, Pods};
 use crate::route::{self, Door, Endpoint, Route};
@@ -20,7 +21,8 @@ pub fn begin<Body>(caller: &Caller, route: &Route, request: &Request<Body>) {
     if let Some(principal) = &caller.principal {
         request::identify(principal.as_str());
     }
-    if route.is_audited(request.method(), request.uri().query()) {
+    let is_dry_run = request.extensions().get::<IsDryRun>().is_some();
+    if !is_dry_run && route.is_audited(request.method(), request.uri().query()) {
         request::keep();
     }
 }

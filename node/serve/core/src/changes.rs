@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use shoal_api::ServiceId;
 use shoal_api::job::Trigger;
 use shoal_api::service::{Deployed, DeploymentId};
+use shoal_api::{Feature, FormatLevel, ServiceId};
 use shoal_auth::authorize::{Caller, Denied, Policy};
-use shoal_builtin::Services;
 use shoal_builtin::jobs::JobRow;
-use shoal_builtin::services::{ActionKind, DeploymentRow, ServiceChange};
+use shoal_builtin::services::{ActionKind, Attribution, DeploymentRow, ServiceChange};
+use shoal_builtin::{Services, ServicesCommand};
+pub use shoal_consequences::releases::locking;
+use shoal_master::Request;
 use shoal_master::state::State;
+use shoal_master_shell::drive::mailbox::Mailbox;
 
 use crate::authorization;
 
@@ -115,13 +118,23 @@ pub fn last_deployed<'a>(
     })
 }
 
-/// The deployments in progress that lock a service.
-pub fn locking<'a>(
-    services: &'a Services,
-    id: &'a ServiceId,
-) -> impl Iterator<Item = (DeploymentId, &'a DeploymentRow)> {
-    let all = services.deployments();
-    all.filter(move |(_, row)| row.runs() && row.before.iter().any(|(own, _)| own == id))
+/// Records the caller as the author of deployments. They have started, so a refusal only leaves the author unknown.
+pub async fn attribute(
+    master: &Mailbox,
+    caller: &Caller,
+    level: FormatLevel,
+    started: &[Deployed],
+) {
+    let principal = caller.principal.as_ref();
+    if let Some(author) =
+        principal.filter(|_| level.supports(Feature::ReleaseAuthors) && !started.is_empty())
+    {
+        let command = ServicesCommand::from(Attribution {
+            author: author.to_string(),
+            versions: started.iter().map(|it| it.version.as_nanos()).collect(),
+        });
+        let _optional = master.ask(Request::ChangeServices(command)).await;
+    }
 }
 
 /// Whether a deployment in progress already rolls out this definition, to the same indexes.

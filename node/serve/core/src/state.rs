@@ -86,6 +86,8 @@ pub struct Api {
     findings: std::sync::Mutex<crate::images::Findings>,
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
+    /// Which workloads share networks, volumes and other objects.
+    pub(crate) links: std::sync::Mutex<shoal_consequences::Index>,
     /// The placers of the lane tasks that were submitted to this node.
     pub placers: Placers,
     /// Injects faults on this node, from its start on.
@@ -163,6 +165,7 @@ impl Api {
             image_requests: crate::images::Requests::default(),
             findings: std::sync::Mutex::default(),
             routes: Arc::default(),
+            links: std::sync::Mutex::default(),
             placers: Placers::default(),
             chaos: OnceLock::new(),
             halts: shoal_chaos::Halts::default(),

@@ -15,6 +15,7 @@ use shoal_http::reply::{self, ErrorCode, Reply, ReplyBody};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::changes::LOCKED_HINT;
 use shoal_serve_core::page;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
 
@@ -38,7 +39,16 @@ pub async fn answer(
     {
         return *refused;
     }
-    match actions::act(api, caller, master, (verb, name), &bytes).await {
+    match actions::act(
+        api,
+        caller,
+        master,
+        (verb, name),
+        Review::of(&parts),
+        &bytes,
+    )
+    .await
+    {
         Ok(changed) => reply::json(StatusCode::OK, &changed),
         Err(refusal) => *in_native_form(refusal, name),
     }

@@ -179,6 +179,16 @@ pub struct Sight {
     prefix: Option<Prefix>,
 }
 
+impl From<Prefix> for Sight {
+    /// What a token with this prefix sees in a cluster without ACLs.
+    fn from(prefix: Prefix) -> Sight {
+        Sight {
+            acls: None,
+            prefix: Some(prefix),
+        }
+    }
+}
+
 impl Sight {
     /// Whether something may be hidden from it.
     pub fn is_limited(&self) -> bool {

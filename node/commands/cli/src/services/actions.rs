@@ -8,10 +8,12 @@ use shoal_http::query::encode;
 use shoal_marathon::absolute;
 use shoal_v1::services::{AlterService, PATH, ScaleService, ServiceChanged};
 
-use super::{AlterFlags, Lines, ScaleFlags, await_deployment, removal, report};
+use super::old_master::removal;
+use super::{AlterFlags, Lines, ScaleFlags, await_deployment, report};
 use crate::foreign::old_master;
 use crate::output::{OutputForm, say};
 use crate::response::{parse, to_json};
+use crate::review::Previewed;
 
 /// Starts the deployment of an action on the service with this absolute id. Returns the command's JSON output.
 pub(super) fn start(
@@ -20,7 +22,11 @@ pub(super) fn start(
     verb: &str,
     request: &impl Serialize,
 ) -> Result<Value, Failure> {
-    post(client, &format!("{PATH}/{}/{verb}", encode(id)), request)
+    post(client, &path(id, verb), request)
+}
+
+pub(super) fn path(id: &str, verb: &str) -> String {
+    format!("{PATH}/{}/{verb}", encode(id))
 }
 
 fn post(client: &Client, path: &str, request: &impl Serialize) -> Result<Value, Failure> {
@@ -43,6 +49,16 @@ pub(super) fn remove_group(client: &Client, id: &str, force: bool) -> Result<Val
 
 pub(super) fn scale(client: &Client, form: OutputForm, flags: &ScaleFlags) -> Result<(), Failure> {
     let id = absolute("", &flags.service);
+    let request = ScaleService {
+        instances: flags.instances,
+        force: flags.change.force,
+    };
+    if flags
+        .review
+        .ends(client, form, &path(&id, "scale"), &request)?
+    {
+        return Ok(());
+    }
     let (made, lines) = start_scale(client, &id, flags.instances, flags.change.force)?;
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, lines)
@@ -67,6 +83,8 @@ pub(super) fn suspend(
 ) -> Result<(), Failure> {
     let flags = ScaleFlags {
         change: flags.change,
+        review: flags.review.clone(),
+        writer: Default::default(),
         service: flags.service.clone(),
         instances: 0,
     };
@@ -79,6 +97,12 @@ pub(super) fn restart(
     flags: &AlterFlags,
 ) -> Result<(), Failure> {
     let (id, force) = (absolute("", &flags.service), flags.change.force);
+    if flags
+        .review
+        .ends(client, form, &path(&id, "restart"), &AlterService { force })?
+    {
+        return Ok(());
+    }
     let (made, lines) = start_restart(client, &id, force)?;
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, lines)
@@ -99,8 +123,20 @@ pub(super) fn start_restart(
 
 pub(super) fn stop(client: &Client, form: OutputForm, flags: &AlterFlags) -> Result<(), Failure> {
     let id = absolute("", &flags.service);
-    let notes = removal::notes(client, &flags.service);
-    crate::exposure::announce_removal(client, vec![id.clone()]);
+    let request = AlterService {
+        force: flags.change.force,
+    };
+    let notes = match flags
+        .review
+        .preview(client, form, &path(&id, "stop"), &request)?
+    {
+        Previewed::Done => return Ok(()),
+        Previewed::Proceed => Vec::new(),
+        Previewed::Unsupported => {
+            removal::announce(client, vec![id.clone()]);
+            removal::notes(client, &flags.service)
+        }
+    };
     let made = remove(client, &id, flags.change.force)?;
     let finished = await_deployment(client, flags.change, &made, Some(&flags.service))
         .and_then(|()| report(form, flags.change, &made, Lines::of_removal(&id)));

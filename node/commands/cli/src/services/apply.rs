@@ -22,13 +22,14 @@ use super::{
 };
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
-use crate::exposure::Notes;
+use crate::findings::Held;
 use crate::foreign::files;
 use crate::list::confirm;
 use crate::output::{OutputForm, say, text_at};
 use crate::site_rollouts;
 
 pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Result<(), Failure> {
+    let held = Held::start();
     let (mut definitions, planned) =
         super::project_plan::load(client, &flags.input, flags.project)?;
     planned.check(client)?;
@@ -36,7 +37,15 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     let project = Project::of(&definitions);
     let preparation = Preparation::review(client, project.as_deref(), &definitions, &planned)?;
     let edits = Edits::review(client, project.as_deref(), &definitions, &flags.overwrite)?;
-    let notes = Notes::of(&definitions);
+    if flags.review.fail_on.is_set() {
+        plan::check_consequences(
+            client,
+            definitions.clone(),
+            (&planned, &preparation),
+            &flags.as_plan(),
+            &held,
+        )?;
+    }
     let many = many_sites::split(&mut definitions);
     many_sites::check_flags(flags, &many)?;
     many_sites::check(client, &definitions)?;
@@ -50,6 +59,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
     let mut run = Run {
         client,
         flags,
+        held: Some(held),
         saved: Vec::new(),
         rollouts: Vec::new(),
         waited: BTreeMap::new(),
@@ -63,9 +73,7 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         ),
         None => run.save_files(&definitions, &many),
     };
-    if saved.is_ok() && form == OutputForm::Table {
-        notes.print(client);
-    }
+    run.held = None;
     // After a refusal, what was saved before it is reported without waiting.
     let change = ChangeFlags {
         wait: flags.change.wait && saved.is_ok(),
@@ -129,6 +137,8 @@ fn output(one: &Definition, stage: &ProjectStage) -> Value {
 struct Run<'a> {
     client: &'a Client,
     flags: &'a ApplyFlags,
+    /// The findings, until the master has added its own.
+    held: Option<Held>,
     /// Each saved definition, with its JSON output and the time at which it was saved.
     saved: Vec<(&'a Definition, Value, Instant)>,
     /// Each saved definition with `sites`.
@@ -208,10 +218,12 @@ impl<'a> Run<'a> {
             .flatten()
         else {
             is_supported.then(check).transpose()?;
+            self.held = None;
             old_master::prepare_apply(client, form, (preparation, &files), planned, change)?;
             return self.save_all(rest, many);
         };
         crate::output::report(started.findings);
+        self.held = None;
         let mut follower = Follower::new(client, change, started.operation);
         let stage = project_apply::follow(client, form, &mut follower, (&files, group.as_ref()))
             .inspect_err(|_| follower.report_remaining())?;

@@ -14,6 +14,9 @@ pub(super) fn run(
     command: &ServicesCommand,
 ) -> Result<(), Failure> {
     use ServicesCommand as C;
+    if command.review().is_some_and(|it| it.is_required()) {
+        return Err(needs_master("--dry-run or --fail-on"));
+    }
     let change = |action, name: &str, flags: ChangeFlags| {
         act(
             client,

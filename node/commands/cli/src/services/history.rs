@@ -158,6 +158,17 @@ pub(super) fn rollback(
     flags: &RollbackFlags,
 ) -> Result<(), Failure> {
     let (id, earlier) = (absolute("", &flags.service), flags.earlier.as_deref());
+    let number = |given| Ok::<_, Failure>(select(&fetch(client, &id)?, &id, Some(given))?.number);
+    let request = RollBackService {
+        version: earlier.map(number).transpose()?,
+        force: flags.change.force,
+    };
+    if flags
+        .review
+        .ends(client, form, &actions::path(&id, "rollback"), &request)?
+    {
+        return Ok(());
+    }
     let (made, lines) = start_rollback(client, &id, earlier, flags.change.force)?;
     await_deployment(client, flags.change, &made, Some(&flags.service))?;
     report(form, flags.change, &made, lines)
@@ -183,15 +194,6 @@ pub(super) fn start_rollback(
             format!("version {number} failed before: {why}"),
         );
     }
-    // A failed lookup must not prevent the rollback.
-    let preview = client.get(&format!(
-        "{HISTORY_PATH}/{}?rollback={number}",
-        encode(service)
-    ));
-    let versions = preview
-        .and_then(parse::<History>)
-        .into_iter()
-        .flat_map(|it| it.history);
     let version = earlier.map(|_| number);
     let made = actions::start(
         client,
@@ -200,9 +202,6 @@ pub(super) fn start_rollback(
         &RollBackService { version, force },
     )
     .or_else(|failure| old_master::rollback(client, failure, service, &target.version, force))?;
-    versions.for_each(|it| {
-        crate::output::report_received(&it.rollback_warnings, &it.rollback_findings)
-    });
     let lines = Lines::of_rollback(service, number, made["unchanged"] == true);
     Ok((made, lines))
 }

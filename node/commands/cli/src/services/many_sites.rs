@@ -6,6 +6,7 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_spec::read::{self, MultiSite};
 use shoal_spec::site_rollouts::RolloutState;
 use shoal_v1::project_operations::Verb;
+use shoal_v1::responses::Empty;
 
 use super::{ApplyFlags, ChangeFlags, ServicesCommand, project_actions};
 use crate::definitions::{Definition, Kind};
@@ -105,7 +106,8 @@ fn of_group(
 ) -> Result<(), Failure> {
     use ServicesCommand::*;
     let group = crate::group::Group::instead(client, name, failure.clone())?;
-    let change = |verb, flags| project_actions::alter(client, form, &group, verb, flags);
+    let review = command.review().cloned().unwrap_or_default();
+    let change = |verb, flags| project_actions::alter(client, form, &group, verb, (flags, &review));
     let paused = Vec::from_iter(group.rollouts.iter().filter(|it| {
         matches!(
             it.state,
@@ -114,7 +116,7 @@ fn of_group(
     }));
     let has_sites = (group.rollouts.iter()).any(|it| it.wanted.kind == read::Kind::Service);
     match command {
-        Stop(flags) => project_actions::stop(client, form, &group, flags.target.change),
+        Stop(flags) => project_actions::stop(client, form, &group, &flags.target),
         History(_) => super::history::of_group(client, form, &group),
         Restart(flags) => change(Verb::Restart, flags.change),
         Suspend(flags) => change(Verb::Suspend, flags.change),
@@ -162,7 +164,18 @@ pub(super) fn retry(
         return of_group(client, form, command, name, failure);
     };
     let (wanted, name) = (&rollout.wanted, &rollout.wanted.name);
+    let review = command.review().cloned().unwrap_or_default();
+    let ends = |verb| {
+        review.ends(
+            client,
+            form,
+            &site_rollouts::path(wanted.kind, name, verb),
+            &Empty {},
+        )
+    };
     match command {
+        Stop(_) if ends("/remove")? => Ok(()),
+        Rollback(flags) if flags.earlier.is_none() && ends("/rollback")? => Ok(()),
         Stop(flags) => site_rollouts::remove(client, form, wanted, wait(flags.target.change)),
         Pause(_) => site_rollouts::steer(client, form, wanted, "pause"),
         Resume(flags) | Promote(flags) => resume(client, form, wanted, flags.change),

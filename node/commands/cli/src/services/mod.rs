@@ -12,9 +12,10 @@ mod history;
 mod list;
 mod local_data;
 mod local_edits;
+mod loss;
 mod many_sites;
 mod native;
-mod old_master;
+pub(crate) mod old_master;
 mod operation;
 mod plan;
 mod project;
@@ -38,7 +39,7 @@ use crate::definitions::{self, Definition, Kind, VariableFlags, Warnings};
 use crate::flags::seconds;
 use crate::list::confirm;
 use crate::output::{OutputForm, text_at};
-use crate::removal;
+use crate::review::{FailOn, ReviewFlags, WriterFlag};
 use deployments::{DeploymentsFlags, SteerFlags};
 use diff::DiffFlags;
 use project_plan::ProjectUpdateFlags;
@@ -48,7 +49,7 @@ use project_plan::ProjectUpdateFlags;
 pub enum ServicesCommand {
     /// Create or update the services and jobs that files define.
     Apply(ApplyFlags),
-    /// Show what `shoal apply` would change, or why it would be refused.
+    /// Show what `shoal apply` would change and break, or what the loss of a machine would cause.
     Plan(PlanFlags),
     /// List services.
     Services,
@@ -76,11 +77,40 @@ pub enum ServicesCommand {
     Promote(ResumeFlags),
 }
 
+impl ServicesCommand {
+    fn review(&self) -> Option<&ReviewFlags> {
+        use ServicesCommand::*;
+        match self {
+            Apply(ApplyFlags { review, .. })
+            | Scale(ScaleFlags { review, .. })
+            | Rollback(RollbackFlags { review, .. }) => Some(review),
+            Restart(flags) | Suspend(flags) | Stop(StopFlags { target: flags, .. }) => {
+                Some(&flags.review)
+            }
+            Plan(_) | Services | History(_) | Diff(_) | Deployments(_) | Pause(_) | Resume(_)
+            | Promote(_) => None,
+        }
+    }
+
+    fn writer(&self) -> WriterFlag {
+        use ServicesCommand::*;
+        match self {
+            Apply(ApplyFlags { writer, .. })
+            | Plan(PlanFlags { writer, .. })
+            | Scale(ScaleFlags { writer, .. })
+            | Rollback(RollbackFlags { writer, .. }) => *writer,
+            Restart(_) | Suspend(_) | Stop(_) | Services | History(_) | Diff(_)
+            | Deployments(_) | Pause(_) | Resume(_) | Promote(_) => WriterFlag::default(),
+        }
+    }
+}
+
 /// Runs a command.
 ///
 /// # Errors
 /// A file is invalid, or a request fails.
 pub fn run(client: &Client, form: OutputForm, command: &ServicesCommand) -> Result<(), Failure> {
+    let client = &command.writer().confirm(client);
     let at_master = || match run_ordinary(client, form, command) {
         Err(failure) if failure.exit == Exit::NotFound => {
             many_sites::retry(client, form, command, failure)
@@ -96,6 +126,12 @@ fn run_ordinary(
     command: &ServicesCommand,
 ) -> Result<(), Failure> {
     match command {
+        ServicesCommand::Apply(flags) if flags.review.dry_run => {
+            plan::plan(client, form, &flags.as_plan())
+        }
+        ServicesCommand::Plan(flags) if !flags.lose.is_empty() => {
+            loss::run(client, form, &flags.lose, &flags.fail_on)
+        }
         ServicesCommand::Apply(flags) => apply::apply(client, form, flags),
         ServicesCommand::Plan(flags) => plan::plan(client, form, flags),
         ServicesCommand::Services => list::services(client, form),
@@ -136,6 +172,12 @@ pub struct ApplyFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
+    /// The confirmation of a second writer.
+    #[command(flatten)]
+    pub writer: WriterFlag,
     /// Update this many instances of each service, such as 2 or 1,25%, and pause at each step until `shoal promote`.
     #[arg(long = "canaries", visible_alias = "stops", value_name = "COUNTS", value_parser = counts)]
     pub stops: Option<String>,
@@ -153,9 +195,32 @@ pub struct ApplyFlags {
     pub input: FileFlags,
 }
 
+impl ApplyFlags {
+    fn as_plan(&self) -> PlanFlags {
+        PlanFlags {
+            lose: Vec::new(),
+            fail_on: self.review.fail_on.clone(),
+            writer: self.writer,
+            force: self.change.force,
+            project: self.project,
+            input: self.input.clone(),
+        }
+    }
+}
+
 /// `shoal plan`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_arg("files", |it| it.required_unless_present("lose")))]
 pub struct PlanFlags {
+    /// Instead of a file, plan the loss of a machine, a site, or the agents with an attribute such as rack=a. Can be repeated.
+    #[arg(long, value_name = "MACHINES", conflicts_with_all = ["files", "file"], value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub lose: Vec<String>,
+    /// The classes of consequences that fail the plan.
+    #[command(flatten)]
+    pub fail_on: FailOn,
+    /// The confirmation of a second writer.
+    #[command(flatten)]
+    pub writer: WriterFlag,
     /// Plan `shoal apply --force`, which cancels the deployments in progress for the same services.
     #[arg(long)]
     pub force: bool,
@@ -214,6 +279,12 @@ pub struct ScaleFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
+    /// The confirmation of a second writer.
+    #[command(flatten)]
+    pub writer: WriterFlag,
     /// The service, such as web or /shop/web.
     pub service: String,
     /// The new number of instances.
@@ -226,6 +297,9 @@ pub struct AlterFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
     /// A service, such as web or /shop/web, or a project.
     pub service: String,
 }
@@ -261,6 +335,12 @@ pub struct RollbackFlags {
     /// The options of the change.
     #[command(flatten)]
     pub change: ChangeFlags,
+    /// What to do about its consequences.
+    #[command(flatten)]
+    pub review: ReviewFlags,
+    /// The confirmation of a second writer.
+    #[command(flatten)]
+    pub writer: WriterFlag,
     /// A service, such as web or /shop/web, or a project.
     pub service: String,
     /// A number or a timestamp from `shoal history` [default: the last different release that was healthy, at the current scale].

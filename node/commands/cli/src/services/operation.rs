@@ -4,6 +4,7 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use shoal_api::service::DeploymentId;
 use shoal_client::client::Client;
@@ -28,12 +29,25 @@ pub(super) fn start(
     verb: Verb,
     request: &impl Serialize,
 ) -> Result<Option<StartedOperation>, Failure> {
-    let path = format!(
+    send(client, &path(project, verb), request)
+}
+
+/// The path of an operation.
+pub(super) fn path(project: &str, verb: Verb) -> String {
+    format!(
         "{PATH}/{}/{}",
         encode(project.trim_start_matches('/')),
         verb.as_str()
-    );
-    match client.post(&path, &to_json(request)) {
+    )
+}
+
+/// As [`start`], to any path.
+pub(super) fn send<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    request: &impl Serialize,
+) -> Result<Option<T>, Failure> {
+    match client.post(path, &to_json(request)) {
         Err(failure) if lacks_route(&failure) || failure.code == ErrorCode::NeedsFinalize => {
             Ok(None)
         }

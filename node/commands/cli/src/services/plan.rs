@@ -5,9 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_spec::apply::Outcome;
+use shoal_spec::apply::{self, Outcome};
+use shoal_v1::consequences::dry_run_path;
 use shoal_v1::placement::{Forecast, PlanRequest};
 use shoal_v1::services::{Plan, PlannedChange, PlannedInstances};
+use shoal_v1::warning::{self, Code, Warning};
 
 use super::dependencies::Outlook;
 use super::diff::changed_keys;
@@ -16,6 +18,7 @@ use super::project_plan::{self, Planned};
 use super::{PlanFlags, fit, list, many_sites, native};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
+use crate::findings::Held;
 use crate::foreign::plan::{LEGACY, gather};
 use crate::output::{
     Column, OutputForm, print_json, print_text, report_received, say, table, text_at,
@@ -31,6 +34,7 @@ struct Rows {
     lanes: Vec<Value>,
     sites: Vec<Value>,
     placement: Option<Forecast>,
+    findings: Vec<Warning>,
 }
 
 impl Rows {
@@ -117,6 +121,7 @@ impl Rows {
             "lanes": self.lanes,
             "sites": self.sites,
             "placement": self.placement,
+            "findings": self.findings,
             "refusal": refusal.map(Failure::to_json),
         }));
         verdict.and(printed)
@@ -218,17 +223,29 @@ fn service_row(change: &PlannedChange, counts: PlannedInstances) -> Value {
 
 pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Result<(), Failure> {
     let is_json = |failure: &Failure| form == OutputForm::Json && failure.exit != Exit::NoMaster;
+    let held = Held::start();
     let (definitions, planned) = match project_plan::load(client, &flags.input, flags.project) {
         Err(failure) if is_json(&failure) => return Rows::default().print_json(Err(failure)),
         loaded => loaded?,
     };
-    let (rows, site_lines) = match checked(client, definitions.clone(), &planned, flags) {
+    let (mut rows, site_lines) = match checked(client, definitions.clone(), &planned, flags, &held)
+    {
         Err(failure) if is_json(&failure) => {
             return Rows::of_refused(client, definitions, &planned.removed)
                 .print_json(Err(failure));
         }
         result => result?,
     };
+    rows.findings = held.edit(|all| all.clone());
+    // The plan explains in more detail what does not fit.
+    let is_explained = |it: &Warning| {
+        let mut unplaced = rows.placement.iter().flat_map(|it| &it.unplaced);
+        it.code == Code::CannotStart
+            && form == OutputForm::Table
+            && unplaced.any(|own| it.objects.iter().any(|it| it.name == own.name))
+    };
+    held.edit(|all| all.retain(|it| !is_explained(it)));
+    drop(held);
     let verdict = match &rows.placement {
         Some(forecast) if flags.input.strict => fit::require_fit(forecast),
         Some(_) => Ok(()),
@@ -237,6 +254,7 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Resu
             Ok(())
         }
     };
+    let verdict = verdict.and(flags.fail_on.check(&rows.findings));
     match form {
         OutputForm::Json => rows.print_json(verdict),
         OutputForm::Table => print_text(&rows.text(&site_lines)).and(verdict),
@@ -246,23 +264,54 @@ pub(super) fn plan(client: &Client, form: OutputForm, flags: &PlanFlags) -> Resu
 /// Plans with the checks of `shoal apply`. Also returns the lines of the definitions with `sites`.
 fn checked(
     client: &Client,
-    mut definitions: Vec<Definition>,
+    definitions: Vec<Definition>,
     planned: &Planned,
     flags: &PlanFlags,
+    held: &Held,
 ) -> Result<(Rows, String), Failure> {
     planned.check(client)?;
     super::depends_on::check(client, &definitions, &flags.input)?;
-    Preparation::review(
-        client,
-        Project::of(&definitions).as_deref(),
-        &definitions,
-        planned,
-    )?;
+    let project = Project::of(&definitions);
+    let preparation = Preparation::review(client, project.as_deref(), &definitions, planned)?;
     super::local_edits::preview(client, &definitions);
+    ask(client, definitions, (planned, &preparation), flags, held)
+}
+
+/// The master's part of a plan. Its consequences join `held`.
+fn ask(
+    client: &Client,
+    mut definitions: Vec<Definition>,
+    (planned, preparation): (&Planned, &Preparation<'_>),
+    flags: &PlanFlags,
+    held: &Held,
+) -> Result<(Rows, String), Failure> {
+    // A plan of an older master has no consequences, which would pass any --fail-on.
+    if flags.fail_on.is_set()
+        && client
+            .post(&dry_run_path(apply::PATH), &json!({}))
+            .is_err_and(|it| foreign::old_master::lacks_route(&it))
+    {
+        return Err(crate::review::too_old());
+    }
     let (sites, lines) = many_sites::plan(client, &mut definitions, flags.force, &planned.removed)?;
     check_together(client, &definitions)?;
     let rows = Rows::of(client, &definitions, &planned.removed, flags.force)?;
+    // The master does not know the secrets that the apply would store.
+    let is_stored = |name: &str| preparation.secrets.iter().any(|it| it.0.as_str() == name);
+    held.edit(|all| all.retain(|it| !it.names(warning::Kind::Secret).any(is_stored)));
     Ok((Rows { sites, ..rows }, lines))
+}
+
+/// Fails before an apply if `--fail-on` selects one of its consequences.
+pub(super) fn check_consequences(
+    client: &Client,
+    definitions: Vec<Definition>,
+    prepared: (&Planned, &Preparation<'_>),
+    flags: &PlanFlags,
+    held: &Held,
+) -> Result<(), Failure> {
+    ask(client, definitions, prepared, flags, held)?;
+    held.edit(|all| flags.fail_on.check(all))
 }
 
 /// Checks that every parent job exists or is among the definitions, and that the dependencies of services have no cycle.

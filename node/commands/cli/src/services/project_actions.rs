@@ -15,7 +15,8 @@ use super::operation::{self, Follower, output};
 use super::{AlterFlags, ChangeFlags, Lines, await_deployment, many_sites, old_master};
 use crate::group::{self, Group};
 use crate::list::confirm;
-use crate::output::{OutputForm, report, say, warn};
+use crate::output::{OutputForm, say, warn};
+use crate::review::ReviewFlags;
 use crate::{named_volumes, site_rollouts};
 
 /// Restarts, suspends, resumes or rolls back a project. It waits for each stage but the last, which `--wait` adds.
@@ -24,16 +25,18 @@ pub(super) fn alter(
     form: OutputForm,
     group: &Group,
     verb: Verb,
-    flags: ChangeFlags,
+    (flags, review): (ChangeFlags, &ReviewFlags),
 ) -> Result<(), Failure> {
     let request = AlterProject {
         force: flags.force,
         timeout_seconds: Some(flags.timeout.as_secs_f64()),
     };
+    if review.ends(client, form, &operation::path(&group.path, verb), &request)? {
+        return Ok(());
+    }
     let Some(started) = operation::start(client, &group.path, verb, &request)? else {
         return old_master::alter(client, form, group, verb, flags);
     };
-    report(started.findings);
     let (count, mut follower) = (
         started.operation.stages.len(),
         Follower::new(client, flags, started.operation),
@@ -73,11 +76,19 @@ pub(super) fn stop(
     client: &Client,
     form: OutputForm,
     group: &Group,
-    flags: ChangeFlags,
+    flags: &AlterFlags,
 ) -> Result<(), Failure> {
-    if !remove(client, form, group, flags, None)? {
-        old_master::stop(client, form, group, flags)?;
+    let request = stop_request(flags.change, None);
+    if flags.review.ends(
+        client,
+        form,
+        &operation::path(&group.path, Verb::Stop),
+        &request,
+    )? || remove(client, form, group, flags.change, None)?
+    {
+        return Ok(());
     }
+    old_master::stop(client, form, group, flags.change)?;
     for volume in named_volumes::list(client)?
         .iter()
         .map(|it| &it.name)
@@ -113,6 +124,15 @@ pub(super) fn stop_with_volumes(
             hint,
         )
     })?;
+    let request = stop_request(flags.change, Some(directories));
+    if flags.review.ends(
+        client,
+        form,
+        &operation::path(&group.path, Verb::Stop),
+        &request,
+    )? {
+        return Ok(());
+    }
     let flags = ChangeFlags {
         wait: true,
         ..flags.change
@@ -129,6 +149,16 @@ pub(super) fn stop_with_volumes(
     }
 }
 
+/// `directories` is set if volumes are removed too.
+fn stop_request(flags: ChangeFlags, directories: Option<bool>) -> StopProject {
+    StopProject {
+        force: flags.force,
+        volumes: directories.is_some(),
+        directories: directories.unwrap_or_default(),
+        timeout_seconds: Some(flags.timeout.as_secs_f64()),
+    }
+}
+
 /// With the cluster's `volumes` and `--directories`, it removes the project's too. Returns false if the cluster needs an upgrade for it.
 fn remove(
     client: &Client,
@@ -138,16 +168,10 @@ fn remove(
     volumes: Option<(&[NamedVolume], bool)>,
 ) -> Result<bool, Failure> {
     let (volumes, directories) = volumes.unzip();
-    let request = StopProject {
-        force: flags.force,
-        volumes: volumes.is_some(),
-        directories: directories.unwrap_or_default(),
-        timeout_seconds: Some(flags.timeout.as_secs_f64()),
-    };
+    let request = stop_request(flags, directories);
     let Some(started) = operation::start(client, &group.path, Verb::Stop, &request)? else {
         return Ok(false);
     };
-    report(crate::exposure::abridged(started.findings));
     let stages = &started.operation.stages;
     let last = stages.iter().take_while(|it| it.optional).count();
     let (has_volumes, mut follower) = (

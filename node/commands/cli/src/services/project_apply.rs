@@ -1,8 +1,10 @@
 //! The one request that applies a Compose project, and the report of the stages before its definitions.
 
+use serde::de::DeserializeOwned;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_spec::read::MultiSite;
+use shoal_v1::consequences::{DryRun, dry_run_path};
 use shoal_v1::project_operations::{
     Action, ApplyProject, Kind, ProjectStage, StartedOperation, Verb,
 };
@@ -60,18 +62,14 @@ impl<'a> ProjectApply<'a> {
 
     /// Fails if the master would refuse the request. Returns false if the cluster needs an upgrade for it.
     pub fn check(&self) -> Result<bool, Failure> {
-        Ok(self
-            .post(&ApplyProject {
-                dry_run: true,
-                ..self.request.clone()
-            })?
-            .is_some())
+        let path = dry_run_path(&operation::path(self.project, Verb::Apply));
+        Ok(self.post::<DryRun>(&path)?.is_some())
     }
 
     /// Sends the request. `None` if the cluster needs an upgrade for it.
     pub fn start(&mut self, files: &[Edited<'_>]) -> Result<Option<StartedOperation>, Failure> {
         self.request.files = files.iter().map(|it| it.files.clone()).collect();
-        self.post(&self.request)
+        self.post(&operation::path(self.project, Verb::Apply))
     }
 
     /// The project with its orphans, if the request removes any. Call it before [`ProjectApply::start`].
@@ -82,8 +80,8 @@ impl<'a> ProjectApply<'a> {
         }
     }
 
-    fn post(&self, request: &ApplyProject) -> Result<Option<StartedOperation>, Failure> {
-        operation::start(self.client, self.project, Verb::Apply, request)
+    fn post<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Failure> {
+        operation::send(self.client, path, &self.request)
             .map_err(|it| native::cannot_apply(&self.names, it))
     }
 }

@@ -8,7 +8,7 @@ use shoal_v1::preparation::Translated;
 use shoal_v1::projects::{self, Keys, Orphan, PATH, ProjectPlan, ProjectRequest};
 use shoal_v1::warning::{Code, Severity, Warning};
 
-use super::{FileFlags, removal};
+use super::FileFlags;
 use crate::definitions::compose::Project;
 use crate::definitions::{self, Definition, Trial};
 use crate::images;
@@ -176,10 +176,14 @@ impl Planned {
         {
             let stop = format!("run `shoal stop --wait {service}` first");
             let (why, hint) = match (self.removed.contains(service), conflict) {
-                (true, _) if !removal::notes(client, service).is_empty() => (
-                    format!("{service} has sized volumes, which are removed with it"),
-                    stop,
-                ),
+                (true, _)
+                    if !crate::services::old_master::removal::notes(client, service).is_empty() =>
+                {
+                    (
+                        format!("{service} has sized volumes, which are removed with it"),
+                        stop,
+                    )
+                }
                 (false, Some(why)) if *recorded => (
                     why.clone(),
                     "add --remove-orphans to stop it first".to_owned(),

@@ -27,6 +27,8 @@ pub(super) fn resume(
         && let Some(instances) = former_scale(client, &service.summary)?
     {
         let flags = ScaleFlags {
+            review: Default::default(),
+            writer: Default::default(),
             change: flags.change,
             service: service.summary.service,
             instances,

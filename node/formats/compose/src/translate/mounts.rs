@@ -226,15 +226,10 @@ fn host(service: &mut Service<'_>, mount: &Node, path: &str) -> Option<Node> {
         );
         return None;
     }
-    let advice = if mount.is("read_only") {
-        ""
-    } else {
-        "; its files do not follow the service, so add a constraint or use a named volume"
-    };
     service.report.warn(
         mount.position,
         path,
-        &format!("must exist on the agent, and be in its `host_paths`{advice}"),
+        "must exist on the agent, and be in its `host_paths`",
     );
     Some(placed(json!({ "host": path }), mount.position))
 }

@@ -214,6 +214,8 @@ pub struct Mailbox {
     conns: Arc<AtomicU64>,
     /// The term with which every request is fenced.
     fence: Option<Term>,
+    /// Whether it refuses every request but a read.
+    is_read_only: bool,
     /// Held during each [`crate::records::update`].
     pub(crate) record_writers: Arc<tokio::sync::Mutex<()>>,
 }
@@ -236,6 +238,7 @@ pub fn mailbox() -> (Mailbox, mpsc::UnboundedSender<Reply>, Waiting) {
         mail,
         conns: Arc::new(AtomicU64::new(1)),
         fence: None,
+        is_read_only: false,
         record_writers: Arc::default(),
     };
     let waiting = Waiting {
@@ -254,6 +257,14 @@ impl Mailbox {
         }
     }
 
+    /// A mailbox for a dry run. A handler that tried to write through it would have a bug, and changes nothing.
+    pub fn read_only(&self) -> Mailbox {
+        Mailbox {
+            is_read_only: true,
+            ..self.clone()
+        }
+    }
+
     /// A number for a connection, never used again.
     pub fn conn(&self) -> Conn {
         Conn(self.conns.fetch_add(1, Ordering::Relaxed))
@@ -267,6 +278,15 @@ impl Mailbox {
     /// Asks the machine. One that has ended takes nothing; one that does not answer in time may have done what
     /// it was asked for.
     pub async fn ask(&self, request: Request) -> Answer {
+        if self.is_read_only
+            && !matches!(
+                request,
+                Request::Read | Request::ReadStale | Request::OpenTunnel { .. }
+            )
+        {
+            tracing::error!("a dry run tried to change the ledger");
+            return Answer::Refused(Refused::Unavailable);
+        }
         let (reply, answer) = oneshot::channel();
         let asking = async {
             let request = Box::new(match self.fence {

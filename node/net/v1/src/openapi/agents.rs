@@ -4,6 +4,7 @@ use super::Operation;
 use crate::agents::{
     AgentDetail, AgentList, AgentMap, ImmediateDrain, OrderedAgent, PlainAgentOrder,
 };
+use crate::consequences::Loss;
 use crate::drain::{DrainRequest, DrainStatus, Migrations, RebalancePlan, RebalanceRequest};
 use crate::frameworks::{FrameworkList, OfferList, RemovedFramework};
 
@@ -38,6 +39,11 @@ pub(super) fn operations() -> Vec<Operation> {
             .query::<bool>("move_volumes", "Also move volumes to other agents.")
             .takes::<DrainRequest>()
             .returns::<DrainStatus>(),
+        Operation::get(
+            "loss/{selector}",
+            "Predict the loss of machines, a site or a rack",
+        )
+        .returns::<Loss>(),
         Operation::get("migrations", "List drains and moves").returns::<Migrations>(),
         Operation::post("rebalance", "Spread the instances of services evenly")
             .takes::<RebalanceRequest>()

@@ -28,6 +28,7 @@ pub(super) fn operations() -> Vec<Operation> {
 fn definitions() -> Vec<Operation> {
     vec![
         Operation::post("apply", "Create or update services, jobs and lanes")
+            .adds_writers()
             .takes::<Apply>()
             .returns::<Applied>(),
         Operation::post(
@@ -37,6 +38,7 @@ fn definitions() -> Vec<Operation> {
         .takes::<crate::projects::ProjectRequest>()
         .returns::<crate::projects::ProjectPlan>(),
         Operation::post("plan", "Check whether definitions would fit")
+            .adds_writers()
             .takes::<PlanRequest>()
             .returns::<Plan>(),
         Operation::get("specs", "List definitions in the native format")

@@ -24,6 +24,7 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<SiteSettings>(),
         Operation::get("site", "Get the site of this agent").returns::<SiteStatus>(),
         Operation::post("apply-sites", "Deploy a definition to many sites")
+            .adds_writers()
             .takes::<ApplySites>()
             .returns::<AppliedSites>(),
         Operation::get("site-rollouts", "List rollouts across sites")

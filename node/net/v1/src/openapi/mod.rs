@@ -56,11 +56,34 @@ pub fn operations() -> Vec<(&'static str, Vec<Operation>)> {
 
 fn document() -> Value {
     let (mut paths, mut schemas) = (Map::new(), Schemas::new());
+    let mut reviewed = Vec::new();
     for (tag, operations) in operations() {
-        for operation in operations {
+        let dry_runs = operations
+            .iter()
+            .filter(|it| it.is_reviewed())
+            .map(Operation::dry_run);
+        for operation in operations.iter().cloned().chain(dry_runs) {
+            let described = operation.describe(tag, &mut schemas);
+            let result = described.pointer("/responses/200/content/application~1json/schema/$ref");
+            reviewed.extend(result.filter(|_| operation.is_reviewed()).cloned());
             let path = paths.entry(operation.path()).or_insert_with(|| json!({}));
-            path[operation.method().to_ascii_lowercase()] = operation.describe(tag, &mut schemas);
+            path[operation.method().to_ascii_lowercase()] = described;
         }
+    }
+    // A result keeps the name of its schema, by which generated clients know it.
+    let mut schemas = schemas.finish();
+    let mut findings = schemas["DryRun"]["properties"]["findings"].clone();
+    findings["description"] = "In the response to a change, its consequences.".into();
+    for name in reviewed
+        .iter()
+        .filter_map(|it| it.as_str()?.rsplit('/').next())
+    {
+        let properties = schemas[name]["properties"]
+            .as_object_mut()
+            .expect("a result is an object");
+        properties
+            .entry("findings")
+            .or_insert_with(|| findings.clone());
     }
     json!({
         "openapi": "3.1.0",
@@ -74,7 +97,7 @@ fn document() -> Value {
         "security": [{ "token": [] }, { "password": [] }, {}],
         "paths": paths,
         "components": {
-            "schemas": schemas.finish(),
+            "schemas": schemas,
             "securitySchemes": {
                 "token": { "type": "http", "scheme": "bearer" },
                 "password": { "type": "http", "scheme": "basic" },

@@ -5,6 +5,7 @@ use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
+use crate::consequences::{ALLOW_SECOND_WRITER, DryRun, REVIEWED};
 use crate::responses::ErrorBody;
 
 const JSON: &str = "application/json";
@@ -12,11 +13,11 @@ const JSON: &str = "application/json";
 type MakeSchema = fn(&mut SchemaGenerator) -> Schema;
 
 /// One method of one route.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Operation {
     method: &'static str,
-    route: &'static str,
-    summary: &'static str,
+    route: String,
+    summary: String,
     /// The name, the description and the type of each query parameter, and whether it is required.
     query: Vec<(&'static str, &'static str, MakeSchema, bool)>,
     body: Option<MakeSchema>,
@@ -70,8 +71,8 @@ impl Operation {
     ) -> Operation {
         Operation {
             method,
-            route,
-            summary,
+            route: route.to_owned(),
+            summary: summary.to_owned(),
             query: Vec::new(),
             body: None,
             raw_body: None,
@@ -163,6 +164,30 @@ impl Operation {
     pub(super) fn responds_raw(mut self, status: u16, content_type: &'static str) -> Operation {
         self.responses.push((status, content_type, None));
         self
+    }
+
+    /// Whether its response has `findings`, and it has a dry run.
+    pub(super) fn is_reviewed(&self) -> bool {
+        self.method == "POST" && REVIEWED.contains(&self.route.as_str())
+    }
+
+    /// Adds the parameter of a route that can add a writer to a volume.
+    pub(super) fn adds_writers(self) -> Operation {
+        self.query::<bool>(
+            ALLOW_SECOND_WRITER,
+            "Let a volume with a database get a second writer.",
+        )
+    }
+
+    /// The operation that reports the same consequences, and changes nothing.
+    pub(super) fn dry_run(&self) -> Operation {
+        let dry = Operation {
+            route: format!("dry-run/{}", self.route),
+            summary: format!("{} (dry run)", self.summary),
+            responses: Vec::new(),
+            ..self.clone()
+        };
+        dry.returns::<DryRun>()
     }
 
     /// Its HTTP method, in upper case.

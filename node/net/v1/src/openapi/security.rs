@@ -109,12 +109,7 @@ fn certificates() -> Vec<Operation> {
     vec![
         Operation::get("cluster", "Get the state of certificates and keys")
             .returns::<ClusterStatus>(),
-        Operation::get("cluster/nodes", "List nodes and their trust")
-            .query::<String>(
-                "evict",
-                "The name or id of a node, whose eviction `findings` then describes.",
-            )
-            .returns::<NodeList>(),
+        Operation::get("cluster/nodes", "List nodes and their trust").returns::<NodeList>(),
         Operation::post("cluster/nodes/{node}/evict", "Evict a node").returns::<NodeEntry>(),
         Operation::post("cluster/rotate-ca", "Replace the CA").returns::<ClusterStatus>(),
         Operation::post("cluster/rotate-gossip-key", "Replace the gossip key")

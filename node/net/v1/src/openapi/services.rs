@@ -17,12 +17,14 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<ServiceList>(),
         Operation::get("services/{service}", "Get a service").returns::<ServiceEntry>(),
         Operation::post("services/{service}/scale", "Scale a service")
+            .adds_writers()
             .takes::<ScaleService>()
             .returns::<ServiceChanged>(),
         Operation::post("services/{service}/restart", "Start a rolling restart")
             .takes::<AlterService>()
             .returns::<ServiceChanged>(),
         Operation::post("services/{service}/rollback", "Restore an earlier version")
+            .adds_writers()
             .takes::<RollBackService>()
             .returns::<ServiceChanged>(),
         Operation::post("services/{service}/promote", "Promote the canaries")
@@ -47,6 +49,7 @@ pub(super) fn operations() -> Vec<Operation> {
 pub(super) fn of_projects() -> Vec<Operation> {
     vec![
         Operation::post("projects/{project}/apply", "Create or update a project")
+            .adds_writers()
             .takes::<ApplyProject>()
             .returns::<StartedOperation>(),
         Operation::post("projects/{project}/restart", "Restart a project")
@@ -62,6 +65,7 @@ pub(super) fn of_projects() -> Vec<Operation> {
             "projects/{project}/rollback",
             "Undo the last release of a project",
         )
+        .adds_writers()
         .takes::<AlterProject>()
         .returns::<StartedOperation>(),
         Operation::post("projects/{project}/stop", "Remove a project")

@@ -8,7 +8,7 @@ pub mod plan;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::{AgentId, Amount, Amounts, Resources, Role};
 use shoal_builtin::Fleet;
@@ -86,6 +86,12 @@ impl<'a> Cluster<'a> {
             quotas: quotas.collect(),
             names_agents: false,
         }
+    }
+
+    /// The same cluster without some agents.
+    pub(crate) fn without(mut self, agents: &BTreeSet<AgentId>) -> Cluster<'a> {
+        self.agents.retain(|it| !agents.contains(&it.target.agent));
+        self
     }
 
     /// Lets reasons name agents, for a caller that may list them.

@@ -67,7 +67,12 @@ pub fn forecast(state: &State, cluster: Cluster<'_>, mut changes: Changes<'_>) -
         let outgrown = change
             .old
             .and_then(|row| trial.grow(&row.goal.spec, &change.spec, &kept));
-        let found = outgrown.or(trial.place(&change.spec, &kept)).or(stalled);
+        let home = state
+            .services
+            .directory_agent(&change.id, &change.spec, &fleet);
+        let found = outgrown
+            .or(trial.place(&change.spec, &kept, home))
+            .or(stalled);
         unplaced.extend(found.map(|(shortfall, placement)| Unplaced {
             name: change.id.to_string(),
             shortfall,
@@ -99,7 +104,7 @@ fn placed(state: &State, row: &ServiceRow) -> Vec<(InstanceId, AgentId)> {
 }
 
 /// A cluster on which instances are placed and removed.
-pub(super) struct Trial<'a> {
+pub(crate) struct Trial<'a> {
     cluster: Cluster<'a>,
     fleet: &'a dyn Fleet,
     search: Search,
@@ -107,7 +112,7 @@ pub(super) struct Trial<'a> {
 }
 
 impl<'a> Trial<'a> {
-    pub(super) fn new(cluster: Cluster<'a>, fleet: &'a dyn Fleet) -> Trial<'a> {
+    pub(crate) fn new(cluster: Cluster<'a>, fleet: &'a dyn Fleet) -> Trial<'a> {
         Trial {
             search: Search::new(&cluster.agents),
             cluster,
@@ -134,6 +139,12 @@ impl<'a> Trial<'a> {
                 self.cluster.charge(&Needs::service(&row.goal.spec), -1);
             }
         }
+    }
+
+    /// Returns the quota of instances that are lost with their agents.
+    pub(crate) fn vacate(&mut self, spec: &ServiceSpec, instances: usize) {
+        self.cluster
+            .charge(&Needs::service(spec), -(instances as i64));
     }
 
     /// Releases the instances that a change would stop, and returns the agents of the others.
@@ -220,11 +231,13 @@ impl<'a> Trial<'a> {
         (!fits && self.attempts < PLAN_ATTEMPTS).then(|| self.cluster.explain(filter))
     }
 
-    /// Places the instances that a service needs besides those on `kept`. Returns what is missing, and why.
-    pub(super) fn place(
+    /// Places the instances that a service needs besides those on `kept`. `home` is the agent of its host directories.
+    /// Returns what is missing, and why.
+    pub(crate) fn place(
         &mut self,
         spec: &ServiceSpec,
         kept: &[AgentId],
+        home: Option<AgentId>,
     ) -> Option<(Shortfall, Placement)> {
         let filter = || Filter::new(Needs::service(spec), self.fleet, kept.iter().copied());
         let wanted = match spec.kind == ServiceKind::Everywhere && spec.instances > 0 {
@@ -232,6 +245,7 @@ impl<'a> Trial<'a> {
             false => spec.instances,
         };
         let mut filter = filter();
+        home.into_iter().for_each(|it| filter.stay_on(it));
         for count in kept.len() as u32..wanted {
             let Some((at, fit)) = self.find(&mut filter) else {
                 let (missing, placement) = (wanted - count, self.obstacles(&mut filter)?);

@@ -129,8 +129,8 @@ fn the_services_of_a_plan_share_the_capacity() {
     let infos = infos(&["cpus:2;mem:1024", "cpus:2;mem:1024"]);
     let mut trial = Trial::new(idle(&infos), &NO_REGION);
     let three = spec(json!({ "instances": 3 }));
-    assert_eq!(trial.place(&three, &[]), None);
-    let (shortfall, placement) = trial.place(&three, &[]).unwrap();
+    assert_eq!(trial.place(&three, &[], None), None);
+    let (shortfall, placement) = trial.place(&three, &[], None).unwrap();
     assert_eq!(
         shortfall,
         Shortfall::Instances {
@@ -147,7 +147,7 @@ fn a_plan_counts_instances_against_constraints() {
     let unique =
         spec(json!({ "instances": 4, "cpus": 0.5, "constraints": [["hostname", "UNIQUE"]] }));
     let (shortfall, placement) = Trial::new(idle(&infos[..2]), &NO_REGION)
-        .place(&unique, &[])
+        .place(&unique, &[], None)
         .unwrap();
     assert_eq!(
         shortfall,
@@ -163,7 +163,7 @@ fn a_plan_counts_instances_against_constraints() {
 
     let system = spec(json!({ "labels": { "SHOAL_KIND": "everywhere" } }));
     let (shortfall, _) = Trial::new(idle(&infos), &NO_REGION)
-        .place(&system, &[])
+        .place(&system, &[], None)
         .unwrap();
     assert_eq!(
         shortfall,

@@ -302,6 +302,8 @@ pub enum Ours {
     Deployments(Deployments),
     /// Why a framework gets no offers, a task waits, or a service is not as it should be.
     Why(String),
+    /// What would happen without the machines that these selectors name.
+    Loss(String),
     /// Services and jobs in the native format: all of them, or those of one name.
     Specs(Option<String>),
     /// Health and placement of services and jobs.

@@ -25,6 +25,7 @@ use foreign::{CHRONOS, DRIVERS, MARATHON, MESOS, MESOS_EXACT};
 use native::{NATIVE, ROOT};
 use shoal_chronos::Dialect;
 use shoal_http::query::decode;
+use shoal_v1::consequences::REVIEWED;
 
 pub use endpoint::{Door, Endpoint, Files, KeyringRoute, Listing, Maintenance, Ours, Own, Page};
 pub use lanes::LaneRoute;
@@ -53,6 +54,8 @@ pub struct Routed {
     pub endpoint: Endpoint,
     /// The first name in the path, or an empty string.
     pub(crate) name: String,
+    /// Whether the path asks for the consequences of that route, and for no change.
+    pub is_dry_run: bool,
 }
 
 /// Finds the route of a percent-encoded path.
@@ -69,7 +72,7 @@ pub fn route(door: Door, path: &str) -> Option<Routed> {
     }
     let path = path.trim_matches('/');
     match path.split('/').next()? {
-        "shoal" => find_decoded(NATIVE, door, path.strip_prefix("shoal/v1/")?),
+        "shoal" => find_native(door, path.strip_prefix("shoal/v1/")?),
         "v2" => find_marathon(door, path),
         "ping" if path == "ping" => find_marathon(door, path),
         "v1" | "leader" => find_chronos(door, path, Dialect::Three),
@@ -115,7 +118,20 @@ fn find(
             route,
             name: names[0].clone(),
             endpoint: (route.endpoint)(names),
+            is_dry_run: false,
         })
+    })
+}
+
+fn find_native(door: Door, path: &str) -> Option<Routed> {
+    let Some(path) = path.strip_prefix("dry-run/") else {
+        return find_decoded(NATIVE, door, path);
+    };
+    let found =
+        find_decoded(NATIVE, door, path).filter(|it| REVIEWED.contains(&it.route.paths[0]))?;
+    Some(Routed {
+        is_dry_run: true,
+        ..found
     })
 }
 

@@ -6,6 +6,7 @@ use shoal_auth::authorize::Caller;
 use shoal_document::Diagnostic;
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
 use shoal_serve_native::v1::apply::{Foreign, Planner, Refusal, describe};
 use shoal_spec::apply::{Apply, Outcome};
@@ -18,6 +19,12 @@ use super::file;
 use super::slot::Slot;
 use crate::limits::{EDITOR_ERRORS, EDITOR_MULTI_SITE};
 use crate::rollouts;
+
+/// A second writer is no error of the file: the editor offers to allow it when the request is refused.
+const REVIEW: Review = Review {
+    is_dry_run: true,
+    allows_second_writer: true,
+};
 
 /// The errors of a file, or else what applying it would do.
 pub(super) fn plan(
@@ -76,7 +83,7 @@ fn plan_objects(
                 )));
             }
             (Some(wanted), _) => {
-                let sites = rollouts::dry_run(api, caller, view, wanted).map_err(here)?;
+                let sites = rollouts::dry_run(api, caller, view, wanted, REVIEW).map_err(here)?;
                 warnings.extend(sites.warnings.iter().cloned().map(here));
                 let outcome = Outcome::of(old.map(|_| sites.unchanged));
                 let add = |specs: &mut Specs, it: &MultiSite| specs.multi_site.push(it.clone());
@@ -95,7 +102,7 @@ fn plan_objects(
             (None, None) => request.add(name.clone(), object.spec.clone()),
         }
     }
-    let planner = Planner::new(api, caller, view.clone());
+    let planner = Planner::new(api, caller, view.clone(), REVIEW);
     let plan = |force| {
         planner.plan(
             &Apply {
@@ -143,7 +150,7 @@ fn locate_warning(objects: &[Object], warning: &Warning) -> Diagnostic {
             .names(*kind)
             .find_map(|name| index_of(objects, (table, name)))
     });
-    Diagnostic::new(objects[index.unwrap_or(0)].position, &warning.message).with_code(warning.code)
+    Diagnostic::new(objects[index.unwrap_or(0)].position, warning.line()).with_code(warning.code)
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::services::{ServiceRow, Wanted};
+use shoal_consequences::releases;
 use shoal_controllers::projects::record::{Change, Stage};
 use shoal_http::reply::Reply;
-use shoal_serve_core::{changes, releases};
+use shoal_serve_core::changes;
 use shoal_serve_native::v1::projects::{self, Freshness};
 use shoal_spec::apply::Apply;
 use shoal_spec::export;

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use http::StatusCode;
 use shoal_api::ServiceId;
+use shoal_client::secrets::SecretName;
 use shoal_controllers::projects::record::{Change, Stage};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::Reply;
@@ -27,12 +28,17 @@ pub(super) fn plan(project: &Project, request: &ApplyProject) -> Result<Plan, Bo
     let removed = orphans.ids();
     let mut definitions = project.planner.definitions(&request.apply, &removed)?;
     check_ordinary(project, &definitions.stage)?;
-    let mut sites = BTreeMap::new();
+    let secrets = request
+        .secrets
+        .keys()
+        .filter_map(|it| it.parse::<SecretName>().ok());
+    let secrets = BTreeMap::from_iter(secrets.map(|it| (it.to_string(), true)));
+    definitions.change.secrets.clone_from(&secrets);
+    let (mut findings, mut sites) = (project.planner.review(definitions.change)?, BTreeMap::new());
     for wanted in &request.sites {
-        let (applied, change) = with_sites(project, &definitions.after, request, wanted)?;
-        definitions
-            .findings
-            .extend(applied.findings.iter().cloned());
+        let (applied, change) =
+            with_sites(project, (&definitions.after, &secrets), request, wanted)?;
+        findings.extend(applied.findings.iter().cloned());
         definitions.stage.changes.push(change);
         if sites.insert(wanted.name.clone(), applied).is_some() {
             return Err(problem(
@@ -61,10 +67,7 @@ pub(super) fn plan(project: &Project, request: &ApplyProject) -> Result<Plan, Bo
         .planner
         .add_secrets(&project.master, &request.secrets, &mut definitions.stage)?;
     stages.push(definitions.stage);
-    let plan = project.plan(Draft {
-        stages,
-        findings: definitions.findings,
-    })?;
+    let plan = project.plan(Draft { stages, findings })?;
     Ok(Plan { sites, ..plan })
 }
 
@@ -130,7 +133,7 @@ fn check_ordinary(project: &Project, stage: &Stage) -> Result<(), Box<Reply>> {
 /// `after` has the definitions without `sites`, so that a conflict with one of them refuses the whole request.
 fn with_sites(
     project: &Project,
-    after: &View,
+    (after, secrets): (&View, &BTreeMap<String, bool>),
     request: &ApplyProject,
     wanted: &MultiSite,
 ) -> Result<(AppliedSites, Change), Box<Reply>> {
@@ -140,7 +143,7 @@ fn with_sites(
         dry_run: false,
         removed: request.remove.clone(),
     };
-    let (applied, rollout) = rollouts::apply::plan(project.permit(), after, &own)?;
+    let (applied, rollout) = rollouts::apply::plan(project.permit(), after, &own, secrets)?;
     let known = after
         .state
         .records

@@ -21,14 +21,16 @@ use shoal_master::batch::Step;
 use shoal_master::{Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_serve_core::changes::{self, LOCKED_HINT};
+use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{authorization, publishing};
 use shoal_serve_native::v1::apply::{Planner, Refusal};
-use shoal_spec::operations::{Kind, State, Verb, contains};
+use shoal_spec::operations::{Action, Kind, State, Verb, contains};
 use shoal_spec::read::{self, MultiSite};
 use shoal_spec::site_rollouts::AppliedSites;
 use shoal_v1::warning::{Code, Warning};
 
+use super::stop::Removal;
 use crate::rollouts::permit::{Permit, sees};
 
 /// One request about a project, and the ledger on which it is planned.
@@ -42,6 +44,7 @@ pub(super) struct Project {
     pub path: String,
     pub timeout: Duration,
     verb: Verb,
+    review: Review,
 }
 
 /// The authorized stages of an operation.
@@ -85,7 +88,7 @@ impl Project {
         master: &Mailbox,
         view: View,
         (verb, name): (Verb, &str),
-        timeout: Duration,
+        (timeout, review): (Duration, Review),
     ) -> Result<Project, Box<Reply>> {
         let path = shoal_marathon::resolve("", name)
             .map_err(|_| unknown(name))?
@@ -94,7 +97,7 @@ impl Project {
         if verb != Verb::Apply || caller.prefix().is_none_or(|it| !it.is_below(&path)) {
             allowed(caller.may_change(&path))?;
         }
-        let planner = Planner::new(api, caller, view.clone());
+        let planner = Planner::new(api, caller, view.clone(), review);
         Ok(Project {
             api: Arc::clone(api),
             caller: caller.clone(),
@@ -104,6 +107,7 @@ impl Project {
             path,
             timeout,
             verb,
+            review,
         })
     }
 
@@ -111,6 +115,7 @@ impl Project {
         Permit {
             api: &self.api,
             caller: &self.caller,
+            review: self.review,
         }
     }
 
@@ -257,6 +262,30 @@ impl Project {
         stages
     }
 
+    /// What all stages change together.
+    fn change_of(&self, stages: &[Stage]) -> shoal_consequences::Change {
+        let mut all = shoal_consequences::Change::default();
+        stages
+            .iter()
+            .flat_map(Stage::steps)
+            .for_each(|it| all.add_step(&it));
+        let removals = stages
+            .iter()
+            .flat_map(|it| &it.changes)
+            .filter(|it| it.action() == Action::Remove && !it.is_unchanged);
+        for change in removals {
+            if change.kind() == Kind::Volume {
+                all.removed_volumes.insert(change.name.clone());
+            } else if change.has_sites {
+                let own = self.view.state.records.get::<Rollout>(&change.name);
+                let rollouts =
+                    Vec::from_iter(own.and_then(|it| it.target.read().map(|wanted| (it, wanted))));
+                all.remove(Removal::of_sites(rollouts).ids());
+            }
+        }
+        all
+    }
+
     /// Starts the first stage on a copy of the ledger.
     pub fn plan(&self, draft: Draft) -> Result<Plan, Box<Reply>> {
         let (
@@ -266,6 +295,9 @@ impl Project {
                 mut findings,
             },
         ) = (&self.view, draft);
+        if self.verb != Verb::Apply {
+            findings.extend(self.planner.review(self.change_of(&stages))?);
+        }
         let mut operation = Operation::new(view, &self.path, self.verb, self.timeout);
         operation.stages = stages;
         operation.author = self.caller.principal.as_ref().map(ToString::to_string);
@@ -303,6 +335,7 @@ impl Project {
         self.planner
             .stage(steps.clone())
             .map_err(|(_, refused)| Refusal::from(refused))?;
+        findings.sort_by_key(Warning::rank);
         Ok(Plan {
             operation,
             is_stored,

@@ -9,12 +9,12 @@ use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::extension::protection;
 use shoal_builtin::services::{Cancel, Revision, ServiceChange, ServiceRow, Wanted};
+use shoal_consequences::releases;
 use shoal_controllers::projects::record::{Change, Stage};
 use shoal_http::reply::Reply;
 use shoal_marathon::{AUTO_ROLLBACK, default_to_auto_rollback, keep_equivalent, stored};
 use shoal_master::batch::Step;
-use shoal_serve_core::{authorization, changes, releases};
-use shoal_serve_native::v1::apply::rollback::of_service;
+use shoal_serve_core::{authorization, changes};
 use shoal_spec::limits::RELEASE_GAP;
 use shoal_spec::operations::{Action, Kind};
 use shoal_v1::warning::{Code, Warning};
@@ -61,9 +61,6 @@ pub(super) fn draft(project: &Project, force: bool) -> Result<Draft, Box<Reply>>
             ));
         }
         parts.insert(id.as_str(), restore(project, (id, row), &past, cancels)?);
-        draft
-            .findings
-            .extend(of_service(&project.api, view, id, past.spec.clone()));
     }
     if parts.is_empty() {
         return Err(project.lacks("release to roll back to", "history"));

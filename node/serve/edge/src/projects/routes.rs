@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::request::Parts;
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
@@ -14,9 +15,10 @@ use shoal_http::bounds::Bounds;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::route::services::ProjectRoute;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{audit, listing, page, releases};
+use shoal_serve_core::{audit, listing, page};
 use shoal_serve_native::v1::apply::{Refusal, commit};
 use shoal_v1::project_operations::{
     AlterProject, ApplyProject, DEFAULT_TIMEOUT, ProjectOperations, StartedOperation, StopProject,
@@ -87,16 +89,14 @@ async fn start(
     (verb, name): (Verb, &str),
     request: Request<Incoming>,
 ) -> Outcome {
-    let wanted = Arc::new(Wanted::read(verb, request).await?);
-    let (timeout, is_dry_run) = (
-        wanted.timeout()?,
-        matches!(&*wanted, Wanted::Apply(it) if it.dry_run),
-    );
+    let (parts, incoming) = request.into_parts();
+    let wanted = Arc::new(Wanted::read(verb, &parts, incoming).await?);
+    let (timeout, review) = (wanted.timeout()?, Review::of(&parts));
     wanted.name_objects();
     for _ in 0..ROLLOUT_COMMIT_ATTEMPTS {
         let view = read(master).await?;
         let (level, wanted) = (view.state.level(), Arc::clone(&wanted));
-        let project = Project::new(api, caller, master, view, (verb, name), timeout)?;
+        let project = Project::new(api, caller, master, view, (verb, name), (timeout, review))?;
         // Planning compiles definitions and can wait for agents, which the threads that serve Raft must not do.
         let planned = tokio::task::spawn_blocking(move || wanted.plan(&project)).await;
         let plan = planned.map_err(|error| reply::unchanged(error.to_string(), ""))??;
@@ -110,8 +110,11 @@ async fn start(
         for change in operation.stages.iter().flat_map(|it| &it.changes) {
             audit::name_object(&change.name);
         }
-        match commit(master, level, if is_dry_run { Vec::new() } else { steps }).await {
-            Ok(started) => releases::attribute(master, caller, level, &started).await,
+        let findings = review.conclude(findings)?;
+        match commit(master, level, steps).await {
+            Ok(started) => {
+                shoal_serve_core::changes::attribute(master, caller, level, &started).await
+            }
             Err(Refused::Conflict | Refused::Service(ServiceRefusal::Changed(_))) => continue,
             Err(refused) => return Err(Refusal::from(refused).into()),
         }
@@ -119,11 +122,7 @@ async fn start(
         let after = listing::read(master, "")
             .await
             .map_err(|_| Refusal::from(Refused::Unanswered))?;
-        let mut operation = describe(&after.state, &operation, is_stored && !is_dry_run);
-        operation
-            .stages
-            .iter_mut()
-            .for_each(|it| it.started &= !is_dry_run);
+        let operation = describe(&after.state, &operation, is_stored);
         return Ok(reply::json(
             StatusCode::OK,
             &StartedOperation {
@@ -153,8 +152,7 @@ fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Box<Reply>> {
 }
 
 impl Wanted {
-    async fn read(verb: Verb, request: Request<Incoming>) -> Result<Wanted, Box<Reply>> {
-        let (parts, incoming) = request.into_parts();
+    async fn read(verb: Verb, parts: &Parts, incoming: Incoming) -> Result<Wanted, Box<Reply>> {
         let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
         let bytes = bytes.map_err(|error| problem(error.status(), error.to_string(), ""))?;
         if !bytes.is_empty() {

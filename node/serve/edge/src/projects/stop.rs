@@ -12,7 +12,7 @@ use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::Reply;
 use shoal_master::batch::Step;
 use shoal_serve_core::{authorization, changes, visibility};
-use shoal_spec::apply::{Apply, dependency_path};
+use shoal_spec::apply::dependency_path;
 use shoal_spec::export::{self, Specs};
 use shoal_spec::limits::SITE_STOP_ORDER;
 use shoal_spec::operations::{Action, Kind, contains};
@@ -40,6 +40,13 @@ pub(super) fn members((rollout, wanted): &(Rollout, MultiSite)) -> impl Iterator
 }
 
 impl Removal {
+    pub fn of_sites(rollouts: Vec<(Rollout, MultiSite)>) -> Removal {
+        Removal {
+            rollouts,
+            ..Removal::default()
+        }
+    }
+
     /// The ids of all its services, including those of each site.
     pub fn ids(&self) -> Vec<ServiceId> {
         let of_sites = self
@@ -116,10 +123,7 @@ pub(super) fn of_sites(wanted: &MultiSite, action: Action, known: u64) -> Change
 
 pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, Box<Reply>> {
     let (definitions, path) = (&project.view.state.services.definitions, &project.path);
-    let mut all = Removal {
-        rollouts: project.rollouts(),
-        ..Removal::default()
-    };
+    let mut all = Removal::of_sites(project.rollouts());
     if project.services().is_empty()
         && all
             .rollouts
@@ -146,7 +150,7 @@ pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, B
             })
             .collect();
     }
-    let (removed, sized) = (all.ids(), all.with_sized_volumes(project).cloned());
+    let sized = all.with_sized_volumes(project).cloned();
     let force = request.force || !project.shares_deployment();
     let mut stages = dependents(project, &mut all, force)?;
     let mut last = all.stage(project, force)?;
@@ -165,17 +169,10 @@ pub(super) fn draft(project: &Project, request: &StopProject) -> Result<Draft, B
     if request.volumes {
         stages.extend(Some(volumes(project, request)?).filter(|it| !it.changes.is_empty()));
     }
-    let findings = project
-        .planner
-        .definitions(
-            &Apply {
-                force: true,
-                ..Apply::default()
-            },
-            &removed,
-        )?
-        .findings;
-    Ok(Draft { stages, findings })
+    Ok(Draft {
+        stages,
+        findings: Vec::new(),
+    })
 }
 
 /// Takes the dependents out of a project with sites, whose order no single deployment can keep. A dark site must not keep

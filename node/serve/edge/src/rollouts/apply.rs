@@ -1,27 +1,33 @@
 //! Checks a new version of a definition against the cluster, and works out what it changes.
 
+use std::collections::BTreeMap;
+
 use http::StatusCode;
 use shoal_api::ServiceId;
 use shoal_builtin::services::{ServiceChange, Wanted};
+use shoal_consequences::Change;
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::rollouts::{Member, Object, change_to, object, select};
 use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::View;
 use shoal_serve_core::publishing;
-use shoal_serve_native::v1::apply::{check_anonymous, site_warnings};
-use shoal_spec::read::{Kind, MultiSite};
+use shoal_serve_core::review::{self, refusal_among};
+use shoal_serve_native::v1::apply::check_anonymous;
+use shoal_serve_native::v1::apply::rollback::of_sites;
+use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites};
 use shoal_workload::Workload;
 
 use super::permit::{Permit, samples};
 use crate::limits::SITE_ROLLOUTS;
 
-/// The result of a request, and the record to write unless it changes nothing.
+/// The result of a request, and the record to write unless it changes nothing. The same operation writes `secrets`.
 pub(crate) fn plan(
     permit: Permit<'_>,
     view: &View,
     request: &ApplySites,
+    secrets: &BTreeMap<String, bool>,
 ) -> Result<(AppliedSites, Option<Rollout>), Box<Reply>> {
     let completed = with_digests(view, request);
     let request = completed.as_ref().unwrap_or(request);
@@ -62,6 +68,22 @@ pub(crate) fn plan(
     }
     let mut applied = compare(permit, view, &rollout, request)?;
     check_selection(request, &applied)?;
+    let change = Change {
+        // The other removals of a dry run have their consequences in its plan.
+        already_removed: removals(view, request)
+            .into_iter()
+            .map(|it| it.service)
+            .collect(),
+        secrets: secrets.clone(),
+        ..of_sites(view, &rollout, wanted, false)
+    };
+    applied.findings = permit
+        .review
+        .findings(permit.api, permit.caller, view, change);
+    if let Some(refused) = refusal_among(&applied.findings) {
+        return Err(Box::new(review::refusal(refused)));
+    }
+    applied.warnings = shoal_v1::warning::warnings(&applied.findings);
     rollout.define(serde_json::to_string(wanted).expect("a definition is JSON"));
     applied.version = rollout.target.number;
     Ok((applied, Some(rollout)))
@@ -193,16 +215,6 @@ fn compare(
         .map(|(name, _)| name)
         .filter(|name| !selected.contains_key(*name));
     applied.remove = dropped.cloned().collect();
-    // The other removals of a dry run have their warnings in its plan.
-    changes.retain(|it| it.wanted.spec().is_some());
-    let services = applied
-        .remove
-        .iter()
-        .filter(|_| wanted.kind == Kind::Service);
-    let ids = services.filter_map(|site| ServiceId::new(&wanted.member(site)).ok());
-    changes.extend(ids.map(removal));
-    applied.findings = site_warnings(permit.api, view, &changes);
-    applied.warnings = shoal_v1::warning::messages(&applied.findings);
     Ok(applied)
 }
 

@@ -13,6 +13,7 @@ use shoal_host::clock;
 use shoal_http::reply::{self, Reply};
 use shoal_master::State;
 use shoal_serve_core::authorization;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::teams::may_mount;
 use shoal_spec::read::{Kind, MultiSite};
@@ -52,6 +53,7 @@ pub(crate) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
 pub(crate) struct Permit<'a> {
     pub api: &'a Api,
     pub caller: &'a Caller,
+    pub review: Review,
 }
 
 impl Permit<'_> {

@@ -4,6 +4,7 @@ use shoal_auth::authorize::{Caller, Sight};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_http::reply::ReplyBody;
 use shoal_master::{State, View};
+use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
 use shoal_spec::read::MultiSite;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites, SiteRollout};
@@ -27,6 +28,7 @@ pub(crate) fn dry_run(
     caller: &Caller,
     view: &View,
     wanted: &MultiSite,
+    review: Review,
 ) -> Result<AppliedSites, String> {
     let request = ApplySites {
         wanted: wanted.clone(),
@@ -34,7 +36,16 @@ pub(crate) fn dry_run(
         dry_run: true,
         removed: Vec::new(),
     };
-    let planned = apply::plan(Permit { api, caller }, view, &request);
+    let planned = apply::plan(
+        Permit {
+            api,
+            caller,
+            review,
+        },
+        view,
+        &request,
+        &Default::default(),
+    );
     planned.map(|(applied, _)| applied).map_err(|refusal| {
         let ReplyBody::Whole(Some(bytes)) = refusal.body() else {
             return refusal.status().to_string();

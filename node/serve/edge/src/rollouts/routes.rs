@@ -17,6 +17,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::Transaction;
 use shoal_master::{Answer, Refused, State, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::{Review, made};
 use shoal_serve_core::route::rollouts::{RolloutRoute, RolloutVerb};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, listing, page, responses};
@@ -25,6 +26,7 @@ use shoal_serve_native::v1::paging::Paging;
 use shoal_serve_native::v1::projects::OldClient;
 use shoal_spec::read::{Kind, MultiSite};
 use shoal_spec::site_rollouts::{ApplySites, SiteRollouts};
+use shoal_v1::warning::{Code, Warning};
 
 use super::apply::{self, conflict};
 use super::permit::{Permit, samples, sees};
@@ -86,6 +88,7 @@ async fn serve(
         route,
         applied,
         old_client: OldClient::of(&parts.headers),
+        review: Review::of(&parts),
     });
     commit(master, call).await
 }
@@ -136,6 +139,7 @@ struct Call {
     /// The body of [`RolloutRoute::Apply`].
     applied: Option<ApplySites>,
     old_client: Option<OldClient>,
+    review: Review,
 }
 
 impl Call {
@@ -143,6 +147,7 @@ impl Call {
         Permit {
             api: &self.api,
             caller: &self.caller,
+            review: self.review,
         }
     }
 
@@ -152,21 +157,28 @@ impl Call {
             RolloutRoute::One(name) => {
                 let (rollout, target) = self.find(&view.state, name)?;
                 let mut described = rollout.describe(target);
-                if query(self.query.as_deref(), "rollback").as_deref() == Some("true") {
-                    described.rollback_findings = rollback::of_sites(&self.api, view, &rollout);
+                let past = rollout.earlier.as_ref().and_then(|it| it.read());
+                if let Some(past) = past
+                    .filter(|_| query(self.query.as_deref(), "rollback").as_deref() == Some("true"))
+                {
+                    described.rollback_findings = self.findings(view, &rollout, &past, false);
                     described.rollback_warnings =
-                        shoal_v1::warning::messages(&described.rollback_findings);
+                        shoal_v1::warning::warnings(&described.rollback_findings);
                 }
                 Ok((json(&described), None))
             }
-            RolloutRoute::Steer(verb, name) => self.steer(&view.state, *verb, name),
+            RolloutRoute::Steer(verb, name) => self.steer(view, *verb, name),
             RolloutRoute::Apply => {
                 let mut request = self.applied.clone().expect("the body was read");
                 if let Some(old) = self.old_client {
                     let (name, keys) = (&request.wanted.name, &mut request.wanted.definition);
                     old.correct(&self.api, &self.caller, &view.state, name, keys);
                 }
-                let (applied, rollout) = apply::plan(self.permit(), view, &request)?;
+                let (mut applied, rollout) =
+                    apply::plan(self.permit(), view, &request, &Default::default())?;
+                if !request.dry_run || self.review.is_dry_run {
+                    applied.findings = self.review.conclude(applied.findings)?;
+                }
                 let rollout = rollout.filter(|_| !request.dry_run);
                 Ok((
                     json(&applied),
@@ -210,7 +222,36 @@ impl Call {
         })
     }
 
-    fn steer(&self, state: &State, verb: RolloutVerb, name: &str) -> Decided {
+    /// The consequences of giving all sites the definition `wanted`, or of removing it from them.
+    fn findings(
+        &self,
+        view: &View,
+        rollout: &Rollout,
+        wanted: &MultiSite,
+        is_removal: bool,
+    ) -> Vec<Warning> {
+        let change = rollback::of_sites(view, rollout, wanted, is_removal);
+        let dropped = change
+            .services
+            .iter()
+            .filter(|it| it.1.is_none() && !is_removal);
+        let dropped =
+            Vec::from_iter(dropped.filter_map(|it| Some(it.0.as_str().rsplit_once('/')?.1)))
+                .join(", ");
+        let message = format!(
+            "this rollback removes {} from these sites: {dropped:.300}",
+            wanted.name
+        );
+        let removal = (!dropped.is_empty())
+            .then(|| Warning::new(Code::SitesRemoved, message).about_service(&wanted.name));
+        removal
+            .into_iter()
+            .chain(self.review.findings(&self.api, &self.caller, view, change))
+            .collect()
+    }
+
+    fn steer(&self, view: &View, verb: RolloutVerb, name: &str) -> Decided {
+        let state = &*view.state;
         let (mut rollout, mut target) = self.find(state, name)?;
         self.permit().change(state, &rollout, &target)?;
         let steered = match verb {
@@ -230,8 +271,17 @@ impl Call {
             self.permit().define(state, &samples(&target)?)?;
             check_protection(state, &rollout, &target)?;
         }
-        let name = target.name.clone();
-        Ok((json(&rollout.describe(target)), Some((name, rollout))))
+        let findings = match verb {
+            RolloutVerb::Rollback | RolloutVerb::Remove => {
+                self.findings(view, &rollout, &target, verb == RolloutVerb::Remove)
+            }
+            RolloutVerb::Pause | RolloutVerb::Resume => Vec::new(),
+        };
+        let (findings, name) = (self.review.conclude(findings)?, target.name.clone());
+        Ok((
+            made(rollout.describe(target), findings),
+            Some((name, rollout)),
+        ))
     }
 }
 

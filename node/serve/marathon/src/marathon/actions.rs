@@ -11,20 +11,23 @@ use shoal_auth::authorize::Caller;
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::extension::WORKLOAD_PREFIX;
 use shoal_builtin::services::{Cancel, Others, ServiceChange, ServiceRow, Steer, Wanted};
+use shoal_consequences::releases;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::{AUTO_ROLLBACK, resolve, stored};
 use shoal_master::View;
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::route::services::ServiceVerb;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{authorization, changes, releases};
+use shoal_serve_core::{authorization, changes};
+use shoal_v1::consequences::Reviewed;
 use shoal_v1::services::{AlterService, RollBackService, ScaleService, ServiceChanged};
 
 use super::change::Change;
 use super::options::{self, SKIP_UNCHANGED, SUPERSEDE};
 use super::{Call, Flag, allowed, groups, pods, sees};
 
-type Changed = Result<ServiceChanged, Box<Reply>>;
+type Changed = Result<Reviewed<ServiceChanged>, Box<Reply>>;
 
 /// Carries out an action. A refusal can be in Marathon's form.
 pub(crate) async fn act(
@@ -32,6 +35,7 @@ pub(crate) async fn act(
     caller: &Caller,
     master: &Mailbox,
     (verb, name): (ServiceVerb, &str),
+    review: Review,
     body: &[u8],
 ) -> Changed {
     let call = Call {
@@ -43,6 +47,7 @@ pub(crate) async fn act(
         accepts_events: false,
         accepts_text: false,
         is_native: true,
+        review,
         body: if body.is_empty() { b"{}" } else { body },
     };
     call.act(verb, name).await
@@ -100,12 +105,15 @@ impl Call<'_> {
             let groups = Vec::new();
             Ok(Change { services, groups })
         };
-        let (made, before) = call.change(call.others(Flag::No), plan).await?;
+        let (made, before, findings) = call.change_reviewed(call.others(Flag::No), plan).await?;
         let is_unchanged = options::is_earlier(made, &before);
         if !is_unchanged {
-            releases::attribute(self.master, self.caller, before.state.level(), &[made]).await;
+            changes::attribute(self.master, self.caller, before.state.level(), &[made]).await;
         }
-        Ok(changed(made, is_unchanged))
+        Ok(Reviewed {
+            findings,
+            ..changed(made, is_unchanged)
+        })
     }
 
     async fn order_whole(&self, id: &ServiceId, wanted: Wanted) -> Changed {
@@ -127,8 +135,11 @@ impl Call<'_> {
         } else {
             Others::Respect
         };
-        let (made, _) = self.change(others, plan).await?;
-        Ok(changed(made, false))
+        let (made, _, findings) = self.change_reviewed(others, plan).await?;
+        Ok(Reviewed {
+            findings,
+            ..changed(made, false)
+        })
     }
 
     async fn scale(&self, id: &ServiceId, request: ScaleService) -> Changed {
@@ -159,6 +170,7 @@ impl Call<'_> {
             && let Some(made) = changes::last_deployed(services, [id].into_iter())
         {
             self.may(id, &row.spec)?;
+            self.review.conclude(Vec::new())?;
             return Ok(changed(made, true));
         }
         let target = match request.version {
@@ -185,6 +197,7 @@ impl Call<'_> {
                 services,
                 deployment,
             ))?;
+            self.review.conclude(Vec::new())?;
             let how = Cancel::Revert;
             if let Some(made) = self
                 .order(ServicesCommand::Cancel { deployment, how })
@@ -233,11 +246,15 @@ fn is_native(row: &ServiceRow) -> bool {
     row.spec.definition.starts_with(WORKLOAD_PREFIX.as_bytes())
 }
 
-fn changed(made: Deployed, unchanged: bool) -> ServiceChanged {
-    ServiceChanged {
+fn changed(made: Deployed, unchanged: bool) -> Reviewed<ServiceChanged> {
+    let result = ServiceChanged {
         deployment: made.deployment.to_string(),
         version: made.version.to_string(),
         unchanged,
+    };
+    Reviewed {
+        result,
+        findings: Vec::new(),
     }
 }
 

@@ -5,13 +5,17 @@ use shoal_api::service::Deployed;
 use shoal_api::{ServiceId, ServiceRefusal, ServiceSpec};
 use shoal_builtin::ServicesCommand;
 use shoal_builtin::extension::protection;
-use shoal_builtin::services::{GroupChange, GroupWanted, Others, ServiceChange, Wanted};
+use shoal_builtin::services::{GroupChange, GroupWanted, Moment, Others, ServiceChange};
+use shoal_consequences::objections;
 use shoal_http::reply::Reply;
 use shoal_marathon::{Problem, keep_equivalent};
-use shoal_master::{Answer, Request, View, listeners};
-use shoal_serve_core::protected_routes::uncovered;
+use shoal_master::batch::Step;
+use shoal_master::{Answer, Refused, Request, View, listeners};
+use shoal_serve_core::review::with_context;
 use shoal_serve_core::{audit, authorization, changes, publishing};
 use shoal_spec::model::Service;
+use shoal_v1::warning::Warning;
+use shoal_workload::Decoded;
 
 use super::{Call, Flag, Unchanged, allowed, refused};
 
@@ -102,6 +106,16 @@ impl Call<'_> {
         others: Others,
         plan: impl Fn(&View) -> Result<Change, Box<Reply>>,
     ) -> Result<(Deployed, View), Box<Reply>> {
+        let (made, view, _) = self.change_reviewed(others, plan).await?;
+        Ok((made, view))
+    }
+
+    /// As [`Call::change`]. For a native route it also returns the consequences, and a dry run ends here.
+    pub(super) async fn change_reviewed(
+        &self,
+        others: Others,
+        plan: impl Fn(&View) -> Result<Change, Box<Reply>>,
+    ) -> Result<(Deployed, View, Vec<Warning>), Box<Reply>> {
         let mut last = None;
         for _ in 0..ATTEMPTS {
             let view = self.view().await?;
@@ -110,11 +124,12 @@ impl Call<'_> {
             let indexes = self.indexes(&view, &change)?;
             self.add_defaults(&view, &mut change);
             if let Some(made) = self.already_made(&view, &change, indexes.as_deref()) {
-                return Ok((made, view));
+                return Ok((made, view, self.review.conclude(Vec::new())?));
             }
             let others = self.others_for(&view, &change, others);
+            let findings = self.consequences(&view, &change, others).await?;
             match self.make(&view, change, others, indexes).await {
-                Ok(made) => return Ok((made, view)),
+                Ok(made) => return Ok((made, view, findings)),
                 Err(Unchanged::Ledger(refusal)) if refusal.is_race() => {
                     last = Some(Unchanged::Ledger(refusal));
                 }
@@ -186,24 +201,57 @@ impl Call<'_> {
         }
         let checked = publishing::check(self.api, self.caller, &view.state, &change.services);
         checked.map_err(|it| refused(&Problem::Text(format!("{}; {}", it.error, it.hint))))?;
-        self.check_uncovered(view, change)
+        self.check_objections(view, change)
     }
 
-    /// Refuses to leave a protected path to another service. Marathon's responses have no place for a warning.
-    fn check_uncovered(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
-        let foreign = change.services.iter().filter(|_| !self.is_native);
-        let changes = foreign.filter_map(|one| match &one.wanted {
-            Wanted::Nothing => Some((&one.service, None)),
-            wanted => Some((&one.service, Some(wanted.spec()?))),
+    /// The consequences of a native call that the ledger would accept.
+    async fn consequences(
+        &self,
+        view: &View,
+        change: &Change,
+        others: Others,
+    ) -> Result<Vec<Warning>, Box<Reply>> {
+        if !self.is_native {
+            return Ok(Vec::new());
+        }
+        let step = Step::Services(ServicesCommand::Change {
+            changes: change.services.clone(),
+            groups: change.groups.clone(),
+            others,
         });
-        let found = uncovered(&view.state.services, &changes.collect()).pop();
-        found.map_or(Ok(()), |it| {
-            let why = format!(
+        let mut now = Moment::new(view.time, shoal_host::clock::calendar());
+        now.level = view.state.level();
+        if let Err((_, Refused::Service(refusal))) = view.state.stage(vec![step], now) {
+            return Err(Unchanged::Ledger(refusal).into());
+        }
+        let change = shoal_consequences::Change::of_services(&change.services);
+        self.review.check(self.api, self.caller, view, change).await
+    }
+
+    /// Refuses a second writer of a database, and a protected path that falls to another service. Marathon's responses have no
+    /// place for a warning.
+    fn check_objections(&self, view: &View, change: &Change) -> Result<(), Box<Reply>> {
+        // Only a native definition has named volumes or protected routes.
+        let is_native = |one: &ServiceChange| {
+            view.state
+                .services
+                .service(&one.service)
+                .is_some_and(|it| Decoded::of(&it.spec).native().is_some())
+        };
+        if self.is_native || !change.services.iter().any(is_native) {
+            return Ok(());
+        }
+        let mut change = shoal_consequences::Change::of_services(&change.services);
+        change.allows_second_writer = self.review.allows_second_writer;
+        let found = with_context(self.api, view, &self.sight(), |it| objections(it, &change));
+        let why = found.first().map(|it| match it.remedy.is_empty() {
+            true => format!(
                 "after this change, {}; use `shoal apply` or `shoal stop`",
                 it.message
-            );
-            Err(refused(&Problem::Text(why)))
-        })
+            ),
+            false => it.line(),
+        });
+        why.map_or(Ok(()), |it| Err(refused(&Problem::Text(it))))
     }
 }
 

@@ -37,6 +37,7 @@ use shoal_http::reply::{self, Reply};
 use shoal_marathon::{Problem, Unparsed, resolve};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::route::marathon::Marathon;
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, authorization, listing, responses};
@@ -59,6 +60,7 @@ struct Call<'a> {
     accepts_text: bool,
     /// Whether a native route made the call. Only those can turn an app into a pod, or the reverse.
     is_native: bool,
+    review: Review,
     body: &'a [u8],
 }
 
@@ -99,7 +101,7 @@ async fn serve(
     request: Request<Incoming>,
 ) -> Reply {
     let (parts, incoming) = request.into_parts();
-    let method = match parts.method {
+    let method = match parts.method.clone() {
         Method::HEAD => Method::GET,
         method => method,
     };
@@ -147,6 +149,7 @@ async fn serve(
         accepts_text: accepts
             .is_some_and(|kinds| kinds.contains("text/plain") && !kinds.contains("json")),
         is_native: false,
+        review: Review::of(&parts),
         body: &bytes,
     };
     let outcome = call.serve(which, &method).await;

@@ -4,13 +4,16 @@ use std::time::Duration;
 
 use http::StatusCode;
 use shoal_api::AgentId;
+use shoal_consequences::{Change, Exit};
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request};
 use shoal_offers::{AgentOrder, Refusal};
 use shoal_serve_core::authorization;
+use shoal_serve_core::review::made;
 use shoal_serve_core::route::AgentVerb;
 use shoal_v1::agents::{ImmediateDrain, OrderedAgent, PlainAgentOrder};
 
+use super::drains::check_unscheduled;
 use super::{Call, Outcome, allowed, done, names};
 
 impl Call<'_> {
@@ -26,22 +29,27 @@ impl Call<'_> {
         let tasks = tasks.filter(|task| task.row.holds()).count();
         let order = self.order(verb, agent)?;
         allowed(authorization::order(&self.api.policy, self.caller, &order))?;
+        let exit = if let AgentOrder::Drain { mark_gone, .. } = order {
+            check_unscheduled(&view.state, agent)?;
+            Some(Exit::Drain {
+                migrates: false,
+                moves_volumes: false,
+                is_permanent: mark_gone,
+            })
+        } else {
+            (verb == AgentVerb::Gone).then_some(Exit::Gone)
+        };
+        let findings = match exit {
+            Some(exit) => self.check(&view, Change::of_agent(agent, exit)).await?,
+            None => Vec::new(),
+        };
         match self.master.ask(Request::OrderAgent(order)).await {
             Answer::Done => {
                 let agent = agent.to_string();
-                Ok(reply::json(StatusCode::OK, &OrderedAgent { agent, tasks }))
+                Ok(made(OrderedAgent { agent, tasks }, findings))
             }
             Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
-                let hint = match matches!(verb, AgentVerb::Drain)
-                    && view.state.offers.check_unscheduled(agent).is_err()
-                {
-                    true => {
-                        "`shoal maintenance cancel AGENT` removes its machine from the schedule"
-                    }
-                    false => {
-                        "`shoal agents` shows which agents are draining, drained or deactivated"
-                    }
-                };
+                let hint = "`shoal agents` shows which agents are draining, drained or deactivated";
                 Err(Box::new(reply::problem(
                     StatusCode::CONFLICT,
                     why.to_string(),

@@ -7,15 +7,17 @@ use shoal_api::limits::KILL_GRACE;
 use shoal_api::{AgentId, ServiceId};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::services::transfers::Subject;
+use shoal_consequences::{Change, Exit};
 use shoal_http::reply::{self, Reply};
 use shoal_master::drains::{
     DrainCommand, DrainOptions, DrainRow, InstanceProgress, Step, VolumeStep, progress,
     volume_step, volumes_on,
 };
-use shoal_master::{Answer, LedgerCommand, Refused, Request, State, View};
+use shoal_master::{LedgerCommand, Request, State, View};
 use shoal_offers::{AgentOrder, DrainState, Refusal};
 use shoal_serve_core::authorization;
 use shoal_serve_core::visibility::Seen;
+use shoal_v1::consequences::Reviewed;
 use shoal_v1::drain::{
     DrainRequest, DrainStatus, InstanceState, InstanceStatus, Migrations, NEEDS_UPGRADE, Phase,
 };
@@ -46,19 +48,23 @@ impl Call<'_> {
         if request.safe {
             self.check_safe(&view, agent, options)?;
         }
-        match self.master.ask(Request::Drain(command)).await {
-            Answer::Refused(Refused::Offers(Refusal::InvalidOperation(why))) => {
-                let hint = "`shoal maintenance cancel AGENT` removes its machine from the schedule";
-                return Err(conflict(why.to_string(), "", hint));
-            }
-            answer => done(&answer)?,
+        check_unscheduled(&view.state, agent)?;
+        let exit = Exit::Drain {
+            migrates: true,
+            moves_volumes: options.move_volumes,
+            is_permanent: mark_gone,
         };
+        let findings = self.check(&view, Change::of_agent(agent, exit)).await?;
+        done(&self.master.ask(Request::Drain(command)).await)?;
         // This master has applied the command, so its own state is recent enough.
         let (after, sight) = (self.stale().await?, self.sight());
         let name = agent_name(&view.state, agent);
-        self.written(after, move |view| DrainStatus {
-            name,
-            ..status_of(view, &sight, agent)
+        self.written(after, move |view| {
+            let result = DrainStatus {
+                name,
+                ..status_of(view, &sight, agent)
+            };
+            Reviewed { result, findings }
         })
         .await
     }
@@ -120,6 +126,15 @@ impl Call<'_> {
             &named.join("; "),
             "nothing changed; add capacity, or drain without --safe (`\"safe\": false`) to stop these instances",
         ))
+    }
+}
+
+/// Refuses to drain an agent whose machine is scheduled for maintenance, as the ledger would.
+pub(super) fn check_unscheduled(state: &State, agent: AgentId) -> Result<(), Box<Reply>> {
+    let hint = "`shoal maintenance cancel AGENT` removes its machine from the schedule";
+    match state.offers.check_unscheduled(agent) {
+        Err(Refusal::InvalidOperation(why)) => Err(conflict(why.to_string(), "", hint)),
+        Ok(()) | Err(_) => Ok(()),
     }
 }
 

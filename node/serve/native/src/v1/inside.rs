@@ -275,6 +275,7 @@ pub async fn run(
         caller,
         master,
         query: parts.uri.query(),
+        review: Default::default(),
         headers: &parts.headers,
         body: &bytes,
     };

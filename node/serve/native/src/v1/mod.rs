@@ -15,6 +15,7 @@ mod images;
 mod inside;
 mod jobs;
 pub mod logs;
+mod loss;
 mod maintenance;
 mod names;
 mod networks;
@@ -62,18 +63,21 @@ use serde::de::DeserializeOwned;
 use shoal_api::job::{JobRefusal, Switch};
 use shoal_api::{Index, RunRefusal, ServiceRefusal};
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object, Sight};
+use shoal_consequences::Change;
 use shoal_http::body;
 use shoal_http::bounds::Bounds;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Refused, View};
 use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::route::orders::{ImageRoute, VolumeRoute};
 use shoal_serve_core::route::security::SecurityRoute;
 use shoal_serve_core::route::{Deployments, Ours};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{audit, page, responses};
 use shoal_v1::responses::Empty;
+use shoal_v1::warning::Warning;
 
 pub use images::leader::{run as run_image_inspections, run_images};
 pub use images::records::visible as loaded_images;
@@ -144,6 +148,7 @@ pub async fn answer(
         caller,
         master,
         query: parts.uri.query(),
+        review: Review::of(&parts),
         headers: &parts.headers,
         body: &bytes,
     };
@@ -157,6 +162,7 @@ struct Call<'a> {
     caller: &'a Caller,
     master: &'a Mailbox,
     query: Option<&'a str>,
+    review: Review,
     headers: &'a HeaderMap,
     body: &'a [u8],
 }
@@ -171,6 +177,7 @@ impl Call<'_> {
             Ours::AgentMap => self.agent_map().await,
             Ours::AgentOrder(verb, agent) => self.order_agent(verb, &agent).await,
             Ours::Migrate(agent) => self.migrate(&agent).await,
+            Ours::Loss(selectors) => self.loss(&selectors).await,
             Ours::Migrations => self.migrations().await,
             Ours::Rebalance => self.rebalance().await,
             Ours::Maintenance => self.maintenance().await,
@@ -253,6 +260,11 @@ impl Call<'_> {
     fn may(&self, list: List, object: Object<'_>) -> Result<(), Box<Reply>> {
         let policy = &self.api.policy;
         allowed(policy.authorize(self.caller, Action::Ruled(list), object))
+    }
+
+    /// The consequences of a change that may be made now. A dry run ends here.
+    async fn check(&self, view: &View, change: Change) -> Result<Vec<Warning>, Box<Reply>> {
+        self.review.check(self.api, self.caller, view, change).await
     }
 
     /// What the caller sees.

@@ -7,12 +7,12 @@ use shoal_api::service::DeploymentId;
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::extension::protection;
 use shoal_builtin::services::{Revision, ServiceRow};
+use shoal_consequences::releases;
 use shoal_controllers::updates::progress::{of_deployment, rollout};
 use shoal_controllers::updates::unhealthy;
 use shoal_http::reply::{self, Reply};
 use shoal_marathon::format_indexes;
 use shoal_master::View;
-use shoal_serve_core::releases;
 use shoal_serve_core::visibility::Seen;
 use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
 
@@ -138,10 +138,12 @@ impl Call<'_> {
             return Ok(listing(&view, &History { versions, history }));
         };
         let (api, number, past) = (Arc::clone(self.api), asked.number, asked.spec.clone());
+        let (review, caller) = (self.review, self.caller.clone());
         self.written(view, move |view| {
             if let Some(own) = history.iter_mut().find(|it| it.number == number) {
-                own.rollback_findings = rollback::of_service(&api, view, &id, past);
-                own.rollback_warnings = shoal_v1::warning::messages(&own.rollback_findings);
+                own.rollback_findings =
+                    review.findings(&api, &caller, view, rollback::of_service(&id, past));
+                own.rollback_warnings = shoal_v1::warning::warnings(&own.rollback_findings);
             }
             History { versions, history }
         })

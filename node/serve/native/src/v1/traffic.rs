@@ -4,11 +4,10 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use http_body_util::Empty;
-use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, ServiceId};
 use shoal_client::copy::Order;
+use shoal_consequences::IngressAgents;
 use shoal_controllers::limits::ERROR_RATE_REQUESTS;
-use shoal_master::State;
-use shoal_proxy::setup::Settings;
 use shoal_proxy::traffic::{BOUNDS_MS, Reading};
 use shoal_v1::traffic::ServiceTraffic;
 use shoal_workload::Decoded;
@@ -18,7 +17,7 @@ use tokio::time::timeout;
 use super::copy::Copier;
 use super::updates::samples_of;
 use super::{Call, Outcome, busy, listing};
-use crate::limits::{TRAFFIC_AGENTS, TRAFFIC_REQUESTS, TRAFFIC_WAIT};
+use crate::limits::{TRAFFIC_REQUESTS, TRAFFIC_WAIT};
 
 impl Call<'_> {
     pub(super) async fn traffic(&self, name: &str) -> Outcome {
@@ -33,7 +32,7 @@ impl Call<'_> {
         let _slot = timeout(TRAFFIC_WAIT, SLOTS.acquire())
             .await
             .map_err(|_| busy())?;
-        let readings = agents.read(&copier, &id).await;
+        let readings = read(&agents, &copier, &id).await;
         let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
         if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
             let all = view.state.services.instances_of(row.number);
@@ -50,60 +49,21 @@ impl Call<'_> {
     }
 }
 
-/// The agents whose ingress routes to one service.
-#[derive(Debug, Default)]
-pub(super) struct IngressAgents {
-    pub total: usize,
-    pub old: usize,
-    pub disconnected: usize,
-    /// At most [`TRAFFIC_AGENTS`] of the others.
-    pub asked: Vec<AgentId>,
-}
-
-impl IngressAgents {
-    pub fn of(state: &State, spec: &ServiceSpec) -> IngressAgents {
-        let mut found = IngressAgents::default();
-        let is_routed = Decoded::of(spec)
-            .exposures()
-            .iter()
-            .any(|(_, it)| !it.hostnames.is_empty());
-        let Some(settings) = Settings::of(&state.records).filter(|_| is_routed) else {
-            return found;
-        };
-        let runs_ingress = settings.filter(state);
-        for (id, row) in state.offers.agents() {
-            let info = &*row.info;
-            let reaches = match spec.site() {
-                Some(policy) => info.site().as_ref() == Some(&policy.site),
-                None => !info.is_confined(),
-            };
-            if !reaches || !runs_ingress(info) {
-                continue;
-            }
-            found.total += 1;
-            if !info.supports(Feature::RouteOptions) {
-                found.old += 1;
-            } else if !row.is_connected() {
-                found.disconnected += 1;
-            } else if found.asked.len() < TRAFFIC_AGENTS {
-                found.asked.push(id);
-            }
-        }
-        found
+/// The readings of the agents that answer in time and have a route to the service.
+pub(super) async fn read(
+    agents: &IngressAgents,
+    copier: &Copier,
+    service: &ServiceId,
+) -> Vec<(AgentId, Reading)> {
+    let mut running = tokio::task::JoinSet::new();
+    for agent in &agents.asked {
+        running.spawn(ask(
+            copier.clone(),
+            *agent,
+            Order::Traffic(service.to_string()),
+        ));
     }
-
-    /// The readings of the agents that answer in time and have a route to the service.
-    pub async fn read(&self, copier: &Copier, service: &ServiceId) -> Vec<(AgentId, Reading)> {
-        let mut running = tokio::task::JoinSet::new();
-        for agent in &self.asked {
-            running.spawn(ask(
-                copier.clone(),
-                *agent,
-                Order::Traffic(service.to_string()),
-            ));
-        }
-        running.join_all().await.into_iter().flatten().collect()
-    }
+    running.join_all().await.into_iter().flatten().collect()
 }
 
 async fn ask(copier: Copier, agent: AgentId, order: Order) -> Option<(AgentId, Reading)> {

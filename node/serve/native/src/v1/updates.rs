@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
-use shoal_api::{AgentId, Feature, HostPort, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, Feature, HostPort, InstanceId, ServiceId};
 use shoal_builtin::services::{Path, ServiceRow};
 use shoal_client::copy::Order;
+use shoal_consequences::IngressAgents;
 use shoal_controllers::updates::{Attempt, Effect, Finding, Probe, Sample, Updates};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::State;
@@ -17,11 +18,9 @@ use shoal_proxy::setup::Settings;
 use shoal_proxy::traffic::Reading;
 use shoal_routes::table::{Deriver, Endpoint};
 use shoal_serve_core::state::Api;
-use shoal_workload::Decoded;
 use tokio::time::timeout;
 
 use super::copy::Copier;
-use super::traffic::IngressAgents;
 use crate::limits::{PROBE_WAIT, PROBED_PORTS, PROBING_AGENTS};
 
 /// Runs the controller until it is dropped.
@@ -45,37 +44,13 @@ pub async fn run_updates(driver: Driver, api: Arc<Api>) {
     driving.await;
 }
 
-/// A warning, if a definition has `update.max_error_rate` and some of its requests cannot be counted.
-pub(super) fn unmeasured(state: &State, id: &ServiceId, spec: &ServiceSpec) -> Option<String> {
-    Decoded::of(spec).max_error_rate()?;
-    let agents = IngressAgents::of(state, spec);
-    let (total, asked) = (agents.total, agents.asked.len());
-    let why = match (agents.old, agents.disconnected) {
-        _ if total == 0 => {
-            "no agent runs the ingress for it; see `shoal ingress enable`".to_owned()
-        }
-        (0, 0) if asked == total => return None,
-        (0, 0) => format!("only {asked} of {total} ingress agents are asked"),
-        (0, count) => format!("{count} of {total} ingress agents are disconnected"),
-        (count, _) => {
-            format!("{count} of {total} ingress agents need an upgrade to count requests")
-        }
-    };
-    let effect = if asked == 0 {
-        "has no effect"
-    } else {
-        "misses requests"
-    };
-    Some(format!("`update.max_error_rate` of {id} {effect}: {why}"))
-}
-
 async fn measure(copier: Copier, probe: Probe) -> Vec<Sample> {
     let (state, id) = (&*probe.state, &probe.service);
     let Some(row) = state.services.service(id) else {
         return Vec::new();
     };
     let agents = IngressAgents::of(state, &row.spec);
-    let readings = agents.read(&copier, id).await;
+    let readings = super::traffic::read(&agents, &copier, id).await;
     let silent = agents.asked.len() - readings.len();
     for (result, count) in [("ok", readings.len()), ("failed", silent)] {
         counter(&catalogue::UPDATE_MEASUREMENTS, &[result]).increment(count as u64);

@@ -95,6 +95,39 @@ impl State {
         users.map(|it| it.key.clone()).collect()
     }
 
+    /// Checks that a named volume has no user, or that its agent is gone.
+    ///
+    /// # Errors
+    /// The first user.
+    pub fn check_unused(&self, name: &str) -> Result<(), ServiceRefusal> {
+        let agent = self.services.volumes.named.get(name).map(|it| it.agent);
+        let is_lost =
+            agent.is_some_and(|it| self.offers.agent(it).is_none() && !self.offers.is_down(it));
+        let (users, tasks) = (self.volume_users(name), self.volume_tasks(name));
+        let services = users
+            .services
+            .iter()
+            .map(|it| format!("service {it}; remove it or its mount first"));
+        let jobs = users
+            .jobs
+            .iter()
+            .map(|it| format!("job {it}; remove it or its mount first"));
+        let tasks = tasks
+            .iter()
+            .map(|it| format!("task {}; wait until it has stopped", it.task));
+        match services
+            .chain(jobs)
+            .chain(tasks)
+            .next()
+            .filter(|_| !is_lost)
+        {
+            Some(user) => Err(ServiceRefusal::Volume(
+                format!("volume {name} is used by {user}").into(),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// A named volume, and all that share a user with it, directly or through other volumes.
     pub fn volume_group(&self, name: &str) -> BTreeSet<String> {
         let (mut group, mut links) = (BTreeSet::from([name]), self.links());
@@ -249,25 +282,7 @@ impl Applier<'_> {
         let (offers, named) = (&self.state.offers, &self.state.services.volumes.named);
         let (agent, volume) = (named.get(&name).map(|it| it.agent), named.owned(&name));
         let lost = agent.filter(|it| offers.agent(*it).is_none() && !offers.is_down(*it));
-        let users = self.state.volume_users(&name);
-        let user = (users
-            .services
-            .first()
-            .map(|it| format!("service {it}; remove it or its mount first")))
-        .or(users
-            .jobs
-            .first()
-            .map(|it| format!("job {it}; remove it or its mount first")))
-        .or(self
-            .state
-            .volume_tasks(&name)
-            .first()
-            .map(|it| format!("task {}; wait until it has stopped", it.task)));
-        if let Some(user) = user.filter(|_| lost.is_none()) {
-            return Err(ServiceRefusal::Volume(
-                format!("volume {name} is used by {user}").into(),
-            ));
-        }
+        self.state.check_unused(&name)?;
         self.change_services(|services, now, out| {
             services.apply(now, ServicesCommand::RemoveVolume(name), out)
         })?;

@@ -69,7 +69,15 @@ pub(in crate::services) fn prepare_apply(
     for service in planned.removed.iter().cloned() {
         match site_rollouts::find_exact(client, Kind::Service, &service)? {
             Some(many) => site_rollouts::remove(client, form, &many.wanted, Some(change.timeout))?,
-            None => actions::stop(client, form, &AlterFlags { change, service })?,
+            None => actions::stop(
+                client,
+                form,
+                &AlterFlags {
+                    change,
+                    review: Default::default(),
+                    service,
+                },
+            )?,
         }
     }
     match planned.removed.is_empty() {

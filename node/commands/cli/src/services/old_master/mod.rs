@@ -5,6 +5,7 @@
 
 mod actions;
 mod apply;
+pub(crate) mod removal;
 mod stop;
 mod stop_order;
 

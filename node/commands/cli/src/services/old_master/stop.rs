@@ -13,7 +13,7 @@ use crate::list::confirm;
 use crate::output::{OutputForm, say};
 use crate::response::parse;
 use crate::services::{
-    AlterFlags, ChangeFlags, Lines, actions, await_deployment, many_sites, removal, report,
+    AlterFlags, ChangeFlags, Lines, actions, await_deployment, many_sites, report,
 };
 use crate::{named_volumes, site_rollouts};
 
@@ -28,7 +28,7 @@ pub(in crate::services) fn stop(
     let path = &group.path;
     if let Some(id) = services
         .iter()
-        .find(|id| !removal::notes(client, id).is_empty())
+        .find(|id| !crate::services::old_master::removal::notes(client, id).is_empty())
     {
         let why = format!("cannot stop {path}: {id} has sized volumes, which are removed with it");
         return Err(Failure::new(
@@ -43,10 +43,7 @@ pub(in crate::services) fn stop(
     };
     // With rollouts, each service is stopped and warns by itself.
     if group.rollouts.is_empty() {
-        crate::exposure::announce_removal(
-            client,
-            services.iter().map(ToString::to_string).collect(),
-        );
+        super::removal::announce(client, services.iter().map(ToString::to_string).collect());
     }
     let stopped = super::stop_order::stop_dependents(client, form, group, flags)?;
     let services = Vec::from_iter(
@@ -63,6 +60,7 @@ pub(in crate::services) fn stop(
                 client,
                 form,
                 &AlterFlags {
+                    review: Default::default(),
                     change: flags,
                     service,
                 },
@@ -115,7 +113,14 @@ pub(in crate::services) fn stop_with_volumes(
         match reason {
             Some(why) => say(format!("the volume {name} stays, because {why}")),
             // A refusal does not keep the other volumes.
-            None => result = result.and(named_volumes::remove(client, form, name)),
+            None => {
+                result = result.and(named_volumes::remove(
+                    client,
+                    form,
+                    name,
+                    &Default::default(),
+                ))
+            }
         }
     }
     result

@@ -61,7 +61,7 @@ pub(super) fn stop_dependents(
             open.retain(|it| it.summary.service != id);
             // Without rollouts, the project has warned for all its services.
             if !group.rollouts.is_empty() {
-                crate::exposure::announce_removal(client, vec![id.clone()]);
+                super::removal::announce(client, vec![id.clone()]);
             }
             let made = actions::remove(client, &id, flags.force)?;
             let made = stopped.services.entry(id.clone()).or_insert(made);

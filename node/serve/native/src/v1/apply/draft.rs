@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use shoal_api::ServiceId;
-use shoal_api::job::Trigger;
+use shoal_api::job::{JobSpec, Trigger};
 use shoal_api::service::Deployed;
 use shoal_auth::authorize::{Action, Caller, Denied, List, Object};
 use shoal_builtin::jobs::WriteMode;
 use shoal_builtin::services::{Moment, ServiceChange};
 use shoal_chronos::Job;
+use shoal_consequences::Change;
 use shoal_lanes::LaneRecord;
 use shoal_ledger::Proto;
 use shoal_ledger::records::Transaction;
@@ -18,11 +19,13 @@ use shoal_master::batch::{Staged, Step};
 use shoal_master::limits::ASKED_BYTES;
 use shoal_master::{Refused, View};
 use shoal_serve_core::limits::LANES;
+use shoal_serve_core::review::{Review, refusal_among};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{changes, lanes};
 use shoal_spec::apply::{Applied, AppliedDeployment, Apply, Outcome};
 use shoal_spec::export::is_same_job;
 use shoal_spec::store;
+use shoal_v1::warning::Warning;
 use shoal_workload::KeyError;
 
 use super::refusal::{Refusal, Subject, about};
@@ -34,6 +37,7 @@ pub struct Planner {
     pub(super) caller: Caller,
     pub(super) view: View,
     pub(super) now: Moment,
+    review: Review,
 }
 
 /// A request that the ledger would accept.
@@ -44,6 +48,8 @@ pub(super) struct Draft {
     pub(super) services: Vec<ServiceChange>,
     pub(super) jobs: Vec<Job>,
     pub(super) outcomes: Applied,
+    /// What the ledger would store.
+    pub(super) change: Change,
     /// By service id.
     pub(super) deployments: BTreeMap<String, Deployment>,
 }
@@ -83,7 +89,7 @@ impl Draft {
 
 impl Planner {
     /// A planner for the current time.
-    pub fn new(api: &Arc<Api>, caller: &Caller, view: View) -> Planner {
+    pub fn new(api: &Arc<Api>, caller: &Caller, view: View, review: Review) -> Planner {
         let mut now = Moment::new(view.time, shoal_host::clock::calendar());
         now.level = view.state.level();
         Planner {
@@ -91,7 +97,20 @@ impl Planner {
             caller: caller.clone(),
             view,
             now,
+            review,
         }
+    }
+
+    /// The consequences of a change.
+    ///
+    /// # Errors
+    /// It would add a second writer to a database.
+    pub fn review(&self, change: Change) -> Result<Vec<Warning>, Refusal> {
+        let findings = self
+            .review
+            .findings(&self.api, &self.caller, &self.view, change);
+        let refusal = refusal_among(&findings).map(Refusal::from);
+        refusal.map_or(Ok(findings), Err)
     }
 
     /// `jobs` are those of Chronos files, which can be parents or children of the native ones. The ports and host
@@ -125,17 +144,11 @@ impl Planner {
                     .map_err(|why| Refusal::new(StatusCode::BAD_REQUEST, &why, ""))
                     .map_err(about("job", name.as_str()))?;
             }
-            // A job whose schedule has ended disables itself.
-            let old = self
-                .view
-                .state
+            let row = staged
                 .jobs
                 .job(name)
-                .filter(|it| it.left != Some(0));
-            if let Some((old, new)) = old.zip(staged.jobs.job(name)) {
-                let warning = super::warnings::enabled_again(name.as_str(), &old.spec, &new.spec);
-                draft.outcomes.findings.extend(warning);
-            }
+                .map(|it| (JobSpec::clone(&it.spec), demands.clone()));
+            draft.change.jobs.insert(name.clone(), row);
         }
         for change in &mut draft.services {
             let row = staged.services.service(&change.service);
@@ -143,17 +156,11 @@ impl Planner {
                 spec.instances = row.spec.instances;
             }
         }
-        let ids = draft.services.iter().map(|it| &it.service);
-        let specs = ids.filter_map(|id| Some((id, &*staged.services.service(id)?.spec)));
-        let warnings = super::warnings::all(
-            &self.api,
-            &self.view.state,
-            &Vec::from_iter(specs),
-            removed,
-            || Some(staged.services.clone()),
-        );
-        draft.outcomes.findings.extend(warnings);
-        draft.outcomes.warnings = shoal_v1::warning::messages(&draft.outcomes.findings);
+        for id in draft.services.iter().map(|it| &it.service) {
+            let spec = staged.services.service(id).map(|it| Arc::clone(&it.spec));
+            draft.change.services.insert(id.clone(), spec);
+        }
+        draft.change.remove(removed.iter().cloned());
         Ok(draft)
     }
 
@@ -187,8 +194,6 @@ impl Planner {
             let step = command.map(|it| (("job", name.clone()), Step::Jobs(it)));
             draft.steps.extend(step);
         }
-        let omitted = super::data::job_not_backed_up(&self.view.state, &job.name, &job.demands);
-        draft.outcomes.findings.extend(omitted);
         draft.outcomes.jobs.insert(name, outcome);
         draft.jobs.push(job);
         Ok(())
@@ -226,8 +231,10 @@ impl Planner {
                 writes.put(name, &record);
                 subject = Some(("lane", name.clone()));
             }
-            let omitted = super::data::lane_not_backed_up(&self.view.state, name, &spec.demands);
-            draft.outcomes.findings.extend(omitted);
+            draft
+                .change
+                .lanes
+                .insert(name.clone(), spec.demands.clone());
             draft.outcomes.lanes.insert(name.clone(), outcome);
         }
         let step = subject.map(|it| (it, Step::Records(Proto(writes))));

@@ -3,17 +3,13 @@
 //! A [`Planner`] turns a request into ledger commands, and tries them on a copy of the ledger. `apply` then commits them,
 //! and `plan` describes them, so both refuse the same requests.
 
-mod data;
 mod deployments;
 mod draft;
-mod outages;
 mod plan;
 mod preview;
 mod project;
 mod refusal;
 pub mod rollback;
-mod routes;
-mod warnings;
 
 use std::sync::Arc;
 
@@ -29,18 +25,17 @@ use shoal_master::batch::Step;
 use shoal_master::{Answer, Refused};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::limits::RECORD_ATTEMPTS;
+use shoal_serve_core::review::Review;
 use shoal_serve_core::state::Api;
-use shoal_serve_core::{audit, listing, page, releases};
+use shoal_serve_core::{audit, listing, page};
 use shoal_spec::apply::{Applied, Apply};
 
-pub(super) use data::{external_data, external_mounts};
 pub use deployments::check_anonymous;
 pub use draft::Planner;
 pub(super) use draft::may_deploy;
 pub use plan::{Foreign, aside, describe};
 pub use project::Definitions;
 pub use refusal::Refusal;
-pub use warnings::site_warnings;
 
 /// Answers a request.
 pub async fn answer(
@@ -62,6 +57,7 @@ async fn apply(
     request: Request<Incoming>,
 ) -> Result<Applied, Box<Reply>> {
     let (parts, incoming) = request.into_parts();
+    let review = Review::of(&parts);
     draft::may_deploy(api, caller).map_err(|denied| reply::forbidden(&denied))?;
     page::refuse_form(&parts.headers)?;
     let bytes = body::read_text(Bounds::DOCUMENT, &parts.headers, incoming).await;
@@ -84,14 +80,21 @@ async fn apply(
                 &mut Arc::make_mut(&mut wanted).service,
             );
         }
-        let planner = Planner::new(api, caller, view);
-        let draft =
-            tokio::task::spawn_blocking(move || planner.draft(&wanted, Vec::new(), &[])).await;
-        let mut draft = draft.map_err(|error| reply::unchanged(error.to_string(), ""))??;
+        let planner = Planner::new(api, caller, view, review);
+        let draft = tokio::task::spawn_blocking(move || {
+            let mut draft = planner.draft(&wanted, Vec::new(), &[])?;
+            let findings = planner.review(std::mem::take(&mut draft.change))?;
+            Ok::<_, Refusal>((draft, findings))
+        });
+        let (mut draft, findings) = draft
+            .await
+            .map_err(|error| reply::unchanged(error.to_string(), ""))??;
+        draft.outcomes.findings = review.conclude(findings)?;
+        draft.outcomes.warnings = shoal_v1::warning::warnings(&draft.outcomes.findings);
         let steps = draft.steps.drain(..).map(|(_, step)| step).collect();
         match commit(master, level, steps).await {
             Ok(started) => {
-                releases::attribute(master, caller, level, &started).await;
+                shoal_serve_core::changes::attribute(master, caller, level, &started).await;
                 return Ok(draft.applied(&started));
             }
             Err(Refused::Conflict | Refused::Service(ServiceRefusal::Changed(_))) => {}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::slice;
+use std::sync::Arc;
 
 use http::StatusCode;
 use serde::Serialize;
@@ -47,13 +48,20 @@ impl Planner {
     /// What `shoal apply` would be refused with.
     pub fn plan(&self, request: &Apply, mut all: Foreign) -> Result<Plan, Refusal> {
         let jobs = std::mem::take(&mut all.jobs);
-        let draft = if may_deploy(&self.api, &self.caller).is_ok() {
+        let mut draft = if may_deploy(&self.api, &self.caller).is_ok() {
             let draft = self.draft(request, jobs, &all.removed)?;
             self.check_marathon(request, &all)?;
             draft
         } else {
             self.preview(request, jobs)?
         };
+        for app in &all.services {
+            draft
+                .change
+                .services
+                .insert(app.id.clone(), Some(Arc::new(app.spec.clone())));
+        }
+        let findings = self.review(draft.change)?;
         let (view, sight) = (&self.view, self.api.policy.sight(&self.caller));
         let (outcomes, mut changes) = (draft.outcomes, Vec::new());
         for change in draft.services {
@@ -93,8 +101,8 @@ impl Planner {
         Ok(Plan {
             forecast,
             changes,
-            warnings: outcomes.warnings,
-            findings: outcomes.findings,
+            warnings: shoal_v1::warning::warnings(&findings),
+            findings,
         })
     }
 

@@ -44,6 +44,7 @@ impl Planner {
             if old.is_some() {
                 state.services.count(slice::from_mut(&mut change));
             }
+            draft.change.add(&change);
             draft.services.push(change);
         }
         for (name, job) in &request.job {

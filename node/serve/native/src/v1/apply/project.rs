@@ -17,7 +17,6 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_spec::apply::{Apply, Outcome};
 use shoal_spec::operations::{Action, Kind};
 use shoal_v1::named_volumes::NamedVolume;
-use shoal_v1::warning::Warning;
 
 use super::draft::{Deployment, Planner};
 use super::refusal::Refusal;
@@ -28,8 +27,8 @@ use crate::v1::Call;
 pub struct Definitions {
     /// It writes the services, the jobs and the lanes.
     pub stage: Stage,
-    /// The warnings of the change.
-    pub findings: Vec<Warning>,
+    /// What they change, for [`Planner::review`].
+    pub change: shoal_consequences::Change,
     /// The ledger with these services and jobs.
     pub after: View,
 }
@@ -88,7 +87,7 @@ impl Planner {
         };
         Ok(Definitions {
             stage,
-            findings: draft.outcomes.findings,
+            change: draft.change,
             after,
         })
     }
@@ -157,6 +156,7 @@ impl Planner {
             caller: &self.caller,
             master,
             query: None,
+            review: Default::default(),
             headers: &HeaderMap::new(),
             body: &[],
         })

@@ -7,6 +7,7 @@ use shoal_auth::authorize::Denied;
 use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::Refused;
 use shoal_proxy::conflict::Conflict;
+use shoal_v1::warning::Warning;
 
 /// The table of a definition, such as `service`, and its id or name.
 pub(super) type Subject = (&'static str, String);
@@ -66,6 +67,15 @@ impl From<Conflict> for Refusal {
                 &conflict.error,
                 conflict.hint,
             )
+        }
+    }
+}
+
+impl From<&Warning> for Refusal {
+    fn from(finding: &Warning) -> Refusal {
+        Refusal {
+            subject: finding.service().map(|id| ("service", id.to_owned())),
+            ..Refusal::of(finding.line(), shoal_serve_core::review::refusal(finding))
         }
     }
 }

@@ -12,6 +12,7 @@ use std::io;
 use http::StatusCode;
 use shoal_api::Feature;
 use shoal_builtin::services::transfers::Subject;
+use shoal_consequences::external;
 use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord};
 use shoal_http::reply::{self, Reply};
 use shoal_lanes::LaneRecord;
@@ -27,7 +28,6 @@ use shoal_v1::offsite::{NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteSt
 use tokio::task::spawn_blocking;
 
 use self::session::Session;
-use super::apply::{external_data, external_mounts};
 use super::trash::patiently;
 use super::volume_data::records::now;
 use super::{Call, Outcome, refusal};
@@ -229,14 +229,17 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
         error: it.error,
     }));
     let services = state.services.services();
-    let omitted = services.filter(|(_, row)| !external_data(&row.spec).is_empty());
+    let omitted = services.filter(|(_, row)| {
+        let sidecars = row.spec.containers().iter().map(|it| &it.demands[..]);
+        !external(&Vec::from_iter(sidecars.chain([&row.spec.demands[..]]))).is_empty()
+    });
     let jobs = state
         .jobs
         .jobs()
-        .filter(|(_, row)| !external_mounts(state.jobs.demands_of(row.number)).is_empty())
+        .filter(|(_, row)| !external(&[state.jobs.demands_of(row.number)]).is_empty())
         .map(|(name, _)| format!("job:{name}"));
     let lanes = state.records.list::<LaneRecord>().filter_map(|(name, it)| {
-        (!external_mounts(&it.spec()?.demands).is_empty()).then(|| format!("lane:{name}"))
+        (!external(&[&it.spec()?.demands]).is_empty()).then(|| format!("lane:{name}"))
     });
     OffsiteStatus {
         paused: target.is_paused(state.incarnation()),

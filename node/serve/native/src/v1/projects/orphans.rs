@@ -1,6 +1,6 @@
-//! Finds the services that have left a project, and the volumes that a request leaves unused.
+//! Finds the services that have left a project, and the new writers of their volumes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use shoal_api::InstanceId;
 use shoal_master::State;
@@ -89,7 +89,7 @@ pub(super) fn find(
     all.collect()
 }
 
-/// Adds the orphans, and the notes about unused volumes.
+/// Adds the orphans.
 pub(super) fn plan(
     state: &State,
     request: &ProjectRequest,
@@ -100,36 +100,6 @@ pub(super) fn plan(
     plan.orphans = find(request, deployed, &writers);
     if let Some(refusal) = stopping(state, &writers) {
         plan.add(refusal);
-    }
-    let used = BTreeSet::from_iter(
-        subjects
-            .iter()
-            .flat_map(|it| storage(it.id, &additions::result(it, plan)).into_keys()),
-    );
-    for (id, old) in deployed {
-        let fate = match plan.orphans.iter().any(|it| it.service == *id) {
-            true => "once it is removed",
-            false if request.services.contains_key(id) => "after this update",
-            false => continue,
-        };
-        for own in storage(id, &old.service)
-            .into_keys()
-            .filter(|it| !used.contains(it))
-        {
-            if let Storage::Named(name) = own
-                && (old.sites.is_some() || state.services.volumes.named.get(&name).is_some())
-            {
-                let message = format!(
-                    "the volume {name} of {id} is unused by the project {fate}, and keeps its data; to use the data, mount the volume `{}`",
-                    split(&name).1
-                );
-                plan.add(
-                    Warning::note(Code::VolumeUnused, message)
-                        .about_service(id)
-                        .about(Kind::Volume, name),
-                );
-            }
-        }
     }
 }
 

@@ -11,7 +11,7 @@ use shoal_gossip_shell::tags;
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::Reply;
-use shoal_ledger::records::Records;
+use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Refused, Request, View};
 use shoal_master_shell::records::AppliedRecords;
 use shoal_pki::limits::CA_LIFETIME;
@@ -23,6 +23,7 @@ use shoal_security::limits::EVICTION_WAIT;
 use shoal_security::rotation;
 use shoal_security::trust::keyring;
 use shoal_serve_core::route::security::ClusterRoute;
+use shoal_v1::consequences::Reviewed;
 use shoal_v1::lifecycle::{
     CaStatus, ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList, NodeTrust,
 };
@@ -47,11 +48,8 @@ impl Call<'_> {
             }
             ClusterRoute::Nodes => {
                 let view = self.view().await?;
-                let evicted = self.parameter("evict");
-                let findings =
-                    evicted.map_or_else(Vec::new, |it| self.eviction_warnings(&view, &it));
                 let nodes = self.node_entries(&view);
-                return Ok(listing(&view, &NodeList { nodes, findings }));
+                return Ok(listing(&view, &NodeList { nodes }));
             }
             ClusterRoute::Evict(node) => return self.evict(&node, key).await,
             ClusterRoute::RotateCa => {
@@ -134,8 +132,9 @@ impl Call<'_> {
 
     async fn evict(&self, name: &str, key: &ClusterKey) -> Outcome {
         let Empty {} = self.json()?;
-        let voters = Voters::of(&self.ask_for_view(Request::Read).await?);
-        let requested = self.update_records(|records, transaction| {
+        let view = self.ask_for_view(Request::Read).await?;
+        let (voters, records) = (Voters::of(&view), &view.state.records);
+        let request = |records: &Records, transaction: &mut Transaction| {
             eviction::request(
                 name,
                 &voters,
@@ -144,8 +143,12 @@ impl Call<'_> {
                 clock::calendar(),
             )
             .map_err(not_evicted)
-        });
-        let id = requested.await?;
+        };
+        let id = request(records, &mut Transaction::new(records))?;
+        let findings = self
+            .review
+            .conclude(self.eviction_warnings(&view, &id).await?)?;
+        let id = self.update_records(request).await?;
         // A master that evicts itself stops before it can see its revocation.
         if self.trust()?.0.current().info.identity.node.to_string() != id {
             let is_revoked = |applied: &AppliedRecords| {
@@ -157,7 +160,8 @@ impl Call<'_> {
         }
         let view = self.stale().await?;
         let nodes = nodes(&view.state.records, &self.api.board.members());
-        Ok(listing(&view, &nodes.iter().find(|node| node.id == id)))
+        let result = nodes.iter().find(|node| node.id == id);
+        Ok(listing(&view, &Reviewed { result, findings }))
     }
 }
 

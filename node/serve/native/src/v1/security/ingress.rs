@@ -11,14 +11,18 @@ use shoal_certificates::inventory::{Host, Inventory, Source};
 use shoal_certificates::pem;
 use shoal_certificates::private_ca::PrivateCa;
 use shoal_certificates::records::{HostRecord, now};
+use shoal_consequences::Change;
 use shoal_http::reply::Reply;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::Refused;
+use shoal_master::View;
 use shoal_proxy::protocol::Selector;
 use shoal_proxy::setup::{Acme, Settings};
 use shoal_serve_core::publishing;
 use shoal_serve_core::route::security::IngressRoute;
+use shoal_v1::consequences::Reviewed;
 use shoal_v1::ingress::{IngressChange, IngressRenewal};
+use shoal_v1::warning::Warning;
 use shoal_workload::model::Constraint;
 
 use super::{Call, Outcome, problem, refusal};
@@ -27,15 +31,19 @@ use crate::limits::{INGRESS_RESPONSE_TIMEOUT_MS, INGRESS_SETTINGS_BYTES};
 
 impl Call<'_> {
     pub(super) async fn ingress(&self, route: IngressRoute) -> Outcome {
+        let mut findings = Vec::new();
         match route {
             IngressRoute::Show => {}
-            IngressRoute::Enable => self.enable_ingress(&self.json()?).await?,
+            IngressRoute::Enable => findings = self.enable_ingress(&self.json()?).await?,
             IngressRoute::Renew => self.renew_certificates(&self.json()?).await?,
             IngressRoute::SetIssuer(name) => self.set_issuer(&name).await?,
             IngressRoute::RemoveIssuer(name) => self.remove_issuer(&name).await?,
             IngressRoute::SetWildcard(name) => self.set_wildcard(&name).await?,
             IngressRoute::RemoveWildcard(name) => self.remove_wildcard(&name).await?,
             IngressRoute::Disable => {
+                findings = self
+                    .check_settings(&self.view().await?, Settings::default())
+                    .await?;
                 let disabled = self.update_records(|records, writes| {
                     if let Some(mut settings) = Settings::of(records) {
                         settings.is_enabled = false;
@@ -48,35 +56,49 @@ impl Call<'_> {
         }
         let (api, sight) = (Arc::clone(self.api), self.sight());
         self.written(self.view().await?, move |view| {
-            describe(&api, &view.state, &sight)
+            let result = describe(&api, &view.state, &sight);
+            Reviewed { result, findings }
         })
         .await
     }
 
-    async fn enable_ingress(&self, change: &IngressChange) -> Result<(), Box<Reply>> {
-        let state = self.view().await?.state;
+    async fn check_settings(&self, view: &View, new: Settings) -> Result<Vec<Warning>, Box<Reply>> {
+        let change = Change {
+            ingress: Some(new),
+            ..Change::default()
+        };
+        self.check(view, change).await
+    }
+
+    async fn enable_ingress(&self, change: &IngressChange) -> Result<Vec<Warning>, Box<Reply>> {
+        let view = self.view().await?;
+        let state = &view.state;
         if !state.level().supports(Feature::Ingress) {
             return Err(Box::new(refusal(&Refused::NeedsLevel(
                 Feature::Ingress.level(),
             ))));
         }
         let has_key = self.api.secrets_key().is_some();
-        let enabled = self.update_records(|records, writes| {
-            let old = stored(records);
-            let new = changed(old.clone(), change.clone())
+        let wanted = |records: &Records| {
+            let new = changed(stored(records), change.clone())
                 .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
             if new.acme.is_some() && !has_key {
                 self.trust()?;
             }
-            publishing::check_ingress(self.api, &state, &new)
+            publishing::check_ingress(self.api, state, &new)
                 .map_err(|it| problem(StatusCode::CONFLICT, it.error, it.hint))?;
+            Ok::<_, Box<Reply>>(new)
+        };
+        let findings = self.check_settings(&view, wanted(&state.records)?).await?;
+        let enabled = self.update_records(|records, writes| {
+            let (old, new) = (stored(records), wanted(records)?);
             if records.get::<PrivateCa>(PrivateCa::NAME).is_none() {
                 self.create_private_ca(writes)?;
             }
             store(records, writes, &old, &new);
             Ok(())
         });
-        enabled.await
+        enabled.await.map(|()| findings)
     }
 
     /// Does nothing in a cluster without a key.

@@ -13,6 +13,7 @@ use shoal_certificates::records::now;
 use shoal_client::secrets::{
     InvalidName, Listing, NewValue, SecretName, SecretValue, Stored, Summary,
 };
+use shoal_consequences::Change;
 use shoal_controllers::restarts;
 use shoal_controllers::rollouts::Member;
 use shoal_controllers::rollouts::record::Rollout;
@@ -28,10 +29,8 @@ use shoal_secrets::references::{
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
 use shoal_v1::warning::{Code, Kind, Warning};
-use tokio::task::spawn_blocking;
 
 use super::super::allowed;
-use super::super::apply::rollback;
 use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
 use crate::ingress;
@@ -186,19 +185,28 @@ impl Call<'_> {
             true => Vec::new(),
             false => users(&view.state, name),
         };
-        let deleted = self.update_records(|records, transaction| {
+        let delete = |records: &Records, transaction: &mut Transaction| {
             let deleted = store::delete(records, transaction, name).map_err(rejection)?;
             match users.is_empty() {
                 true => Ok(deleted),
                 false => Err(in_use(name, &users, self.caller.prefix())),
             }
-        });
-        let summary = deleted.await?;
-        let mut warnings = Vec::from_iter(self.hiding_files(&view.state, name));
-        let (sight, name) = (self.sight(), name.clone());
-        // This reads the history of every service.
-        let rollbacks = spawn_blocking(move || rollback::without_secret(&view, &sight, &name));
-        warnings.extend(rollbacks.await.unwrap_or_default());
+        };
+        delete(
+            &view.state.records,
+            &mut Transaction::new(&view.state.records),
+        )?;
+        let change = Change {
+            secrets: [(name.to_string(), false)].into(),
+            ..Change::default()
+        };
+        let mut warnings = self
+            .review
+            .analyze(self.api, self.caller, &view, change)
+            .await?;
+        warnings.extend(self.hiding_files(&view.state, name));
+        let warnings = self.review.conclude(warnings)?;
+        let summary = self.update_records(delete).await?;
         Ok(document(&Stored {
             summary,
             warnings: shoal_v1::warning::messages(&warnings),

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use shoal_consequences::{Change, Exit};
+use shoal_http::reply::Reply;
 use shoal_master::View;
-use shoal_v1::agents::AgentVolume;
 use shoal_v1::frameworks::FrameworkSummary;
 use shoal_v1::lifecycle::{NodeEntry, NodeTrust};
-use shoal_v1::named_volumes::NamedVolume;
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::Call;
 use crate::limits::WARNING_NAMES;
-use crate::v1::{frameworks, volumes};
+use crate::v1::frameworks;
 
 impl Call<'_> {
     /// What a new gossip key causes.
@@ -19,21 +19,29 @@ impl Call<'_> {
         Vec::from_iter(split_sites(&self.trusted_nodes(view)))
     }
 
-    /// What the eviction of the node with this name or id causes.
-    pub(super) fn eviction_warnings(&self, view: &View, node: &str) -> Vec<Warning> {
-        let nodes = self.trusted_nodes(view).into_iter();
-        let (evicted, others): (Vec<_>, Vec<_>) =
-            nodes.partition(|it| it.name == node || it.id == node);
-        let [evicted] = &evicted[..] else {
-            return Vec::new();
-        };
-        let named = self.named_volumes(view).named_volumes;
-        let lost = lost_volumes(
-            &evicted.name,
-            &named,
-            &volumes::all(&view.state, &self.sight()),
-        );
-        lost.into_iter().chain(split_sites(&others)).collect()
+    /// What the eviction of the node with this id causes: its agent is gone, and the gossip key changes.
+    pub(super) async fn eviction_warnings(
+        &self,
+        view: &View,
+        id: &str,
+    ) -> Result<Vec<Warning>, Box<Reply>> {
+        let agent = view
+            .state
+            .offers
+            .agents()
+            .find(|it| it.1.info.node.to_string() == id);
+        let change = agent
+            .map(|it| Change::of_agent(it.0, Exit::Gone))
+            .unwrap_or_default();
+        let mut all = self
+            .review
+            .analyze(self.api, self.caller, view, change)
+            .await?;
+        let mut others = self.trusted_nodes(view);
+        others.retain(|it| it.id != id);
+        all.extend(split_sites(&others));
+        all.sort_by_key(Warning::rank);
+        Ok(all)
     }
 
     /// What an admin's revocation of the tokens with these names causes. `view` is from before it, because a revocation
@@ -94,25 +102,6 @@ fn split_sites(nodes: &[NodeEntry]) -> Option<Warning> {
          which can start standbys, stop exclusive services and fail volumes over; `shoal cluster nodes` lists the agents"
     );
     Some(Warning::new(Code::SiteSplit, message).about_all(Kind::Site, split))
-}
-
-fn lost_volumes(agent: &str, volumes: &[NamedVolume], sized: &[AgentVolume]) -> Option<Warning> {
-    let held = volumes
-        .iter()
-        .filter(|it| it.agent == agent && it.agent_status != "gone");
-    let sized = sized.iter().filter(|it| it.agent == agent);
-    let sized = BTreeSet::from_iter(sized.map(|it| {
-        format!(
-            "{} ({})",
-            it.service.as_ref().unwrap_or(&it.volume),
-            it.path
-        )
-    }));
-    let names = listed(&Vec::from_iter(held.map(|it| &it.name).chain(&sized)))?;
-    let message = format!(
-        "the cluster loses the volumes on {agent}, including {names}; only `shoal drain --move-volumes {agent}` before the eviction keeps them"
-    );
-    Some(Warning::new(Code::VolumesLost, message).about(Kind::Node, agent))
 }
 
 fn unaware_nodes(nodes: &[NodeEntry]) -> Option<Warning> {
@@ -189,39 +178,6 @@ mod tests {
                 .expect("there are names")
                 .ends_with("a, a and 2 more")
         );
-    }
-
-    #[test]
-    fn an_eviction_loses_the_volumes_of_its_agent() {
-        let volumes = [
-            ("/db", "a", "connected"),
-            ("/old", "a", "gone"),
-            ("/web", "b", "connected"),
-        ]
-        .map(|(name, agent, status)| NamedVolume {
-            name: name.to_owned(),
-            agent: agent.to_owned(),
-            agent_status: status.to_owned(),
-            agent_id: String::new(),
-            used_by: Vec::new(),
-        });
-        assert!(
-            lost_volumes("a", &volumes, &[])
-                .unwrap()
-                .message
-                .contains("on a, including /db;")
-        );
-        let sized = serde_json::json!({
-            "volume": "pg", "agent": "d", "agent_id": "", "agent_status": "connected",
-            "path": "data", "size_mib": 1, "shared": false,
-        });
-        let mut sized = [serde_json::from_value(sized).unwrap()];
-        let warning = lost_volumes("d", &volumes, &sized).unwrap();
-        assert!(warning.message.contains("on d, including pg (data);"));
-        sized[0].service = Some("/shop/db".to_owned());
-        let warning = lost_volumes("d", &volumes, &sized).unwrap();
-        assert!(warning.message.contains("on d, including /shop/db (data);"));
-        assert_eq!(lost_volumes("c", &volumes, &sized), None);
     }
 
     #[test]

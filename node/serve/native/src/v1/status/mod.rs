@@ -23,6 +23,7 @@ mod projects;
 mod routes;
 mod services;
 mod sites;
+mod standing;
 mod summary;
 mod upgrade;
 mod urls;
@@ -112,6 +113,7 @@ impl Call<'_> {
             );
             problems.extend(inspector.incomplete_operations().into_iter().filter(is_own));
             problems.extend(inspector.data_at_risk(self.api).filter(is_own));
+            problems.extend(inspector.standing(self.api, Some(&service.summary.service)));
             problems.extend(
                 inspector
                     .ingress_problems(self.api)
@@ -205,6 +207,7 @@ impl<'a> Inspector<'a> {
         overview.problems.extend(self.image_problems());
         overview.problems.extend(self.incomplete_operations());
         overview.problems.extend(self.data_at_risk(api));
+        overview.problems.extend(self.standing(api, None));
         overview.problems.extend(self.dark_sites());
         overview.problems.extend(self.site_faults(&api.routes));
         overview.services = self.services(&mut overview.problems);

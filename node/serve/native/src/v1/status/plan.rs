@@ -37,7 +37,7 @@ impl Call<'_> {
             old.correct_all(self.api, self.caller, &view.state, &mut apply.service);
         }
         let age = (view.index, view.age);
-        let planner = Planner::new(self.api, self.caller, view);
+        let planner = Planner::new(self.api, self.caller, view, self.review);
         let plan = move || match request.apply {
             Some(native) => Ok(planner.plan(&native, all)?),
             None => Ok(Plan {

@@ -8,6 +8,7 @@ use shoal_builtin::placement::Needs;
 use shoal_builtin::services::{
     DeploymentRow, Done, Fate, InstanceRow, Moment, Placed, ServiceRow, secrets_of,
 };
+use shoal_consequences::unmeasured;
 use shoal_controllers::health::{Deployment, Health, latest_deployments};
 use shoal_controllers::limits::STATUS_SLOW_ROLLOUT;
 use shoal_host::telemetry::metrics::catalogue::conditions;
@@ -22,7 +23,6 @@ use shoal_v1::status::{
 
 use super::{Inspector, blocker, problem, sites};
 use crate::limits::{STATUS_FAILED_ROLLOUT, STATUS_HISTORY, STATUS_INSTANCES};
-use crate::v1::updates::unmeasured;
 
 impl<'a> Inspector<'a> {
     /// Summarizes the visible services, and adds their problems.
@@ -137,7 +137,8 @@ impl<'a> Inspector<'a> {
         problems.extend(self.restored_secrets(id, row));
         problems.extend(self.local_override(id));
         if row.goal.former.is_some()
-            && let Some(message) = unmeasured(&self.view.state, id, &row.goal.spec)
+            && let Some(message) =
+                unmeasured(&self.view.state, id, &row.goal.spec).map(|it| it.line())
         {
             let (condition, fix) = (conditions::ROLLOUT_UNMEASURED, "shoal agents".to_owned());
             problems.push(problem(Severity::Warning, condition, message, fix).about(id));

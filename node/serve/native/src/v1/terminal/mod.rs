@@ -64,6 +64,7 @@ pub(super) async fn open(
         caller,
         master,
         query: parts.uri.query(),
+        review: Default::default(),
         headers: &parts.headers,
         body: &[],
     };

@@ -5,15 +5,17 @@ use shoal_api::AgentId;
 use shoal_api::trash::OwnedVolume;
 use shoal_builtin::ServicesCommand;
 use shoal_client::trash::Entry;
+use shoal_consequences::Change;
 use shoal_http::reply::Reply;
-use shoal_master::{Request, View};
+use shoal_master::{Refused, Request, View};
+use shoal_serve_core::review::made;
 use shoal_serve_core::visibility;
 use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList};
 
 use super::super::volume_data::select::agent_name;
+use super::problem;
 use super::volumes::Destination;
-use super::{document, problem};
-use crate::v1::{Call, Outcome, agent_list, allowed, done};
+use crate::v1::{Call, Outcome, agent_list, allowed, done, refusal};
 
 pub(super) fn full_name(text: &str) -> String {
     format!("/{}", text.trim_matches('/'))
@@ -99,9 +101,17 @@ impl Call<'_> {
         let name = full_name(name);
         let (agent, _) = self.own_named(view, &name)?;
         let removed = describe(view, &name, agent, Vec::new());
+        view.state
+            .check_unused(&name)
+            .map_err(|it| refusal(&Refused::Service(it)))?;
+        let change = Change {
+            removed_volumes: [name.clone()].into(),
+            ..Change::default()
+        };
+        let findings = self.check(view, change).await?;
         let command = ServicesCommand::RemoveVolume(name);
         done(&self.master.ask(Request::ChangeServices(command)).await)?;
-        Ok(document(&removed))
+        Ok(made(removed, findings))
     }
 
     /// A volume that no task and no move uses.

@@ -42,6 +42,7 @@ pub async fn upload(
         caller,
         master,
         query: parts.uri.query(),
+        review: Default::default(),
         headers: &parts.headers,
         body: &[],
     };

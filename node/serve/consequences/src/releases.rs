@@ -1,35 +1,12 @@
-//! The releases of a service: their authors, and the one that a plain rollback restores.
+//! The releases of a service, and the one that a plain rollback restores.
 
-use shoal_api::service::{Deployed, DeploymentId};
-use shoal_api::{Feature, FormatLevel, ServiceId, ServiceSpec, Timestamp};
-use shoal_auth::authorize::Caller;
+use shoal_api::service::DeploymentId;
+use shoal_api::{ServiceId, ServiceSpec, Timestamp};
+use shoal_builtin::Services;
 use shoal_builtin::extension::WORKLOAD_PREFIX;
-use shoal_builtin::services::{Attribution, Revision, ServiceRow};
-use shoal_builtin::{Services, ServicesCommand};
-use shoal_master::{Request, View};
-use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_builtin::services::{DeploymentRow, Revision, ServiceRow};
+use shoal_master::View;
 use shoal_workload::model::{Restart, Service};
-
-use crate::changes::locking;
-
-/// Records the caller as the author of deployments. They have started, so a refusal only leaves the author unknown.
-pub async fn attribute(
-    master: &Mailbox,
-    caller: &Caller,
-    level: FormatLevel,
-    started: &[Deployed],
-) {
-    let principal = caller.principal.as_ref();
-    if let Some(author) =
-        principal.filter(|_| level.supports(Feature::ReleaseAuthors) && !started.is_empty())
-    {
-        let command = ServicesCommand::from(Attribution {
-            author: author.to_string(),
-            versions: started.iter().map(|it| it.version.as_nanos()).collect(),
-        });
-        let _optional = master.ask(Request::ChangeServices(command)).await;
-    }
-}
 
 /// The version that a rollback without a number restores: the last different release that was healthy.
 ///
@@ -105,4 +82,13 @@ pub fn is_same_release(one: &ServiceSpec, other: &ServiceSpec) -> bool {
         })
     };
     one.config == other.config && release(one).zip(release(other)).is_none_or(|(a, b)| a == b)
+}
+
+/// The deployments in progress that lock a service.
+pub fn locking<'a>(
+    services: &'a Services,
+    id: &'a ServiceId,
+) -> impl Iterator<Item = (DeploymentId, &'a DeploymentRow)> {
+    let all = services.deployments();
+    all.filter(move |(_, row)| row.runs() && row.before.iter().any(|(own, _)| own == id))
 }

@@ -1,13 +1,19 @@
-//! Reports what `shoal stop` does to the data of a service.
+//! Reports what `shoal stop` does to the data and the routes of a service, for a master without dry runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_client::client::Client;
 use shoal_client::trash::{Fate, PREVIEW_PATH, Preview};
 use shoal_http::query::encode;
-use shoal_v1::warning::{Code, Warning};
+use shoal_spec::apply::Apply;
+use shoal_v1::placement::{PLAN_PATH, PlanRequest};
+use shoal_v1::services::Plan;
+use shoal_v1::warning::{self, Code, Severity, Warning};
 
 use crate::foreign::old_master::{has_volumes, lacks_route};
+use crate::limits::REMOVAL_WARNINGS;
+use crate::output::report;
+use crate::response::{parse, to_json};
 
 const DELETED: &str = "its volumes are deleted permanently, because the cluster is at format level 1; \
      the trash needs `shoal upgrade finalize`";
@@ -17,7 +23,7 @@ fn deleted() -> String {
 }
 
 /// The lines to print after a service is removed. Call it before the removal.
-pub(super) fn notes(client: &Client, service: &str) -> Vec<String> {
+pub(crate) fn notes(client: &Client, service: &str) -> Vec<String> {
     match client.get(&format!("{PREVIEW_PATH}?service={}", encode(service))) {
         Ok(preview) => describe(
             service,
@@ -62,6 +68,39 @@ fn describe(service: &str, preview: &Preview) -> Vec<String> {
     lines
 }
 
+/// Prints the master's warnings about the removal of these services. The removal reports its own errors.
+pub(crate) fn announce(client: &Client, services: Vec<String>) {
+    let request = PlanRequest {
+        removed: services,
+        apply: Some(Apply {
+            force: true,
+            ..Apply::default()
+        }),
+        ..PlanRequest::default()
+    };
+    if let Ok(plan) = client
+        .post(PLAN_PATH, &to_json(&request))
+        .and_then(parse::<Plan>)
+    {
+        report(abridged(warning::received(
+            Severity::Warning,
+            &plan.warnings,
+            &plan.findings,
+        )));
+    }
+}
+
+/// A definition with `sites` can have a warning for each of hundreds of sites.
+fn abridged(mut all: Vec<Warning>) -> Vec<Warning> {
+    let more = all.len().saturating_sub(REMOVAL_WARNINGS);
+    all.truncate(REMOVAL_WARNINGS);
+    all.extend(
+        (more > 0)
+            .then(|| Warning::new(Code::Incomplete, format!("the same holds for {more} more"))),
+    );
+    all
+}
+
 #[cfg(test)]
 mod tests {
     use shoal_client::trash::PreviewVolume;
@@ -89,5 +128,14 @@ mod tests {
         assert!(mixed[0].starts_with("its volumes move to the trash on a,"));
         assert!(mixed[1].starts_with("its volumes on b stay on disk"));
         assert!(mixed[2].contains("shoal trash list --service /db"));
+    }
+
+    #[test]
+    fn many_warnings_are_counted() {
+        let shown = |count| {
+            warning::messages(&abridged(vec![Warning::new(Code::Other, "a"); count])).join(",")
+        };
+        assert_eq!(shown(5), "a,a,a,a,a");
+        assert_eq!(shown(200), "a,a,a,a,a,the same holds for 195 more");
     }
 }

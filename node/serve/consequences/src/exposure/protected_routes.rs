@@ -1,23 +1,39 @@
 //! Finds the changes of services that open a protected route of the ingress.
 
-use std::collections::BTreeMap;
-
 use shoal_api::{ServiceId, ServiceSpec};
-use shoal_builtin::Services;
-use shoal_document::warning::{Code, Kind, Warning};
+use shoal_builtin::extension::protection;
+use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
 
-/// Warns of a removed protection. Other addresses or another kind of authentication cause no warning.
-pub fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
-    let (kind, _) = GUARDS.into_iter().find(|it| loses(old, new, it.1))?;
-    Some(format!(
-        "{id} will serve a route without its {kind}; if that is unintended, apply the earlier file"
-    ))
+use crate::index::Link;
+use crate::world::Comparison;
+
+/// The protections that an update of a service removes or changes.
+pub(super) fn weakened((id, old, new): (&ServiceId, &ServiceSpec, &ServiceSpec)) -> Vec<Warning> {
+    let found = opened(id, old, new)
+        .into_iter()
+        .chain(rerouted(id, old, new));
+    let warning = |it| {
+        Warning::new(Code::RouteUnprotected, it)
+            .with_remedy("if that is unintended, apply the earlier file")
+    };
+    let mut all = Vec::from_iter(found.map(warning));
+    if all.is_empty() && Decoded::of(old).all_http().any(HttpOptions::is_protected) {
+        let changed = protection::lost(id, old, new).map(|it| format!("this change {it}"));
+        all.extend(changed.map(|it| Warning::note(Code::RouteUnprotected, it)));
+    }
+    all.into_iter().map(|it| it.about_service(id)).collect()
 }
 
-/// Warns of a location that falls to another existing port, whose `allow` has other entries.
-pub fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+/// Describes a removed protection. Other addresses or another kind of authentication are none.
+fn opened(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
+    let (kind, _) = GUARDS.into_iter().find(|it| loses(old, new, it.1))?;
+    Some(format!("{id} will serve a route without its {kind}"))
+}
+
+/// Describes a location that falls to another existing port, whose `allow` has other entries.
+fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
     let allowed = |spec, port: &str| Decoded::of(spec).http(port)?.allow.clone();
     let [before, after] = [old, new].map(|spec| routes(spec, |it| it.allow.is_some()));
     before.iter().find_map(|route| {
@@ -28,27 +44,29 @@ pub fn rerouted(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<
             .into_iter()
             .find(|it| is_other && !own.contains(it))?;
         Some(format!(
-            "{id} will serve {location} through port {port}, whose `http.allow` admits {added}; \
-             if that is unintended, apply the earlier file"
+            "{id} will serve {location} through port {port}, whose `http.allow` admits {added}"
         ))
     })
 }
 
 /// Describes each protected location that falls to an unprotected route of another service.
-///
-/// `changes` has the new definition of each changed service, or `None` for a removal.
-pub fn uncovered(
-    services: &Services,
-    changes: &BTreeMap<&ServiceId, Option<&ServiceSpec>>,
-) -> Vec<Warning> {
-    let found = changes.iter().filter_map(|(id, new)| {
+pub(crate) fn uncovered(both: &Comparison<'_>) -> Vec<Warning> {
+    let found = both.edits.iter().filter_map(|edit| {
+        let (id, old) = edit.old.as_ref()?.service()?;
         let others = || {
-            let kept = services.services().filter(|it| !changes.contains_key(it.0));
-            let written = changes.iter().filter(|it| it.0 != id);
-            let kept = kept.map(|(_, row)| &*row.spec);
-            kept.chain(written.filter_map(|it| *it.1)).collect()
+            let hosts = routes(old, |_| true).into_iter().map(|it| it.location);
+            let wildcard = |it: &String| Some(format!("*.{}", it.split_once('.')?.1));
+            let links = hosts.flat_map(|it| wildcard(&it).into_iter().chain([it]));
+            let all = links.flat_map(|it| both.after.all_linked(&Link::address(&it)));
+            all.filter(|it| it.id() != edit.id)
+                .filter_map(|it| it.spec())
+                .collect()
         };
-        uncovered_by(id, (&services.service(id)?.spec, *new), others)
+        uncovered_by(
+            id,
+            (old, edit.new.as_ref().and_then(|it| it.spec())),
+            others,
+        )
     });
     found.collect()
 }
@@ -120,15 +138,20 @@ struct Route {
     is_protected: bool,
 }
 
+/// An entry of `hostnames` with its host in lower case, and a trailing slash.
+pub(super) fn location(entry: &str) -> String {
+    let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
+    host.to_ascii_lowercase() + path.trim_end_matches('/') + "/"
+}
+
 fn routes(spec: &ServiceSpec, guard: Guard) -> Vec<Route> {
     let (decoded, mut all) = (Decoded::of(spec), Vec::new());
     for (port, exposure) in decoded.exposures() {
         let published = exposure.publish.map(|it| format!(":{it}"));
         for entry in exposure.hostnames.iter().chain(&published) {
-            let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
             all.push(Route {
                 port: port.clone(),
-                location: host.to_ascii_lowercase() + path.trim_end_matches('/') + "/",
+                location: location(entry),
                 is_protected: decoded.http(port).is_some_and(guard),
             });
         }

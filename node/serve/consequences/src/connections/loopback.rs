@@ -1,0 +1,128 @@
+//! The services of a project that use the host's network, and so may expect each other at 127.0.0.1.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use shoal_api::{AgentId, ServiceId, ServiceSpec};
+use shoal_builtin::placement::{ANY_INSTANCE, Target};
+use shoal_builtin::{Fleet, Services};
+use shoal_v1::warning::{Code, Kind, Warning};
+
+use crate::definition::Definition;
+use crate::needs::{filter, tied_agent};
+use crate::placement::unavailable;
+use crate::report::listed;
+use crate::world::{Comparison, World};
+
+/// Each service of a group, with its agent unless placement is still to choose one.
+type Group<'a> = BTreeMap<ServiceId, (&'a ServiceSpec, Option<AgentId>)>;
+
+/// The companions of a service, and the service itself. `is_replaced` selects those that get a new instance.
+fn group<'a>(
+    world: &World<'a>,
+    id: &ServiceId,
+    is_replaced: impl Fn(&ServiceId) -> bool,
+) -> Group<'a> {
+    let all = world.siblings(id).into_iter().filter(|it| {
+        it.spec()
+            .is_some_and(|it| Services::shares_loopback(it) && !it.supervision().is_oneshot)
+            && world.runs(it)
+            && it.native().is_some_and(|it| it.colocate != Some(false))
+    });
+    let located = all.filter_map(|own| {
+        let (id, spec) = own.service()?;
+        let present = world
+            .placed(id)
+            .map(|it| it.agent)
+            .next()
+            .filter(|_| !is_replaced(id));
+        let agent = present
+            .or_else(|| tied_agent(world, id, spec))
+            .filter(|it| world.exit_of(*it).is_none());
+        Some((id.clone(), (spec, agent)))
+    });
+    located.collect()
+}
+
+/// Whether no agent has or can take all services of a group.
+fn is_split(world: &World<'_>, group: &Group<'_>) -> bool {
+    let fixed = BTreeSet::from_iter(group.values().filter_map(|it| it.1));
+    let open = Vec::from_iter(group.iter().filter(|it| it.1.1.is_none()));
+    if group.len() < 2 || fixed.len() > 1 || open.is_empty() {
+        return fixed.len() > 1;
+    }
+    let (fleet, services) = (world.state.fleet(), &world.state.services);
+    let takes_all = |agent: AgentId| {
+        let mut target = Target::of(&fleet, agent)?;
+        for (id, (spec, _)) in &open {
+            let mut filter = filter(world, id, spec);
+            // An instance that is replaced in place keeps its room.
+            let mut own = services
+                .service(id)
+                .into_iter()
+                .flat_map(|it| services.instances_of(it.number));
+            match own.find(|it| it.1.placed().is_some_and(|it| it.agent == agent)) {
+                Some((instance, _)) => {
+                    let free = fleet.available(agent, Some(instance));
+                    filter.fit(ANY_INSTANCE, &Target { free, ..target })?;
+                }
+                None => target.take(&filter.fit(ANY_INSTANCE, &target)?, &mut filter),
+            }
+        }
+        Some(())
+    };
+    let mut candidates = world.agents().map(|it| it.0).filter(|it| {
+        (fixed.is_empty() || fixed.contains(it))
+            && world.exit_of(*it).is_none()
+            && unavailable(world.state, *it).is_none()
+    });
+    // A service that fits nowhere is not split from its companions, and has a consequence of its own.
+    let is_placeable = |(id, (spec, _)): &(&ServiceId, &(&ServiceSpec, _))| {
+        services.start_obstacle(id, spec, &fleet).is_none()
+    };
+    !candidates.any(|it| takes_all(it).is_some())
+        && open.iter().all(is_placeable)
+        && world.agents().nth(1).is_some()
+}
+
+pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
+    let world = &both.after;
+    let edited = both.edits.iter().filter(|it| it.replaces);
+    let mut replaced = BTreeSet::from_iter(edited.filter_map(|it| Some(it.update()?.0)));
+    replaced.extend(world.outlooks.keys());
+    let written = both
+        .edits
+        .iter()
+        .filter_map(|it| Some(it.new.as_ref()?.service()?.0));
+    let touched = written
+        .chain(world.outlooks.keys())
+        .filter(|id| world.spec(id).is_some_and(Services::shares_loopback));
+    for id in BTreeMap::from_iter(touched.map(|it| (it.parent(), it))).into_values() {
+        let after = group(world, id, |it| replaced.contains(it));
+        if is_split(world, &after) && !is_split(&both.before, &group(&both.before, id, |_| false)) {
+            out.push(split(&after, "will run"));
+        }
+    }
+}
+
+/// Reports a split once, for the first service whose configuration names the loopback address.
+pub(super) fn standing(world: &World<'_>, own: &Definition<'_>) -> Option<Warning> {
+    let (id, _) = own.service().filter(|it| Services::shares_loopback(it.1))?;
+    let all = group(world, id, |_| false);
+    let is_client = |(id, (spec, _)): &(&ServiceId, &(&ServiceSpec, _))| {
+        let words = Definition::Service((*id).clone(), spec).words();
+        words.contains("localhost") || words.contains("127.0.0.1")
+    };
+    let agents = BTreeSet::from_iter(all.values().filter_map(|it| it.1));
+    (agents.len() > 1 && all.iter().find(is_client)?.0 == id).then(|| split(&all, "run"))
+}
+
+fn split(group: &Group<'_>, verb: &str) -> Warning {
+    let message = format!(
+        "{} use the host's network, but {verb} on different agents, where they do not reach each other at 127.0.0.1",
+        listed(group.keys())
+    );
+    let remedy = "give them the same `constraints` and an agent with room for all, or set `colocate` to false if they do not connect";
+    Warning::new(Code::LoopbackSplit, message)
+        .about_all(Kind::Service, group.keys())
+        .with_remedy(remedy)
+}

@@ -1,0 +1,95 @@
+//! The majorities of the masters and of sites.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use shoal_security::eviction::Voters;
+use shoal_v1::consequences::Majority;
+use shoal_v1::warning::{Code, Kind, Warning};
+
+use crate::change::Exit;
+use crate::world::{Comparison, World};
+
+fn majority(site: Option<&str>, remaining: usize, total: usize) -> Majority {
+    Majority {
+        site: site.map(str::to_owned),
+        remaining: remaining as u32,
+        total: total as u32,
+        holds: remaining * 2 > total,
+    }
+}
+
+pub(crate) fn of_masters(world: &World<'_>) -> Majority {
+    let (voters, departure) = (
+        Voters::of(world.context.view),
+        world.change.departure.as_ref(),
+    );
+    let is_lost = |node| departure.is_some_and(|it| it.nodes.contains(&node));
+    let (remaining, _) = voters.count(|node| !node.is_some_and(is_lost));
+    majority(None, remaining, voters.0.len())
+}
+
+/// The agents of a site without an uplink count as up, because masters cannot know better.
+pub(crate) fn of_site(world: &World<'_>, site: &Arc<str>) -> Majority {
+    let members = world
+        .state
+        .offers
+        .agents()
+        .filter(|it| it.1.info.site().as_ref() == Some(site));
+    let members =
+        Vec::from_iter(members.filter(|it| !world.exit_of(it.0).is_some_and(Exit::is_permanent)));
+    let is_dark = members.iter().all(|it| !it.1.is_connected());
+    let up = members
+        .iter()
+        .filter(|it| !world.is_off(it.0) && (is_dark || it.1.is_connected()));
+    majority(Some(site), up.count(), members.len())
+}
+
+/// The sites of the agents that will be off.
+pub(crate) fn sites(world: &World<'_>) -> BTreeSet<Arc<str>> {
+    let agents = world
+        .change
+        .departure
+        .iter()
+        .flat_map(|it| &it.agents)
+        .filter(|it| world.is_off(**it));
+    agents
+        .filter_map(|it| world.state.offers.agent(*it)?.info.site())
+        .collect()
+}
+
+pub(super) fn findings(both: &Comparison<'_>) -> Vec<Warning> {
+    let (before, after, mut all) = (&both.before, &both.after, Vec::new());
+    let masters = of_masters(after);
+    if of_masters(before).holds && !masters.holds {
+        let Majority {
+            remaining, total, ..
+        } = masters;
+        let message = format!(
+            "the masters lose their majority, with {remaining} of {total} voters left; tasks keep running, but nothing can change and only sites replace instances"
+        );
+        all.push(
+            Warning::new(Code::MajorityLost, message)
+                .with_remedy("run three masters on machines that do not fail together"),
+        );
+    }
+    for site in sites(after) {
+        let Majority {
+            remaining,
+            total,
+            holds,
+            ..
+        } = of_site(after, &site);
+        if of_site(before, &site).holds && !holds && total > 0 {
+            let message = format!(
+                "site {site} loses its majority, with {remaining} of {total} agents left, so it runs no exclusive service and fails no volume over"
+            );
+            all.push(
+                Warning::new(Code::MajorityLost, message)
+                    .about(Kind::Site, site)
+                    .with_remedy("give it at least three agents that do not fail together"),
+            );
+        }
+    }
+    all
+}

@@ -1,0 +1,295 @@
+//! The needs model: the agents, secrets, images and majorities without which a workload does not start.
+
+pub(crate) mod fates;
+pub(crate) mod ingress;
+pub(crate) mod majorities;
+mod secrets;
+
+use std::collections::BTreeMap;
+
+use shoal_api::job::{JobName, JobSpec, Switch};
+use shoal_api::task::Demand;
+use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
+use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Target};
+use shoal_builtin::services::StartObstacle;
+use shoal_controllers::images::record::{ImageRecord, id_in};
+use shoal_v1::consequences::Outcome;
+use shoal_v1::placement::Placement;
+use shoal_v1::warning::{Code, Kind, Warning};
+use shoal_workload::model::Job;
+
+use crate::change::Exit;
+use crate::definition::{Definition, Id};
+use crate::index::Link;
+use crate::placement::Cluster;
+use crate::report::listed;
+use crate::world::{Comparison, Edit, World};
+
+/// The placement rules of a service that has no instances.
+pub(crate) fn filter<'a>(world: &World<'_>, id: &ServiceId, spec: &'a ServiceSpec) -> Filter<'a> {
+    let fleet = world.state.fleet();
+    let mut filter = Filter::new(Needs::service(spec), &fleet, []);
+    let home = world.state.services.directory_agent(id, spec, &fleet);
+    if let Some(agent) = home.filter(|it| !world.exit_of(*it).is_some_and(Exit::is_permanent)) {
+        filter.stay_on(agent);
+    }
+    filter
+}
+
+/// The agent to which a named volume or a host directory ties a service.
+pub(crate) fn tied_agent(world: &World<'_>, id: &ServiceId, spec: &ServiceSpec) -> Option<AgentId> {
+    let services = &world.state.services;
+    let bound = spec
+        .named_volumes()
+        .find_map(|it| services.volumes.named.get(&it.name));
+    bound
+        .map(|it| it.agent)
+        .or_else(|| services.directory_agent(id, spec, &world.state.fleet()))
+}
+
+/// The reasons of a failed placement in one phrase. They name no agent.
+pub(crate) fn reasons(placement: &Placement) -> String {
+    let relevant = placement
+        .reasons
+        .iter()
+        .filter(|it| it.kind != "agent_state" && (it.permanent || !placement.permanent));
+    let all = Vec::from_iter(relevant.map(|it| it.message.as_str()).take(3));
+    match all.is_empty() {
+        true => "no other agent is available".to_owned(),
+        false => all.join(", or "),
+    }
+}
+
+/// A loaded image of a workload that no remaining agent stores.
+pub(crate) fn missing_image<'a>(world: &World<'_>, spec: &'a ServiceSpec) -> Option<&'a str> {
+    let tasks = spec
+        .containers()
+        .iter()
+        .map(|it| &it.task)
+        .chain([&spec.task]);
+    let mut names = tasks.filter_map(|it| Some(&*it.image.as_ref()?.name));
+    let name = names.find(|name| {
+        id_in(name).is_some_and(|id| {
+            let mut records = world
+                .state
+                .records
+                .list::<ImageRecord>()
+                .filter(|it| it.1.id == id);
+            !records.any(|(_, it)| {
+                it.agents()
+                    .any(|it| world.state.offers.agent(it).is_some() && !world.is_off(it))
+            })
+        })
+    })?;
+    name.split_once('/')?.1.split('@').next()
+}
+
+pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
+    let world = &both.after;
+    for edit in &both.edits {
+        out.extend(match &edit.new {
+            Some(Definition::Service(id, new)) => service(world, edit, (id, new)),
+            Some(Definition::Job(name, new, demands)) => job(world, name, (new, demands)),
+            None => Vec::new(),
+        });
+    }
+    secrets::compare(both, out);
+    ingress::compare(both, out);
+    if let Some(departure) = &world.change.departure {
+        out.extend(majorities::findings(both));
+        departed(world, departure.exit, out);
+        out.extend(stranded_jobs(both));
+    }
+}
+
+fn service(
+    world: &World<'_>,
+    edit: &Edit<'_>,
+    (id, new): (&ServiceId, &ServiceSpec),
+) -> Vec<Warning> {
+    let old = edit.old.as_ref().and_then(Definition::spec);
+    if new.instances == 0 || !edit.replaces && old.is_some_and(|it| it.instances > 0) {
+        return Vec::new();
+    }
+    let obstacle = world
+        .state
+        .services
+        .start_obstacle(id, new, &world.state.fleet());
+    let (why, remedy) = match (&obstacle, missing_image(world, new)) {
+        (Some(StartObstacle::NoAgent { cause }), _) => (
+            cause.clone(),
+            "change its definition, or add an agent that fits",
+        ),
+        (
+            Some(StartObstacle::SiteTooSmall {
+                site,
+                agents,
+                needed,
+            }),
+            _,
+        ) => (
+            format!(
+                "`exclusive` and `snapshots.failover` need {needed} agents, and site {site} has {agents}"
+            ),
+            "add agents to the site, or remove the key",
+        ),
+        (None, Some(image)) if old.is_some() => (
+            format!("no agent stores the loaded image {image}"),
+            "run `shoal image load FILE`",
+        ),
+        (None, Some(_) | None) => return Vec::new(),
+    };
+    let is_checked = obstacle.is_some()
+        && world.state.level().supports(Feature::StartChecks)
+        && world.placed(id).next().is_some()
+        && edit
+            .new
+            .as_ref()
+            .and_then(Definition::native)
+            .is_none_or(|it| it.update.check_start != Some(false));
+    let message = match is_checked {
+        true => format!(
+            "the update of {id} will fail and keep its instances, because no agent can start it: {why}"
+        ),
+        false => format!("{id} cannot start: {why}"),
+    };
+    vec![
+        Warning::new(Code::CannotStart, message)
+            .about_service(id)
+            .with_remedy(remedy),
+    ]
+}
+
+/// Whether a remaining agent could run a job if it were idle.
+fn can_run(world: &World<'_>, spec: &JobSpec, demands: &[Demand]) -> bool {
+    let filter = Filter::new(Needs::job(spec, demands), &world.state.fleet(), []);
+    world
+        .agents()
+        .filter(|it| world.exit_of(it.0).is_none())
+        .any(|(agent, info)| {
+            let free = info.resources.clone();
+            filter
+                .fit(ANY_INSTANCE, &Target { agent, info, free })
+                .is_some()
+        })
+}
+
+/// Warns if a file enables a job that something other than its file has disabled.
+fn enabled_again(world: &World<'_>, name: &JobName, new: &JobSpec) -> Option<Warning> {
+    // A job whose schedule has ended disables itself.
+    let old = &world
+        .state
+        .jobs
+        .job(name)
+        .filter(|it| it.left != Some(0))?
+        .spec;
+    let is_enabled = old.switch == Switch::Off && new.switch == Switch::On;
+    (is_enabled && !Job::stored(&old.definition).is_some_and(|it| it.disabled)).then(|| {
+        let finding = Warning::new(
+            Code::JobEnabled,
+            format!("this file enables the disabled job {name}"),
+        );
+        finding
+            .about(Kind::Job, name)
+            .with_remedy("to keep it disabled, set `disabled = true`")
+    })
+}
+
+fn job(world: &World<'_>, name: &JobName, (new, demands): (&JobSpec, &[Demand])) -> Vec<Warning> {
+    let (id, mut all) = (
+        Id::Job(name.clone()),
+        Vec::from_iter(enabled_again(world, name, new)),
+    );
+    if !can_run(world, new, demands) {
+        let filter = Filter::new(Needs::job(new, demands), &world.state.fleet(), []);
+        let message = format!(
+            "{id} cannot run: {}",
+            reasons(&Cluster::of(world.state).explain(&filter))
+        );
+        all.push(
+            id.tag(Warning::new(Code::CannotStart, message))
+                .with_remedy("change its definition, or add an agent that fits"),
+        );
+    }
+    all
+}
+
+/// The jobs that only the departing agents can run.
+fn stranded_jobs(both: &Comparison<'_>) -> Option<Warning> {
+    let world = &both.after;
+    let named = world.state.services.volumes.named.iter();
+    let volumes = named.filter(|(_, it)| {
+        world
+            .exit_of(it.agent)
+            .is_some_and(|it| !it.moves_volumes())
+    });
+    let links = volumes
+        .map(|it| Link::Volume(it.0.into()))
+        .chain([Link::Selective]);
+    let stranded = links
+        .flat_map(|it| world.linked(&it))
+        .filter_map(|own| match own {
+            Definition::Job(name, spec, demands) => {
+                let is_lost = spec.switch == Switch::On
+                    && can_run(&both.before, spec, demands)
+                    && !can_run(world, spec, demands);
+                is_lost.then_some(name)
+            }
+            Definition::Service(..) => None,
+        });
+    let names = std::collections::BTreeSet::from_iter(stranded);
+    names.first()?;
+    let message = format!(
+        "no other agent can run {}",
+        listed(names.iter().cloned().map(Id::Job))
+    );
+    let finding = Warning::new(Code::CannotStart, message).about_all(Kind::Job, &names);
+    Some(finding.with_remedy(
+        "move its volumes with `shoal drain --move-volumes`, or change its constraints",
+    ))
+}
+
+/// One finding for all services that stop or move for the same reason.
+fn departed(world: &World<'_>, exit: Exit, out: &mut Vec<Warning>) {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (id, outlook) in &world.outlooks {
+        if world
+            .spec(id)
+            .is_some_and(|it| world.context.sight.service(id, it))
+        {
+            groups
+                .entry((outlook.outcome(), &outlook.detail, outlook.remedy))
+                .or_default()
+                .push(id);
+        }
+    }
+    let late = match exit {
+        Exit::Drain { migrates: true, .. } => " at the drain's deadline",
+        Exit::Drain { .. } | Exit::Gone | Exit::Outage => "",
+    };
+    for ((outcome, detail, remedy), ids) in groups {
+        let names = listed(&ids);
+        let finding = match outcome {
+            Outcome::Stops => Warning::new(
+                Code::ServiceStops,
+                format!("{names} will stop{late}: {detail}"),
+            ),
+            Outcome::Shrinks if remedy.is_empty() => Warning::note(
+                Code::ServiceStops,
+                format!("{names} will have fewer instances: {detail}"),
+            ),
+            Outcome::Shrinks => Warning::new(
+                Code::ServiceStops,
+                format!("{names} will have fewer instances: {detail}"),
+            ),
+            Outcome::FailsOver => Warning::note(
+                Code::InstancesMove,
+                format!("{names} will fail over: {detail}"),
+            ),
+            Outcome::Moves => {
+                Warning::note(Code::InstancesMove, format!("{names} will move: {detail}"))
+            }
+        };
+        out.push(finding.about_all(Kind::Service, ids).with_remedy(remedy));
+    }
+}

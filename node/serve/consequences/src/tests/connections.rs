@@ -1,0 +1,172 @@
+//! Names, networks, sites, the loopback address and routes.
+
+use shoal_proxy::setup::Settings;
+
+use super::*;
+
+fn service(name: &str, keys: &str) -> String {
+    format!("[service.'shop/{name}']\ncommand = 'x'\nprivate_network = 'default'\n{keys}\n")
+}
+
+/// `web` names `db` and depends on `cache`. Nothing uses `idle`.
+fn shop(agents: &[&str]) -> Cluster {
+    let mut cluster = Cluster::new(agents);
+    let web = service(
+        "web",
+        "env.URL = 'postgres://db:5432/x'\ndepends_on = ['shop/cache']",
+    );
+    cluster.apply(
+        &[
+            web,
+            service("db", ""),
+            service("cache", ""),
+            service("idle", ""),
+        ]
+        .concat(),
+    );
+    cluster
+}
+
+#[test]
+fn a_connection_breaks_only_if_its_client_uses_it() {
+    let mut cluster = shop(&["a"]);
+    let broken = |server: &str| [format!("Warning ConnectionBroken /shop/{server} /shop/web")];
+    assert_eq!(cluster.of(&removal(&["/shop/db"])), broken("db"));
+    assert_eq!(
+        cluster.plan(&service("cache", "instances = 0")),
+        broken("cache")
+    );
+    assert_eq!(
+        cluster.plan(&service("db", "").replace("default", "back")),
+        broken("db")
+    );
+    assert!(cluster.of(&removal(&["/shop/idle"])).is_empty());
+    assert!(cluster.of(&removal(&["/shop/db", "/shop/web"])).is_empty());
+    let mut renamed =
+        file(&service("pg", "").replace("'default'", "{ name = 'default', aliases = ['db'] }"));
+    renamed.remove([id("/shop/db")]);
+    assert!(cluster.of(&renamed).is_empty(), "an alias keeps the name");
+}
+
+#[test]
+fn a_site_cuts_a_service_off_from_all_neighbours_once() {
+    let mut cluster = shop(&["a site:home"]);
+    let moved = service("db", "site = 'home'");
+    assert_eq!(
+        cluster.plan(&moved),
+        ["Warning CutOffBySite /shop/db /shop/cache /shop/idle /shop/web home"]
+    );
+    let all = ["web", "db", "cache", "idle"].map(|it| service(it, "site = 'home'"));
+    assert!(cluster.plan(&all.concat()).is_empty());
+    assert!(cluster.standing("/shop/db").is_empty());
+    cluster.apply(&moved);
+    assert!(cluster.plan(&(moved + "env.A = '1'")).is_empty());
+    assert_eq!(
+        cluster.standing("/shop/db"),
+        ["Warning CutOffBySite /shop/db /shop/web home"]
+    );
+    assert_eq!(
+        cluster.plan(&service("new", "env.HOST = 'db'")),
+        ["Warning CutOffBySite /shop/db /shop/new home"]
+    );
+    assert!(cluster.plan(&service("new", "")).is_empty());
+}
+
+#[test]
+fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
+    let service = |name: &str, keys: &str| {
+        format!("[service.'home/{name}']\ncommand = 'x'\nproject = 'home'\n{keys}\n")
+    };
+    let (broker, split) = (
+        service("broker", "constraints = ['hostname == a']\ncpus = 3"),
+        ["Warning LoopbackSplit /home/broker /home/hub"],
+    );
+    let hub = |keys: &str| service("hub", &format!("env.URL = 'mqtt://localhost'\n{keys}"));
+    let mut cluster = Cluster::new(&["a", "b"]);
+    assert!(cluster.plan(&(broker.clone() + &hub(""))).is_empty());
+    assert_eq!(cluster.plan(&(broker.clone() + &hub("cpus = 2"))), split);
+    cluster.apply(&(broker + &hub("")));
+    assert!(cluster.standing("/home/hub").is_empty());
+    let elsewhere = hub("constraints = ['hostname == b']");
+    assert_eq!(cluster.plan(&elsewhere), split);
+    assert!(
+        cluster
+            .plan(&(elsewhere.clone() + "colocate = false"))
+            .is_empty()
+    );
+    cluster.apply(&elsewhere);
+    assert_eq!(cluster.standing("/home/hub"), split);
+    assert!(
+        cluster.standing("/home/broker").is_empty()
+            && cluster.plan(&(elsewhere + "cpus = 1")).is_empty()
+    );
+}
+
+pub(super) fn ingress(on: &str) -> Settings {
+    let mut settings = Settings {
+        is_enabled: true,
+        ..Settings::default()
+    };
+    (settings.setup.http_port, settings.setup.https_port) = (80, 443);
+    let words = ["hostname", "LIKE", on].map(str::to_owned).into();
+    settings.on.push(shoal_proxy::protocol::Selector { words });
+    settings
+}
+
+pub(super) fn with_ingress(settings: Settings) -> Change {
+    Change {
+        ingress: Some(settings),
+        ..Change::default()
+    }
+}
+
+#[test]
+fn a_route_is_lost_with_its_service_or_with_the_last_ingress() {
+    let web = |name: &str| {
+        format!(
+            "[service.{name}]\ncommand = 'x'\nconstraints = ['hostname == c']\nports.http.hostnames = ['a.test']"
+        )
+    };
+    let mut cluster = Cluster::new(&["a", "b", "c"]);
+    cluster.put("", &ingress("a|b"));
+    cluster.apply(&web("web"));
+    let lost = ["Warning RouteRemoved /web a.test"];
+    assert_eq!(cluster.of(&removal(&["/web"])), lost);
+    let mut renamed = file(&web("new"));
+    renamed.remove([id("/web")]);
+    assert!(cluster.of(&renamed).is_empty());
+    let lost = ["Warning RouteRemoved a.test /web"];
+    assert_eq!(cluster.of(&with_ingress(Settings::default())), lost);
+    assert_eq!(cluster.of(&with_ingress(ingress("none"))), lost);
+    assert_eq!(
+        cluster.of(&with_ingress(ingress("a"))),
+        ["Warning RouteRemoved"]
+    );
+    assert!(cluster.of(&with_ingress(ingress("a|b|c"))).is_empty());
+    assert_eq!(cluster.without("a", Exit::Outage), ["Note RouteRemoved"]);
+    cluster.put("", &ingress("a"));
+    assert_eq!(cluster.without("a", Exit::Outage), lost);
+    assert!(
+        cluster.without("a", DRAIN).is_empty(),
+        "a drained agent keeps routing"
+    );
+}
+
+#[test]
+fn a_published_port_changes_its_agents_with_the_site_and_its_header_at_once() {
+    let web = |keys: &str| format!("[service.web]\ncommand = 'x'\nports.http.publish = 80\n{keys}");
+    let mut cluster = Cluster::new(&["a site:home"]);
+    cluster.apply(&web(""));
+    assert_eq!(
+        cluster.plan(&web("site = 'home'")),
+        ["Warning SiteChanged /web"]
+    );
+    assert_eq!(
+        cluster.plan(&web("ports.http.proxy_protocol = 'v2'")),
+        ["Warning ProxyProtocolChanged /web"]
+    );
+    assert_eq!(
+        cluster.plan(&web("").replace("80", "81")),
+        ["Warning RouteRemoved /web :80", "Note HostPortOpens /web"]
+    );
+}

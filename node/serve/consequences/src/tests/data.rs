@@ -1,0 +1,228 @@
+//! Writers, lost volumes, host directories and snapshot settings.
+
+use shoal_controllers::offsite::{ItemRecord, TargetRecord};
+use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
+
+use super::*;
+
+fn db(keys: &str) -> String {
+    format!(
+        "[service.'shop/db']\ncommand = 'x'\nvolumes = [{{ path = 'data', source = 'data' }}]\n{keys}\n"
+    )
+}
+
+impl Cluster {
+    pub(super) fn snapshot(&mut self, volume: &str, holder: &str, age: u64) {
+        let part = Part {
+            subject: volume.to_owned(),
+            origin: self.master.state().services.volumes.named.origin(volume),
+            ..Part::default()
+        };
+        let record = SnapshotRecord {
+            id: format!("{age:012}"),
+            holder: self.agent(holder).to_string(),
+            taken: 1_800_000_000 - age,
+            parts: vec![part],
+            ..SnapshotRecord::default()
+        };
+        self.put(&record.id.clone(), &record);
+    }
+}
+
+#[test]
+fn a_second_writer_of_a_database_is_refused_until_it_is_allowed() {
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&db(""));
+    let (mut two, finding) = (
+        file(&db("instances = 2")),
+        "SecondWriter /shop/db /shop/data",
+    );
+    assert_eq!(cluster.of(&two), [format!("Warning {finding}")]);
+    cluster.databases.push("/shop/data");
+    assert_eq!(cluster.of(&two), [format!("Refusal {finding}")]);
+    assert_eq!(
+        cluster.plan(&db("autoscale = { max = 3, cpu = '50%' }")),
+        [format!("Refusal {finding}")]
+    );
+    two.allows_second_writer = true;
+    assert_eq!(cluster.of(&two), [format!("Warning {finding}")]);
+    cluster.commit(two);
+    assert!(cluster.plan(&db("instances = 3\nenv.A = '1'")).is_empty());
+    cluster.apply(&db("instances = 0"));
+    assert!(
+        cluster.plan(&db("instances = 2")).is_empty(),
+        "resuming adds no writer"
+    );
+}
+
+#[test]
+fn only_a_long_running_writable_mount_is_another_writer() {
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&db(""));
+    let other = |keys: &str| db(keys).replace("shop/db", "shop/other");
+    assert_eq!(
+        cluster.plan(&other("")),
+        ["Note SecondWriter /shop/other /shop/db /shop/data"]
+    );
+    cluster.databases.push("/shop/data");
+    assert_eq!(
+        cluster.plan(&other("")),
+        ["Refusal SecondWriter /shop/other /shop/db /shop/data"]
+    );
+    assert!(cluster.plan(&other("oneshot = true")).is_empty());
+    assert!(
+        cluster
+            .plan(&other("").replace("source", "read_only = true, source"))
+            .is_empty()
+    );
+    assert!(
+        cluster
+            .plan("[job.dump]\ncommand = 'x'\nvolumes = [{ path = 'd', source = 'shop/data' }]")
+            .is_empty()
+    );
+    let mut renamed = file(&other(""));
+    renamed.remove([id("/shop/db")]);
+    assert!(cluster.of(&renamed).is_empty());
+}
+
+#[test]
+fn a_mount_that_gets_other_storage_leaves_its_data() {
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&db(""));
+    let replaced = ["Warning VolumeReplaced /shop/db /shop/data"];
+    assert_eq!(
+        cluster.plan(&db("").replace("source = 'data'", "source = 'new'")),
+        replaced
+    );
+    assert_eq!(
+        cluster.plan(&db("").replace("source = 'data'", "host = '/srv'")),
+        replaced
+    );
+    assert_eq!(
+        cluster.of(&removal(&["/shop/db"])),
+        ["Note VolumeUnused /shop/db /shop/data"]
+    );
+}
+
+#[test]
+fn a_lost_volume_names_its_newest_remaining_copy() {
+    let mut cluster = Cluster::new(&["a", "b", "c"]);
+    cluster.apply(&db("constraints = ['hostname == a']"));
+    let mut down = removal(&["/shop/db"]);
+    down.removed_volumes.insert("/shop/data".to_owned());
+    assert_eq!(cluster.of(&down), ["Warning VolumesLost /shop/data a"]);
+    let message = |cluster: &mut Cluster| cluster.findings(&down).remove(0).message;
+    assert!(message(&mut cluster).ends_with("has no other copy"));
+    cluster.snapshot("/shop/data", "b", 600);
+    assert!(message(&mut cluster).ends_with("a snapshot on b that is 10 min old"));
+    assert_eq!(
+        cluster.without("b", Exit::Gone),
+        ["Warning SnapshotsLost /shop/data"]
+    );
+    assert!(
+        cluster.without("b", Exit::Outage).is_empty()
+            && cluster.without("c", Exit::Gone).is_empty()
+    );
+    cluster.put("", &TargetRecord::default());
+    cluster.put(
+        "/shop/data",
+        &ItemRecord {
+            taken: Some(1_800_000_000 - 60),
+            ..ItemRecord::default()
+        },
+    );
+    assert!(message(&mut cluster).ends_with("an off-site backup that is 60 s old"));
+    assert!(cluster.without("b", Exit::Gone).is_empty());
+}
+
+#[test]
+fn sized_volumes_shrink_and_go_to_the_trash_with_their_service() {
+    let sized = |size: &str| {
+        format!("[service.db]\ncommand = 'x'\nvolumes = [{{ path = 'data', size = '{size}' }}]")
+    };
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&sized("64MiB"));
+    assert_eq!(cluster.plan(&sized("16MiB")), ["Warning VolumeShrinks /db"]);
+    assert!(cluster.plan(&sized("1GiB")).is_empty());
+    assert_eq!(
+        cluster.of(&removal(&["/db"])),
+        ["Warning VolumesLost /db a"]
+    );
+}
+
+#[test]
+fn fewer_snapshots_are_reported_if_any_would_go() {
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.apply(&db("snapshots = { every = '1h', keep = 9 }"));
+    assert_eq!(cluster.plan(&db("")), ["Warning NotBackedUp /shop/db"]);
+    let one = db("snapshots = { every = '1h', keep = 1 }");
+    cluster.snapshot("/shop/data", "b", 1);
+    assert!(cluster.plan(&one).is_empty());
+    cluster.snapshot("/shop/data", "b", 2);
+    assert_eq!(cluster.plan(&one), ["Warning SnapshotsPruned /shop/db"]);
+}
+
+#[test]
+fn a_mount_that_backups_omit_is_reported_once() {
+    let mounts = "command = 'x'\nvolumes = [{ path = 'a', host = '/srv/a' }, { path = 'b', host = '/srv/b', read_only = true }]\n";
+    let text = format!("[service.db]\n{mounts}[job.dump]\n{mounts}");
+    let mut cluster = Cluster::new(&["a"]);
+    assert!(cluster.plan(&text).is_empty());
+    cluster.put("", &TargetRecord::default());
+    let mut change = file(&text);
+    let demands = change.jobs.values().flatten().next().unwrap().1.clone();
+    change.lanes.insert("fast".to_owned(), demands);
+    assert_eq!(
+        cluster.of(&change),
+        ["/db", "dump", "fast"].map(|it| format!("Warning NotBackedUp {it}"))
+    );
+    assert_eq!(
+        cluster.findings(&change)[0].remedy,
+        "back up /srv/a separately"
+    );
+    cluster.apply(&text);
+    assert!(cluster.plan(&text.replace("'x'", "'y'")).is_empty());
+}
+
+#[test]
+fn a_host_directory_keeps_its_service_or_is_left_behind() {
+    let db = |keys: &str| {
+        format!(
+            "[service.db]\ncommand = 'x'\nvolumes = [{{ path = 'data', host = '/srv/db' }}]\n{keys}"
+        )
+    };
+    let mut cluster = Cluster::new(&["a", "b"]);
+    assert_eq!(
+        cluster.plan(&db("stay_on_agent = true")),
+        ["Note StaysOnAgent /db"]
+    );
+    cluster.apply(&db(""));
+    let home = cluster.agents_of("/db").remove(0);
+    let left = format!("Warning HostDirectoryLeft /db {home}");
+    assert_eq!(cluster.plan(&db("env.A = '1'")), [left.clone()]);
+    assert_eq!(
+        cluster.without(&home, DRAIN),
+        [left, "Note InstancesMove /db".to_owned()]
+    );
+    assert_eq!(
+        cluster.without(&home, Exit::Gone)[0],
+        format!("Warning VolumesLost /db {home}")
+    );
+    assert!(
+        cluster
+            .plan(&db("env.A = '1'\nstay_on_agent = false"))
+            .is_empty()
+    );
+    assert!(
+        cluster
+            .plan(&db(&format!("constraints = ['hostname == {home}']")))
+            .is_empty()
+    );
+    cluster.apply(&db("stay_on_agent = true"));
+    assert!(
+        cluster
+            .plan(&db("env.A = '1'\nstay_on_agent = true"))
+            .is_empty()
+    );
+    assert_eq!(cluster.without(&home, DRAIN), ["Warning ServiceStops /db"]);
+}

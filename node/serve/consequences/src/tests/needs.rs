@@ -1,0 +1,221 @@
+//! What cannot start, and what becomes of services without an agent.
+
+use shoal_v1::consequences::Outcome;
+
+use super::*;
+
+fn service(name: &str, keys: &str) -> String {
+    format!("[service.{name}]\ncommand = 'x'\n{keys}\n")
+}
+
+const VOLUME: &str = "volumes = [{ path = 'data', source = 'data' }]";
+
+#[test]
+fn a_definition_that_no_agent_can_start_is_reported_when_it_is_written() {
+    let mut cluster = Cluster::new(&["a site:shop", "b site:shop"]);
+    assert_eq!(
+        cluster.plan(&service("db", "cpus = 5")),
+        ["Warning CannotStart /db"]
+    );
+    assert_eq!(
+        cluster.plan("[job.dump]\ncommand = 'x'\nconstraints = ['rack == z']"),
+        ["Warning CannotStart dump"]
+    );
+    let db = |failover: bool| {
+        service(
+            "db",
+            &format!(
+                "site = 'shop'\n{VOLUME}\nsnapshots = {{ every = '1h', failover = {failover} }}"
+            ),
+        )
+    };
+    cluster.apply(&(db(false) + &service("large", "cpus = 5")));
+    assert_eq!(
+        cluster.plan(&(db(true) + &service("large", "cpus = 5"))),
+        ["Warning CannotStart /db"]
+    );
+    assert!(
+        cluster.findings(&file(&db(true)))[0]
+            .message
+            .contains("will fail and keep its instances")
+    );
+}
+
+#[test]
+fn a_missing_secret_is_reported_for_new_users_and_for_rollbacks() {
+    let web = |secret: &str| service("web", &format!("env.KEY.secret = '{secret}'"));
+    let mut cluster = Cluster::new(&["a"]);
+    assert_eq!(
+        cluster.plan(&web("old")),
+        ["Warning SecretMissing /web /old"]
+    );
+    assert!(cluster.plan(&web("file")).is_empty());
+    let mut together = file(&web("old"));
+    together.secrets.insert("/old".to_owned(), true);
+    assert!(cluster.of(&together).is_empty());
+    cluster.commit(together);
+    let deletion = |name: &str| Change {
+        secrets: [(name.to_owned(), false)].into(),
+        ..Change::default()
+    };
+    assert_eq!(
+        cluster.of(&deletion("/old")),
+        ["Warning SecretMissing /web /old"]
+    );
+    assert!(cluster.of(&deletion("/other")).is_empty());
+    cluster.apply(&service("web", ""));
+    assert!(
+        cluster.findings(&deletion("/old"))[0]
+            .message
+            .contains("a rollback fails")
+    );
+}
+
+#[test]
+fn a_file_enables_a_disabled_job_only_with_a_warning() {
+    let job = |disabled: bool| {
+        format!("[job.a]\ncommand = 'x'\nschedule = '0 3 * * *'\ndisabled = {disabled}")
+    };
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&job(true));
+    assert!(cluster.plan(&job(false)).is_empty());
+    let mut switched = file(&job(false));
+    switched
+        .jobs
+        .values_mut()
+        .flatten()
+        .for_each(|it| it.0.switch = job::Switch::Off);
+    cluster.commit(switched);
+    assert_eq!(cluster.plan(&job(false)), ["Warning JobEnabled a"]);
+}
+
+#[test]
+fn a_drain_stops_a_database_with_its_clients_and_jobs_unless_it_moves_the_volume() {
+    let mut cluster = Cluster::new(&["a", "b"]);
+    let job = "[job.dump]\ncommand = 'x'\nvolumes = [{ path = 'd', source = '/data' }]";
+    cluster.apply(&(service("db", VOLUME) + job));
+    let home = cluster.agents_of("/db").remove(0);
+    cluster.apply(&service(
+        "web",
+        &format!("depends_on = ['db']\nconstraints = ['hostname != {home}']"),
+    ));
+    let stopped = [
+        "Warning ConnectionBroken /db /web",
+        "Warning CannotStart dump",
+        "Warning ServiceStops /db",
+    ];
+    assert_eq!(cluster.without(&home, DRAIN), stopped);
+    assert_eq!(cluster.without(&home, Exit::Gone)[1..], stopped);
+    let moving = Exit::Drain {
+        migrates: true,
+        moves_volumes: true,
+        is_permanent: true,
+    };
+    assert_eq!(cluster.without(&home, moving), ["Note InstancesMove /db"]);
+}
+
+#[test]
+fn the_loss_of_each_agent_is_as_predicted() {
+    let all = [
+        service("db", VOLUME),
+        service("sized", "volumes = [{ path = 'data', size = '16MiB' }]"),
+        service(
+            "tied",
+            "volumes = [{ path = 'data', host = '/srv' }]\nstay_on_agent = true",
+        ),
+        service("large", "instances = 3\ncpus = 2.5"),
+        service("once", "unreachable.replace = false"),
+        service("rack", "constraints = ['rack == x']"),
+        service("system", "instances = 'all'"),
+        service("web", "instances = 2"),
+    ];
+    let mut seen = std::collections::BTreeSet::new();
+    for name in ["a", "b", "c"] {
+        let mut cluster = Cluster::new(&["a rack:x", "b", "c"]);
+        cluster.apply(&all.concat());
+        let ids = Vec::from_iter(
+            cluster
+                .master
+                .state()
+                .services
+                .services()
+                .map(|it| it.0.to_string()),
+        );
+        let mut expected = BTreeMap::from_iter(
+            ids.iter()
+                .map(|it| (it.clone(), cluster.agents_of(it).len())),
+        );
+        let departure = cluster.departure(&[name], Exit::Outage);
+        for one in cluster
+            .with(&Sight::default(), |it| {
+                crate::loss(it, departure, Vec::new())
+            })
+            .services
+        {
+            expected.insert(one.service, one.after as usize);
+            seen.insert(one.outcome);
+        }
+        cluster.agents.remove(name);
+        cluster.run(300);
+        let found = BTreeMap::from_iter(
+            ids.iter()
+                .map(|it| (it.clone(), cluster.agents_of(it).len())),
+        );
+        assert_eq!(found, expected, "without {name}");
+    }
+    assert_eq!(
+        seen,
+        [Outcome::Stops, Outcome::Shrinks, Outcome::Moves].into()
+    );
+}
+
+#[test]
+fn a_site_fails_a_volume_over_with_a_snapshot_and_a_majority() {
+    let mut cluster = Cluster::new(&["a site:shop", "b site:shop", "c site:shop"]);
+    cluster.apply(&service(
+        "db",
+        &format!("site = 'shop'\n{VOLUME}\nsnapshots = {{ every = '1h', failover = true }}"),
+    ));
+    let home = cluster.agents_of("/db").remove(0);
+    let others = Vec::from_iter(["a", "b", "c"].into_iter().filter(|it| *it != home));
+    let outcome = |cluster: &mut Cluster, names: &[&str]| {
+        let departure = cluster.departure(names, Exit::Outage);
+        let loss = cluster.with(&Sight::default(), |it| {
+            crate::loss(it, departure, Vec::new())
+        });
+        (
+            loss.services.first().map(|it| it.outcome),
+            loss.majorities[1].holds,
+        )
+    };
+    assert_eq!(
+        outcome(&mut cluster, &[&home]),
+        (Some(Outcome::Stops), true)
+    );
+    cluster.snapshot("/data", others[0], 5);
+    assert_eq!(
+        outcome(&mut cluster, &[&home]),
+        (Some(Outcome::FailsOver), true)
+    );
+    assert_eq!(outcome(&mut cluster, &others[..1]), (None, true));
+    assert_eq!(
+        outcome(&mut cluster, &others),
+        (Some(Outcome::Stops), false)
+    );
+}
+
+#[test]
+fn nothing_moves_without_a_majority_of_masters() {
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.apply(&service("web", ""));
+    let mut departure = cluster.departure(&[&cluster.agents_of("/web")[0]], Exit::Outage);
+    departure.nodes.insert(NodeId(1));
+    let change = Change {
+        departure: Some(departure),
+        ..Change::default()
+    };
+    assert_eq!(
+        cluster.of(&change),
+        ["Warning ServiceStops /web", "Warning MajorityLost"]
+    );
+}

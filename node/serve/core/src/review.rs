@@ -1,0 +1,167 @@
+//! Runs the analysis of consequences for a request, and ends the request if it is a dry run or is refused.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use http::request::Parts;
+use serde::Serialize;
+use shoal_api::NodeId;
+use shoal_auth::authorize::{Caller, Sight};
+use shoal_consequences::{Change, Context, Reports, analyze};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_http::query::query;
+use shoal_http::reply::{self, ErrorCode, Reply};
+use shoal_master::View;
+use shoal_v1::consequences::{ALLOW_SECOND_WRITER, DryRun, Reviewed};
+use shoal_v1::warning::{Severity, Warning};
+
+use crate::state::Api;
+
+/// Marks a request whose path is that of a dry run.
+#[derive(Clone, Copy, Debug)]
+pub struct IsDryRun;
+
+/// How a request treats its consequences.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Review {
+    /// Whether it changes nothing, and only reports them.
+    pub is_dry_run: bool,
+    /// Whether a second writer of a volume is a warning, and no refusal.
+    pub allows_second_writer: bool,
+}
+
+impl Review {
+    /// That of a request.
+    pub fn of(request: &Parts) -> Review {
+        Review {
+            is_dry_run: request.extensions.get::<IsDryRun>().is_some(),
+            allows_second_writer: query(request.uri.query(), ALLOW_SECOND_WRITER).as_deref()
+                == Some("true"),
+        }
+    }
+
+    /// The consequences of a change. A refusal is among them. It can take long, so call it off the threads that serve Raft.
+    pub fn findings(
+        self,
+        api: &Api,
+        caller: &Caller,
+        view: &View,
+        mut change: Change,
+    ) -> Vec<Warning> {
+        change.allows_second_writer = self.allows_second_writer;
+        with_context(api, view, &api.policy.sight(caller), |it| {
+            analyze(it, &change)
+        })
+    }
+
+    /// Returns the findings of a change that may be made now.
+    ///
+    /// # Errors
+    /// The response that ends the request: a refusal, or the result of a dry run.
+    pub fn conclude(self, findings: Vec<Warning>) -> Result<Vec<Warning>, Box<Reply>> {
+        if let Some(refused) = refusal_among(&findings) {
+            return Err(Box::new(refusal(refused)));
+        }
+        if self.is_dry_run {
+            return Err(Box::new(reply::json(StatusCode::OK, &DryRun { findings })));
+        }
+        count(&findings);
+        Ok(findings)
+    }
+
+    /// Analyzes a change on another thread.
+    ///
+    /// # Errors
+    /// 503 if the node is stopping.
+    pub async fn analyze(
+        self,
+        api: &Arc<Api>,
+        caller: &Caller,
+        view: &View,
+        change: Change,
+    ) -> Result<Vec<Warning>, Box<Reply>> {
+        let (api, caller, view) = (Arc::clone(api), caller.clone(), view.clone());
+        let found =
+            tokio::task::spawn_blocking(move || self.findings(&api, &caller, &view, change));
+        found
+            .await
+            .map_err(|error| Box::new(reply::unchanged(error.to_string(), "")))
+    }
+
+    /// [`Review::analyze`], and then [`Review::conclude`].
+    ///
+    /// # Errors
+    /// Theirs.
+    pub async fn check(
+        self,
+        api: &Arc<Api>,
+        caller: &Caller,
+        view: &View,
+        change: Change,
+    ) -> Result<Vec<Warning>, Box<Reply>> {
+        self.conclude(self.analyze(api, caller, view, change).await?)
+    }
+}
+
+/// The finding that forbids a change, if it has one.
+pub fn refusal_among(findings: &[Warning]) -> Option<&Warning> {
+    findings.iter().find(|it| it.severity == Severity::Refusal)
+}
+
+/// The response for such a finding. The analysis refuses only a second writer.
+pub fn refusal(finding: &Warning) -> Reply {
+    let Warning {
+        message, remedy, ..
+    } = finding;
+    reply::coded(
+        ErrorCode::SecondWriter,
+        StatusCode::CONFLICT,
+        message,
+        "",
+        remedy,
+    )
+}
+
+/// The response to a change that was made.
+pub fn made(result: impl Serialize, findings: Vec<Warning>) -> Reply {
+    reply::json(StatusCode::OK, &Reviewed { result, findings })
+}
+
+fn count(findings: &[Warning]) {
+    for finding in findings
+        .iter()
+        .filter(|it| it.severity == Severity::Warning)
+    {
+        counter(&catalogue::CONSEQUENCES, &[finding.class.as_str()]).increment(1);
+    }
+}
+
+/// Calls `work` with what this master knows now.
+pub fn with_context<T>(
+    api: &Api,
+    view: &View,
+    sight: &Sight,
+    work: impl FnOnce(&Context<'_>) -> T,
+) -> T {
+    let now = shoal_host::clock::calendar();
+    work(&Context::new(
+        (view, now),
+        sight,
+        api,
+        api.secrets_key(),
+        &api.links,
+    ))
+}
+
+impl Reports for Api {
+    fn database_in(&self, node: NodeId, volume: &str) -> Option<String> {
+        self.routes.database_in(node, volume)
+    }
+
+    fn has_secret_file(&self, name: &str) -> bool {
+        let reports = self.routes.secret_files.by_node();
+        reports
+            .values()
+            .any(|files| files.iter().any(|it| it == name))
+    }
+}
