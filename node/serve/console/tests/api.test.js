@@ -62,6 +62,15 @@ function apiTest(name, start, body) {
   });
 }
 
+/** Sends the dry run of a change, and then the change, which must report the same kinds of consequences. */
+async function reviewed(cluster, route, body = {}) {
+  const { findings } = await cluster.post(`dry-run/${route}`, body);
+  const result = await cluster.post(route, body);
+  const codes = (all = []) => all.map(({ code }) => code);
+  assert.deepEqual(codes(result.findings ?? result.operation?.findings), codes(findings), route);
+  return result;
+}
+
 /** Calls each GET operation that requires no parameter, except the endless streams. Some clusters refuse some. */
 async function getLists(cluster) {
   for (const { name, parameters, responses } of cluster.openApi.operations) {
@@ -83,7 +92,7 @@ apiTest("the reads of healthy and failing workloads", plainCluster, async (clust
     ...["", "/timeline", "/logs", "/files", "/file?path=stdout", "/usage"].map((route) => `tasks/${task}${route}`),
     ...["tasks?all=true", `runs/${run}`, "deployments?ended=true", "published?unpublished=true", "resolve?name=sample-load"],
     ...["agents/agent1", "agents/site-1-a", "agents/agent1/metrics", "agents?gone=true&volumes=true"],
-    ...["sites/site-1", "site-rollouts/sample-menu"],
+    ...["sites/site-1", "site-rollouts/sample-menu", "loss/agent1", "loss/site-1"],
   ];
   for (const route of routes) await cluster.get(route);
   const { frameworks } = await cluster.get("frameworks");
@@ -104,14 +113,14 @@ apiTest("the operations on a project", plainCluster, async (cluster) => {
     const db = { ...SLEEPER, env: { VERSION }, update: { watch: "0s" } };
     return { apply: { service: { "api-shop/db": db, "api-shop/web": { ...db, depends_on: ["api-shop/db"] } } } };
   };
-  for (const version of ["1", "2"]) await settle(await cluster.post("projects/api-shop/apply", release(version)));
-  for (const verb of ["rollback", "restart", "suspend", "resume", "stop"]) await settle(await cluster.post(`projects/api-shop/${verb}`, {}));
+  for (const version of ["1", "2"]) await settle(await reviewed(cluster, "projects/api-shop/apply", release(version)));
+  for (const verb of ["rollback", "restart", "suspend", "resume", "stop"]) await settle(await reviewed(cluster, `projects/api-shop/${verb}`));
   await cluster.get("project-operations");
 });
 
 apiTest("the changes of a service and its volume", plainCluster, async (cluster) => {
   const settled = (reply) => cluster.until(`deployments/${reply.deployment}`, ({ state }) => state !== "running");
-  const apply = (name, spec) => cluster.post("apply", { service: { [name]: spec } });
+  const apply = (name, spec) => reviewed(cluster, "apply", { service: { [name]: spec } });
   const spec = { ...SLEEPER, instances: 2, update: { canaries: [1], watch: "0s" } };
   await cluster.post("plan-project", { project: "api", services: { "/api/web": { command: "true" } } });
   await cluster.post("plan", { services: [{ id: "/api", instances: 1, definition: { cmd: "true", cpus: 100 } }], removed: [], jobs: [] });
@@ -121,8 +130,8 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
   for (const route of ["services/api", "status/api", "why/api", "rollouts"]) await cluster.get(route);
   await settled(await cluster.post("services/api/promote"));
   await cluster.post("rebalance", { dry_run: true });
-  for (const verb of ["rollback", "restart"]) await cluster.post(`services/api/${verb}`, { force: true });
-  await cluster.post("services/api/scale", { instances: 1, force: true });
+  for (const verb of ["rollback", "restart"]) await reviewed(cluster, `services/api/${verb}`, { force: true });
+  await reviewed(cluster, "services/api/scale", { instances: 1, force: true });
   await cluster.post("services/api/stop", { force: true });
 
   const stuck = await apply("api-stuck", { command: "true", cpus: 100, autoscale: { max: 2, cpu: "50%" } });
@@ -132,7 +141,7 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
 
   const database = { ...SLEEPER, volumes: [{ path: "data", size: "16MiB" }] };
   const remove = async () => {
-    await settled(await cluster.post("services/api-db/stop"));
+    await settled(await reviewed(cluster, "services/api-db/stop"));
     return (await cluster.until("trash?service=/api-db", ({ entries }) => entries.length > 0)).entries[0].id;
   };
   await settled(await apply("api-db", database));
@@ -154,7 +163,7 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
   await cluster.get("named-volumes");
   await cluster.post("volumes/compare", { name: "api-data", files: {} });
   await settled(await cluster.post("services/api-named/stop"));
-  await cluster.post("named-volumes/api-data/remove");
+  await reviewed(cluster, "named-volumes/api-data/remove");
 });
 
 apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => {
@@ -184,11 +193,12 @@ apiTest("the changes of jobs, runs and lanes", plainCluster, async (cluster) => 
 apiTest("the changes of a rollout across sites", plainCluster, async (cluster) => {
   await cluster.post("sites/site-1/set", { bandwidth_bytes_per_second: 1 << 30 });
   const definition = { ...SLEEPER, sites: { match: "site-*" } };
-  const apply = (more) => cluster.post("apply-sites", { wanted: { kind: "service", name: "/api-edge", definition: { ...definition, ...more } } });
+  const apply = (more) => reviewed(cluster, "apply-sites", { wanted: { kind: "service", name: "/api-edge", definition: { ...definition, ...more } } });
   await apply({});
   await cluster.until("site-rollouts/api-edge", ({ state }) => state === "complete");
   await apply({ cpus: 100 });
-  for (const verb of ["pause", "resume", "rollback", "remove"]) await cluster.post(`site-rollouts/api-edge/${verb}`);
+  for (const verb of ["pause", "resume"]) await cluster.post(`site-rollouts/api-edge/${verb}`);
+  for (const verb of ["rollback", "remove"]) await reviewed(cluster, `site-rollouts/api-edge/${verb}`);
 });
 
 apiTest("the changes of roles, maintenance and members, and the event streams", plainCluster, async (cluster) => {
@@ -267,7 +277,7 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   await cluster.post("apply", { service: { "api/web": idle, "elsewhere/web": idle } });
   const stop = async (group) => (await cluster.request("POST", `groups/${group}/stop`, { token, body: { force: true } })).status;
   assert.deepEqual([await stop("elsewhere"), await stop("api")], [403, 200]);
-  await cluster.post("groups/elsewhere/stop", { force: true });
+  await reviewed(cluster, "groups/elsewhere/stop", { force: true });
   await cluster.post("tokens/api/extend", { ttl_seconds: 3600 });
   await cluster.post("kv/users/api/create", { role: "viewer", password: "example" });
   assert.equal((await cluster.get("kv/users")).users.length, 1);
@@ -278,12 +288,12 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   await cluster.post("teams/api/set", { roles: ["api"], kv_quota_bytes: 4096 });
   await cluster.get("hostnames");
   assert.deepEqual(await cluster.post("hostnames/release", { hostnames: [] }), { hostnames: [] });
-  const { ca } = await cluster.post("ingress/enable", { on: ["edge == nowhere"] });
+  const { ca } = await reviewed(cluster, "ingress/enable", { on: ["edge == nowhere"] });
   assert.notEqual((await cluster.post("ingress/renew", { ca: true })).ca, ca);
   await cluster.post("apply", { service: { "api-logged": idle } });
   assert.deepEqual((await cluster.get("services/api-logged/access-log")).entries, []);
   assert.equal((await cluster.request("GET", "services/api-logged/access-log", { token })).status, 404);
-  await cluster.post("ingress/disable");
+  await reviewed(cluster, "ingress/disable");
   await cluster.post("ingress/issuers/api/set", { acme: "https://127.0.0.1:1/dir", dns_zone: "api.test", dns_hook: true });
   await cluster.post("ingress/wildcards/*.api.test/set", { prefixes: ["/api"], issuer: "api" });
   await cluster.post("ingress/wildcards/*.api.test/remove");
@@ -293,8 +303,11 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   assert.equal((await cluster.request("GET", "agents", { token: "wrong" })).status, 401);
   await getLists(cluster);
   await cluster.get("audit?verify=true");
-  for (const route of ["tokens/api/revoke", "teams/api/remove", `cluster/join-tokens/${id}/revoke`, "secrets/api/delete"]) await cluster.post(route);
+  for (const route of ["tokens/api/revoke", "teams/api/remove", `cluster/join-tokens/${id}/revoke`]) await cluster.post(route);
+  await reviewed(cluster, "secrets/api/delete");
 
+  for (const route of ["agents/agent1/migrate", "agents/agent1/drain", "agents/agent1/gone", "cluster/nodes/agent1/evict"]) await cluster.post(`dry-run/${route}`);
+  assert.equal((await cluster.get("agents/agent1")).agent.state, "ready");
   for (const verb of ["deactivate", "migrate", "drain"]) {
     await cluster.post(`agents/agent1/${verb}`);
     for (const route of ["migrations", "agents", "agents/agent1"]) await cluster.get(route);

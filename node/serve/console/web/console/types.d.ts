@@ -15,6 +15,13 @@ declare global {
     error?: import("./lib/api.js").ApiError;
   }
 
+  /** A POST that has a dry run. `route` is the path below /shoal/v1/. */
+  interface Change {
+    route: string;
+    body?: object;
+    query?: Query;
+  }
+
   /** A segment `:name` of `path` becomes the property `name` of `view`. */
   interface Route {
     path: string;

@@ -27,6 +27,11 @@ export class ApiError extends Error {
     this.body = body;
   }
 
+  /** Whether the master lacks the route. The errors of older releases have no code. */
+  get isUnknownRoute() {
+    return this.status === 404 && (this.body.code ?? "no_route") === "no_route";
+  }
+
   /** @param {unknown} thrown */
   static of(thrown) {
     return thrown instanceof ApiError ? thrown : new ApiError(0, { error: String(thrown) });

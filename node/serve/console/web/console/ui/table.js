@@ -8,6 +8,7 @@ import { Icon } from "./icon.js";
 import { Empty } from "./layout.js";
 
 const PAGE_ROWS = 50;
+const FIRST_ROWS = 20;
 const TYPING_MS = 200;
 
 /**
@@ -24,6 +25,18 @@ export function Table({ label, columns, rows, rowKey, empty }) {
         <tbody>${rows.map((row, at) => html`<tr key=${rowKey?.(row) ?? at}>${cells(row)}</tr>`)}</tbody>
       </table>
     </div>
+  `;
+}
+
+/**
+ * A table without pages. `command` prints all rows.
+ * @template Row
+ * @param {{label: string, columns: Column<Row>[], rows: Row[], command: string}} props
+ */
+export function FirstRows({ label, columns, rows, command }) {
+  return html`
+    <${Table} label=${label} columns=${columns} rows=${rows.slice(0, FIRST_ROWS)} />
+    ${rows.length > FIRST_ROWS && html`<p class="pager muted"><code>${command}</code> lists the other ${number(rows.length - FIRST_ROWS)}.</p>`}
   `;
 }
 

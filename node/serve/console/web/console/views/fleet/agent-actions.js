@@ -10,21 +10,22 @@ const DEADLINE_MINUTES = 10;
 const MODES = [
   ["migrate", "Migrate", "Replaces service instances on other agents first. The remaining tasks stop when no more instances can migrate, or at the deadline."],
   ["safe", "Migrate safely", "Refuses if an instance cannot migrate, and never takes a service below its minimum healthy."],
-  ["now", "Stop all tasks now", "Does not wait for replacements, so services can go down."],
+  ["now", "Stop all tasks now", "Does not wait for replacements."],
 ];
 
 /** @param {Api<"AgentSummary">} agent */
 export function AgentActions({ id, name, tasks, deactivated, drain }) {
-  const order = (/** @type {string} */ verb, body = {}) => post(path`agents/${id}/${verb}`, body);
-  const startDrain = (/** @type {FormData} */ form) => {
+  const order = (/** @type {string} */ verb) => post(path`agents/${id}/${verb}`);
+  const drainOf = (/** @type {FormData} */ form) => {
     /** @type {Api<"DrainRequest">} */
-    const request = { deadline: 60 * Number(form.get("deadline")), safe: form.get("mode") === "safe", timeout: null, mark_gone: false };
-    if (form.get("mode") === "now") return order("drain");
-    return post(path`agents/${id}/migrate` + (form.has("move_volumes") ? "?move_volumes=true" : ""), request);
+    const body = { deadline: 60 * Number(form.get("deadline")), safe: form.get("mode") === "safe", timeout: null, mark_gone: false };
+    if (form.get("mode") === "now") return { route: path`agents/${id}/drain` };
+    return { route: path`agents/${id}/migrate`, body, query: { move_volumes: form.has("move_volumes") || null } };
   };
-  const markGone = async (/** @type {FormData} */ form) => {
+  /** @type {(form: FormData, send: () => Promise<unknown>) => Promise<void>} */
+  const markGone = async (form, send) => {
     if (form.get("name") !== name) throw new ApiError(0, { error: `type \`${name}\` to confirm` });
-    await order("gone");
+    await send();
     navigate(href("agents"));
   };
   return html`
@@ -36,12 +37,13 @@ export function AgentActions({ id, name, tasks, deactivated, drain }) {
         run=${() => order("reactivate")} done="${name} accepts new tasks" />
     `}
     ${!drain && html`
-      <${Action} label="Drain" kind="danger" needs="POST agents/{agent}/migrate" confirm="Drain agent ${name}?" run=${startDrain} done="Drain of ${name} started">
+      <${Action} label="Drain" kind="danger" needs="POST agents/{agent}/migrate" confirm="Drain agent ${name}?" change=${drainOf} done="Drain of ${name} started">
         <p>The agent has ${plural(tasks, "task")}. It is emptied, and accepts no new task until you undrain it.</p>
         <${DrainOptions} />
       <//>
     `}
-    <${Action} label="Mark gone" kind="danger" needs="POST agents/{agent}/gone" confirm="Mark agent ${name} as gone?" run=${markGone} done="${name} is marked gone">
+    <${Action} label="Mark gone" kind="danger" needs="POST agents/{agent}/gone" confirm="Mark agent ${name} as gone?"
+      change=${() => ({ route: path`agents/${id}/gone` })} run=${markGone} done="${name} is marked gone">
       <p>Its tasks are killed, its volumes are lost, and its id is refused permanently. This cannot be undone.</p>
       <label class="field">Type the agent's name to confirm<input name="name" required autocomplete="off" spellcheck=${false} /></label>
     <//>

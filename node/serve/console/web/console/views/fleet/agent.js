@@ -1,5 +1,5 @@
 // One agent: its properties, allocation, usage, tasks and volumes.
-import { path, post } from "../../lib/api.js";
+import { path } from "../../lib/api.js";
 import { bytes, mebibytes } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
@@ -13,6 +13,7 @@ import { UsagePlots } from "../tasks/usage.js";
 import { AgentActions } from "./agent-actions.js";
 import { AgentBadges, AgentTable } from "./agent-table.js";
 import { DrainProgress } from "./drain.js";
+import { PowerLoss } from "./loss.js";
 
 /** @type {Column<Api<"AgentVolume">>[]} */
 const VOLUMES = [
@@ -31,7 +32,7 @@ const NAMED = [
     title: "Actions",
     cell: ({ name, used_by: users }) => users.length === 0 && html`
       <${Action} label="Remove" small needs="POST named-volumes/{volume}/remove" confirm="Remove ${name}" done="Removed ${name}"
-        run=${() => post(path`named-volumes/${name}/remove`)}><p>Its data moves to the trash.</p><//>
+        change=${() => ({ route: path`named-volumes/${name}/remove` })} />
     `,
   },
 ];
@@ -87,6 +88,7 @@ function Details(detail) {
     </div>
     ${agent.status === "connected" && agent.tasks > 0 && html`<${UsagePlots} query=${{ agent: id }} />`}
     <${TaskTable} filters=${{ agent: id }} />
+    ${agent.status === "connected" && html`<${PowerLoss} key=${agent.state} subject="agent" selector=${id} />`}
     ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
     ${named.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${named} /><//>`}
     ${entries.length > 0 && html`<${Card} title="Trash" flush><${Table} label="Trash" columns=${TRASH} rows=${entries} /><//>`}

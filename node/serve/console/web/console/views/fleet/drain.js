@@ -1,5 +1,5 @@
 // The live progress of an agent's drain.
-import { path, post } from "../../lib/api.js";
+import { path } from "../../lib/api.js";
 import { duration, plural, sentence } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { link } from "../../lib/router.js";
@@ -30,8 +30,8 @@ export function DrainProgress({ agent: { id, name, drain }, progress: { phase, t
   }
   const stopNow = phase === "migrating" && html`
     <${Action} label="Stop tasks now" kind="danger" small needs="POST agents/{agent}/drain" confirm="Stop all tasks on ${name} now?"
-      run=${() => post(path`agents/${id}/drain`, { mark_gone: drain?.mark_gone })} done="Stopping the tasks on ${name}">
-      <p>This stops ${plural(tasks, "task")} without waiting for replacements, so services can go down.</p>
+      change=${() => ({ route: path`agents/${id}/drain`, body: { mark_gone: drain?.mark_gone } })} done="Stopping the tasks on ${name}">
+      <p>This stops ${plural(tasks, "task")} without waiting for replacements.</p>
     <//>
   `;
   return html`

@@ -61,19 +61,11 @@ function Actions({ wanted: { name, kind }, state, sites, rollback_to: earlier })
     `}
     ${earlier !== null && html`
       <${Action} label="Roll back" kind="danger" needs="POST site-rollouts/{name}/rollback" confirm="Roll ${name} back to version ${earlier}?"
-        run=${steer("rollback")} done="Rollback of ${name} started">
-        <${RollbackWarnings} name=${name} kind=${kind} />
+        change=${() => ({ route: path`site-rollouts/${name}/rollback`, query: { kind } })} done="Rollback of ${name} started">
         <p>Every site with another version is updated in waves, without canary sites and without a failure budget.</p>
       <//>
     `}
   `;
-}
-
-/** @param {{name: string, kind: string}} props */
-function RollbackWarnings({ name, kind }) {
-  /** @type {Resource<Api<"SiteRollout">>} */
-  const preview = useResource(path`site-rollouts/${name}`, { kind, rollback: "true" });
-  return preview.data?.rollback_warnings?.map((warning) => html`<${Notice} tone="warning"><${Message} text=${warning} /><//>`);
 }
 
 /** @param {Api<"SiteRollout">} rollout */

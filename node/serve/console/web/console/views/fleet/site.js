@@ -1,16 +1,17 @@
 // One site: its agents, services, standbys and jobs, and what the loss of an agent would leave uncovered.
 import { path } from "../../lib/api.js";
-import { duration, number, plural, shortId } from "../../lib/format.js";
+import { duration, plural, shortId } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, link, useQuery } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Notice, Page } from "../../ui/layout.js";
-import { Pager, Table, pageOf } from "../../ui/table.js";
+import { FirstRows, Pager, Table, pageOf } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
+import { PowerLoss } from "./loss.js";
 import { SiteSettings } from "./site-settings.js";
 
-const FIRST_ROWS = 20;
+const FIRST_PROBLEMS = 20;
 
 /** @type {(services: Api<"SiteService">[], state: string) => number} */
 const count = (services, state) => services.flatMap(({ tasks }) => tasks).filter((task) => task.state === state).length;
@@ -109,12 +110,13 @@ function Details(site) {
     <div class="halves">
       ${members.length > 0 && html`
         <${Card} title="Agents" flush actions=${can("GET agents") && html`<a href=${href("agents", { site: name })}>Open in the list of agents</a>`}>
-          <${FirstRows} label="Agents" columns=${MEMBERS} rows=${members} />
+          <${FirstRows} label="Agents" columns=${MEMBERS} rows=${members} command="shoal site status" />
         <//>
       `}
       ${jobs.length > 0 && html`<${Card} title="Jobs" flush><${Table} label="Jobs" columns=${JOBS} rows=${jobs} /><//>`}
       <${SiteSettings} ...${site.settings} />
     </div>
+    ${members.length > 0 && html`<${PowerLoss} subject="site" selector="site=${name}" />`}
   `;
 }
 
@@ -125,17 +127,6 @@ function Floating({ address, holder, problems }) {
       <p>${holder ? html`Held by ${agentLink(holder)}.` : "No connected agent holds it."}</p>
       ${problems.map((problem) => html`<p>It cannot be held by ${problem}.</p>`)}
     <//>
-  `;
-}
-
-/**
- * @template Row
- * @param {{label: string, columns: Column<Row>[], rows: Row[]}} props
- */
-function FirstRows({ label, columns, rows }) {
-  return html`
-    <${Table} label=${label} columns=${columns} rows=${rows.slice(0, FIRST_ROWS)} />
-    ${rows.length > FIRST_ROWS && html`<p class="pager muted"><code>shoal site status</code> lists the other ${number(rows.length - FIRST_ROWS)}.</p>`}
   `;
 }
 
@@ -155,10 +146,10 @@ function Coverage({ state, services, uncovered, problems = [] }) {
     ${short.map((service) => html`
       <${Notice} tone="bad">${serviceLink(service)} lacks ${service.instances - healthy(service)} of ${plural(service.instances, "healthy instance")}<//>
     `)}
-    ${problems.slice(0, FIRST_ROWS).map(({ message }) => html`<${Notice} tone="warning">Not covered: ${message}<//>`)}
+    ${problems.slice(0, FIRST_PROBLEMS).map(({ message }) => html`<${Notice} tone="warning">Not covered: ${message}<//>`)}
     ${uncovered.length > 0 && html`
       <${Card} title="Losses that the site cannot cover without the masters" flush>
-        <${FirstRows} label="Uncovered losses" columns=${UNCOVERED} rows=${uncovered} />
+        <${FirstRows} label="Uncovered losses" columns=${UNCOVERED} rows=${uncovered} command="shoal site status" />
       <//>
     `}
     ${services.length > 0 && short.length + uncovered.length + problems.length === 0 && html`

@@ -15,6 +15,16 @@ const TYPING_MS = 350;
 /** The cluster changes while the page is open, so the plan is requested again. */
 const REPLAN_MS = 5000;
 
+/** @typedef {{step: number, flag: "force" | "allow_second_writer"}} Override It applies to one request of a plan. */
+
+const FORCE = /** @type {const} */ ({ flag: "force", label: "Apply with force", text: "If that is a deployment in progress, it is cancelled." });
+/** @type {Record<string, {flag: Override["flag"], label: string, text: string} | undefined>} By the code of the refusal. */
+const OVERRIDES = {
+  locked: FORCE,
+  needs_force: FORCE,
+  second_writer: { flag: "allow_second_writer", label: "Allow a second writer", text: "The program must support several writers." },
+};
+
 export function Deploy() {
   const { name, kind } = useQuery();
   const section = kind === "job" ? "Jobs" : kind === "lane" ? "Lanes" : "Services";
@@ -79,14 +89,19 @@ function usePlan(text) {
 /**
  * Sends the requests of a plan, and returns the URL that shows the result.
  * @param {Api<"TomlPlan">} plan
- * @param {(step: number) => boolean} begin Is called before each request, and says whether to force it.
+ * @param {(step: number) => Override["flag"][]} begin Is called before each request, and returns its overrides.
  */
 async function apply({ project, requests, multi_site: multiSite, changes }, begin) {
+  /** @type {(step: number, route: string, body: (force: boolean) => object) => Promise<unknown>} */
+  const send = (step, route, body) => {
+    const flags = begin(step);
+    return post(route, body(flags.includes("force")), { allow_second_writer: flags.includes("allow_second_writer") || null });
+  };
   if (project) {
-    await post(path`projects/${project}/apply`, { apply: { ...requests[0], force: begin(0) }, sites: multiSite });
+    await send(0, path`projects/${project}/apply`, (force) => ({ apply: { ...requests[0], force }, sites: multiSite }));
   } else {
-    for (const [step, request] of requests.entries()) await post("apply", { ...request, force: begin(step) });
-    for (const [at, wanted] of multiSite.entries()) await post("apply-sites", { wanted, force: begin(requests.length + at) });
+    for (const [step, request] of requests.entries()) await send(step, "apply", (force) => ({ ...request, force }));
+    for (const [at, wanted] of multiSite.entries()) await send(requests.length + at, "apply-sites", (force) => ({ wanted, force }));
   }
   const changed = changes.filter(({ outcome }) => outcome !== "unchanged");
   const { kind, name, sites } = changed.find((one) => one.kind === "service") ?? changed[0];
@@ -100,7 +115,7 @@ async function apply({ project, requests, multi_site: multiSite, changes }, begi
 /** @param {{original: string, draftKey: string}} props The draft lasts as long as the tab, until it is applied. */
 function Workspace({ original, draftKey }) {
   const [text, setText] = useState(sessionStorage.getItem(draftKey) ?? original);
-  const [attempt, setAttempt] = useState(/** @type {{isBusy?: boolean, error?: ApiError, refused?: number[]}} */ ({}));
+  const [attempt, setAttempt] = useState(/** @type {{isBusy?: boolean, error?: ApiError, step?: number, overrides?: Override[]}} */ ({}));
   const [area, statusId] = [useRef(/** @type {HTMLTextAreaElement | null} */ (null)), useId()];
   const plan = usePlan(text);
   const edit = (/** @type {string} */ next) => {
@@ -109,18 +124,22 @@ function Workspace({ original, draftKey }) {
     if (next === original) sessionStorage.removeItem(draftKey);
     else sessionStorage.setItem(draftKey, next);
   };
-  // Only a request whose refusal the user has seen is forced.
-  const submit = async (/** @type {number[]} */ forced) => {
+  // Only a refusal that the user has seen is overridden.
+  const submit = async (/** @type {Override[]} */ overrides) => {
     let current = 0;
     setAttempt({ isBusy: true });
     try {
-      const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), (step) => forced.includes((current = step)));
+      const url = await apply(/** @type {Api<"TomlPlan">} */ (plan.data), (step) => {
+        current = step;
+        return overrides.filter((one) => one.step === step).map(({ flag }) => flag);
+      });
       if (sessionStorage.getItem(draftKey) === text) sessionStorage.removeItem(draftKey);
       navigate(url);
     } catch (thrown) {
-      setAttempt({ error: ApiError.of(thrown), refused: [...forced, current] });
+      setAttempt({ error: ApiError.of(thrown), step: current, overrides });
     }
   };
+  const override = (/** @type {Override["flag"]} */ flag) => submit([...(attempt.overrides ?? []), { step: attempt.step ?? 0, flag }]);
   const errors = plan.data?.errors ?? [];
   const count = plan.data?.changes.filter(({ outcome }) => outcome !== "unchanged").length ?? 0;
   const isCurrent = plan.text === text;
@@ -141,7 +160,7 @@ function Workspace({ original, draftKey }) {
       <//>
       <${Card} title="Plan" actions=${controls}>
         <div class="stack">
-          ${attempt.error && html`<${Refusal} error=${attempt.error} onForce=${() => submit(attempt.refused ?? [])} canForce=${isCurrent && count > 0} />`}
+          ${attempt.error && html`<${Refusal} error=${attempt.error} onOverride=${override} canOverride=${isCurrent && count > 0} />`}
           <${Errors} errors=${errors} onSelect=${(/** @type {Api<"SpecError">} */ error) => area.current && reveal(area.current, error)} />
           <${Loaded} resource=${plan}>${(/** @type {Api<"TomlPlan">} */ data) => errors.length === 0 && html`<${Plan} plan=${data} />`}<//>
         </div>
@@ -150,14 +169,15 @@ function Workspace({ original, draftKey }) {
   `;
 }
 
-/** @param {{error: ApiError, canForce: boolean, onForce: () => Promise<void>}} props */
-function Refusal({ error, canForce, onForce }) {
+/** @param {{error: ApiError, canOverride: boolean, onOverride: (flag: Override["flag"]) => Promise<void>}} props */
+function Refusal({ error, canOverride, onOverride }) {
+  const override = OVERRIDES[error.body.code ?? ""];
   return html`
     <${ErrorNotice} error=${error} />
-    ${canForce && ["locked", "needs_force"].includes(error.body.code ?? "") && html`
+    ${canOverride && override && html`
       <div class="row end">
-        <${Action} label="Apply with force" kind="danger" needs="POST apply" confirm="Apply with force?" run=${onForce}>
-          <p>This overrides the following refusal. If that is a deployment in progress, it is cancelled.</p>
+        <${Action} label=${override.label} kind="danger" needs="POST apply" confirm="${override.label}?" run=${() => onOverride(override.flag)}>
+          <p>This overrides the following refusal. ${override.text}</p>
           <p class="muted">${error.message}</p>
         <//>
       </div>

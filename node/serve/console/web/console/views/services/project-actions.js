@@ -1,11 +1,11 @@
 // The actions on a whole project, and the operations that the leader is carrying out.
-import { path, post } from "../../lib/api.js";
+import { path } from "../../lib/api.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, navigate } from "../../lib/router.js";
 import { Action, report } from "../../ui/actions.js";
 import { Notice } from "../../ui/layout.js";
-import { isDeploying, RemovalWarnings } from "./actions.js";
+import { isDeploying } from "./actions.js";
 
 /** @type {Record<Api<"ProjectVerb">, string>} */
 const NOUNS = { apply: "Deployment", restart: "Restart", suspend: "Suspension", resume: "Resumption", rollback: "Rollback", stop: "Removal" };
@@ -20,26 +20,26 @@ const ACTIONS = [
 
 /** @param {{name: string, services: Api<"ServiceSummary">[]}} props */
 export function ProjectActions({ name, services }) {
-  /** @type {(verb: Api<"ProjectVerb">, form: FormData) => Promise<void>} */
-  const send = async (verb, form) => {
-    /** @type {Api<"StartedOperation">} */
-    const { operation } = await post(path`projects/${name}/${verb}`, { force: form.has("force") });
+  /** @type {(verb: Api<"ProjectVerb">) => (form: FormData) => Change} */
+  const change = (verb) => (form) => ({ route: path`projects/${name}/${verb}`, body: { force: form.has("force") } });
+  /** @type {(verb: Api<"ProjectVerb">) => (form: FormData, send: () => Promise<Api<"StartedOperation">>) => Promise<void>} */
+  const run = (verb) => async (_, send) => {
+    const { operation } = await send();
     report(operation.stages.length > 0 ? `${NOUNS[verb]} of ${name} started` : `${name} is unchanged`);
+    if (verb === "stop") navigate(href("services"));
   };
-  const stop = (/** @type {FormData} */ form) => send("stop", form).then(() => navigate(href("services")));
   const force = services.some(isDeploying) && html`
     <label class="check"><input type="checkbox" name="force" /> Cancel the deployments in progress</label>
   `;
   return html`
     ${ACTIONS.map(({ verb, label, text }) => html`
-      <${Action} label=${label} needs="POST projects/{project}/${verb}" confirm="${label} project ${name}?" run=${(/** @type {FormData} */ form) => send(verb, form)}>
+      <${Action} label=${label} needs="POST projects/{project}/${verb}" confirm="${label} project ${name}?" change=${change(verb)} run=${run(verb)}>
         <p>${text}</p>
         ${force}
       <//>
     `)}
-    <${Action} label="Stop" kind="danger" needs="POST projects/{project}/stop" confirm="Stop and remove project ${name}?" run=${stop}>
+    <${Action} label="Stop" kind="danger" needs="POST projects/{project}/stop" confirm="Stop and remove project ${name}?" change=${change("stop")} run=${run("stop")}>
       <p>This stops all instances, and deletes the project's services and jobs with their versions. Its named volumes and secrets stay.</p>
-      <${RemovalWarnings} ids=${services.map(({ service }) => service)} />
       ${force}
     <//>
   `;
