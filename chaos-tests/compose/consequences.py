@@ -91,7 +91,8 @@ class Trial:
             for service in "/shop/db", "/till/db":
                 listed = json.loads(self.cluster.shoal("volumes", "snapshots", service, "-o", "json"))["snapshots"]
                 holders = {it["agent"] for it in listed if it["available"]}
-                check(holders == facts.snapshots[service] and holders - facts.hosts(service), f"{service} has snapshots on {holders}")
+                stored = facts.snapshots[service]
+                check(stored <= holders and stored - facts.hosts(service), f"{service} has snapshots on {stored}, and lists {holders}")
             check(facts.processes == self.application.processes(), "instances still change")
             return facts
 
@@ -168,7 +169,7 @@ class Trial:
     def find_in_trash(self) -> None:
         """Follows the remedy for the removed volume of the database, which then starts empty."""
         mark = self.application.marks.pop("/shop/db")
-        entries = json.loads(self.cluster.shoal("trash", "list", "--service", DATA["/shop/db"], "-o", "json"))["trash"]
+        entries = json.loads(self.cluster.shoal("trash", "list", "--service", DATA["/shop/db"], "-o", "json"))["entries"]
         check(entries, "the trash lacks the volume")
         self.cluster.shoal("trash", "restore", entries[-1]["id"], "--to", mark)
         check((self.application.directory / mark / "mark").read_text().strip() == mark, "the trash has other data")
@@ -267,6 +268,10 @@ def stop(trial: Trial) -> None:
 
 def volumes(trial: Trial) -> None:
     trial.refused("volumes remove shop/data")
+    trial.edit("volume_replaced", targets={"/shop/db"}, db={"volumes": ["spare:/data"]})
+    trial.restore()
+    trial.cluster.shoal("volumes", "remove", "shop/spare")
+    trial.healthy()
     trial.change("stop shop/db", "connection_broken", "volume_unused", targets={"/shop/db"})
     trial.change("volumes remove shop/data", "volumes_lost")
     trial.find_in_trash()

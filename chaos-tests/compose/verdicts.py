@@ -8,8 +8,11 @@ from witnesses import DATA, INSTANCES, JOB, ROUTES, SIDECAR, USES, Facts
 
 CLASSES = ("data", "connections", "exposure", "needs")
 # The codes of warnings that this module, or the step that expects them, compares with facts.
-JUDGED = {"connection_broken", "cut_off_by_site", "route_removed", "route_unavailable", "protection_bypassed", "second_writer"}
-JUDGED |= {"volumes_lost", "snapshots_lost", "host_directory_left", "service_stops", "cannot_start", "secret_missing", "majority_lost"}
+JUDGED = {
+    *("volumes_lost", "volume_replaced", "snapshots_lost", "host_directory_left", "second_writer"),
+    *("connection_broken", "cut_off_by_site", "route_removed", "route_unavailable", "protection_bypassed"),
+    *("service_stops", "cannot_start", "secret_missing", "majority_lost"),
+}
 
 Finding = dict[str, Any]
 
@@ -97,7 +100,8 @@ class Comparison:
         lost = {it for it in held if before.originals[it] <= self.lost or not after.originals[it]}
         yield from differ("lost data", self.named("volumes_lost", "volume", "service"), {DATA[it] for it in lost})
         emptied = {it for it in before.marks.keys() & after.marks.keys() if before.marks[it] != after.marks[it]}
-        yield from differ("starts without their data", self.named("host_directory_left") - lost, emptied - lost)
+        announced = self.named("host_directory_left") | self.named("volume_replaced")
+        yield from differ("starts without their data", announced - lost, emptied - lost)
         unused = {DATA[it] for it in held if after.originals[it] and not after.of(it)}
         yield from differ("volumes that become unused", self.named("volume_unused", "volume") - unused, set())
         shared = {DATA[it] for it in held if len(after.of(it)) > max(1, len(before.of(it)))}

@@ -135,7 +135,7 @@ class Application:
             "db": self.service("/till/db", {"volumes": ["sales:/data"]}, snapshots={"every": "20s", "failover": True}, **in_site),
         }
         projects = {
-            "shop": {"services": shop, "volumes": {"data": {}}, "secrets": {"key": {"file": "./key"}}},
+            "shop": {"services": shop, "volumes": {"data": {}, "spare": {}}, "secrets": {"key": {"file": "./key"}}},
             "till": {"services": till, "volumes": {"sales": {}}},
         }
         for name, project in projects.items():
