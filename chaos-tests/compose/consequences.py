@@ -239,8 +239,10 @@ def scale(trial: Trial) -> None:
     trial.change("scale shop/api 2", targets={"/shop/api"})
     trial.change("scale shop/db 0", "connection_broken", targets={"/shop/db"})
     trial.change("scale shop/db 1", targets={"/shop/db"})
-    trial.refused("scale shop/db 2")
-    trial.refused("scale shop/db 2 --force")
+    for line in "scale shop/db 2", "scale shop/db 2 --force":
+        trial.refused(line)
+        refusal = json.loads(trial.run(f"{line} --dry-run -o json", 1).stdout or "{}").get("refusal", {})
+        trial.report(line, [f"is refused with {refusal}"] * (refusal.get("code") != "second_writer"))
     trial.change("scale shop/db 2 --allow-second-writer", "second_writer", targets={"/shop/db"})
     trial.change("scale shop/db 1", targets={"/shop/db"})
 
@@ -306,6 +308,10 @@ def drain(trial: Trial) -> None:
     def empty(service: str, flags: str, *codes: str) -> None:
         (host,) = trial.healthy().hosts(service)
         trial.change(f"drain {host} {flags}", *codes)
+        # Data that a drain leaves behind is at stake in the usual next step.
+        line, originals = f"gone --yes {host}", trial.application.observe().originals
+        lost = {name for it in trial.preview(line, set()) if it["code"] == "volumes_lost" for name in names(it, "volume", "service")}
+        trial.report(line, differ("data on a drained agent", lost, {DATA[it] for it in DATA if host in originals[it]}))
         trial.cluster.shoal("undrain", host)
 
     empty("/shop/db", "", "service_stops", "connection_broken")
@@ -394,7 +400,7 @@ def gone_dead(trial: Trial) -> None:
     trial.application.power_off([host])
     time.sleep(OUTAGE_SECONDS)
     until("the cache and the proxy run", lambda: {"/shop/cache", "/shop/proxy"} <= trial.application.processes().keys())
-    trial.change(f"gone --yes {host}", "volumes_lost", leaves=host)
+    trial.change(f"gone --yes {host}", "volumes_lost", "instances_move", leaves=host)
 
 
 STEPS = [apply, scale, rollback, stop, volumes, secrets, ingress, drain, prefix, lose_hosts, lose_boxes, lose_groups]
