@@ -131,9 +131,8 @@ async fn dispatch(
     routed: Routed,
     request: Request<Incoming>,
 ) -> Reply {
-    let master = api.master.get().filter(|_| door == Door::Node);
-    let read_only = master.filter(|_| routed.is_dry_run).map(Mailbox::read_only);
-    let master = read_only.as_ref().or(master);
+    let read_only = read_only_master(api, door, &routed);
+    let master = (read_only.as_ref()).or(api.master.get().filter(|_| door == Door::Node));
     if !routed.route.accepts(request.method()) && needs_method_check(&routed.endpoint, master) {
         return reply::method_not_allowed(routed.route.allow);
     }
@@ -194,6 +193,14 @@ async fn dispatch(
             }
         },
     }
+}
+
+/// The mailbox of a dry run.
+fn read_only_master(api: &Api, door: Door, routed: &Routed) -> Option<Mailbox> {
+    let master = api.master.get();
+    master
+        .filter(|_| door == Door::Node && routed.is_dry_run)
+        .map(Mailbox::read_only)
 }
 
 /// Whether the dispatcher refuses a method that the route does not list.

@@ -294,6 +294,7 @@ impl Node {
         let is_master = peer.is_some();
         let mut master_ended = !is_master;
         let (local, data) = (self.local.clone(), self.config.data.clone());
+        let agent_directory = self.data.agent();
         let master = async {
             match peer {
                 Some(peer) => self.live_as_master(peer, changes, master_stop).await,
@@ -306,7 +307,7 @@ impl Node {
         tokio::pin!(master);
         let outcome = tokio::select! {
             failure = over => Err(failure),
-            result = ended(&mut agent, is_master) => {
+            result = ended(&mut agent, is_master.then_some(agent_directory.as_path())) => {
                 agent = None;
                 result.map_err(|error| agent_ended(&error))
             }
@@ -620,15 +621,21 @@ impl Node {
 /// master beside it alone: the cluster may need that one to take it again.
 async fn ended(
     agent: &mut Option<(AgentRuntime, Stopper)>,
-    is_master: bool,
+    beside_master: Option<&std::path::Path>,
 ) -> Result<(), RuntimeError> {
     let Some((executor, _)) = agent else {
         return std::future::pending().await;
     };
     let result = executor.ended().await;
-    if is_master && let Err(error @ RuntimeError::Refused(_)) = &result {
+    if let Some(directory) = beside_master
+        && let Err(error @ RuntimeError::Refused(_)) = &result
+    {
         *agent = None;
-        let hint = agent_ended(error).hint;
+        let Failure { hint, exit, .. } = agent_ended(error);
+        if exit == Exit::Gone {
+            // Its proxies would accept connections that they cannot forward.
+            shoal_dataplane::dismiss(directory);
+        }
         tracing::error!(%error, hint, "the agent has stopped; the master on this node keeps running");
         return std::future::pending().await;
     }

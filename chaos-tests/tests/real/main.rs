@@ -26,6 +26,7 @@ mod dataplane;
 mod dev_ends;
 mod docker;
 mod documents;
+mod dry_runs;
 mod executors;
 mod experiments;
 mod failpoints;

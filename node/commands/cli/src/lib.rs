@@ -19,7 +19,6 @@ pub mod exec;
 pub mod explain;
 mod exposure;
 pub mod files;
-mod findings;
 pub mod flags;
 mod foreign;
 pub mod frameworks;

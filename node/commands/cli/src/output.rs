@@ -9,7 +9,10 @@ use shoal_api::Resources;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::warning::{self, Code, Severity, Warning};
 
-pub use crate::findings::report;
+mod findings;
+
+pub(crate) use findings::Held;
+pub use findings::report;
 
 /// One column of a table: its heading, and how to get its text out of a row.
 #[derive(Debug)]

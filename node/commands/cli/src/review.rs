@@ -9,7 +9,7 @@ use shoal_v1::warning::{Class, Severity, Warning};
 
 use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
-use crate::output::{OutputForm, report};
+use crate::output::{OutputForm, print_json, report};
 use crate::placement::counted;
 use crate::response::{parse, to_json};
 
@@ -128,6 +128,13 @@ impl ReviewFlags {
             Ok(document) => parse(document)?,
             Err(failure) if lacks_route(&failure) && self.is_required() => return Err(too_old()),
             Err(failure) if lacks_route(&failure) => return Ok(Previewed::Unsupported),
+            // After "not found", the command tries the name as a project's.
+            Err(failure)
+                if self.dry_run && form == OutputForm::Json && failure.exit == Exit::Failed =>
+            {
+                let refused = serde_json::json!({ "findings": [], "refusal": failure.to_json() });
+                return print_json(&refused).and(Err(failure));
+            }
             Err(failure) if self.is_required() || failure.exit == Exit::NoMaster => {
                 return Err(failure);
             }

@@ -32,6 +32,8 @@ pub struct Change {
     pub ingress: Option<Settings>,
     /// The agents that leave.
     pub departure: Option<Departure>,
+    /// The agents that would refuse to start a service, each with its reason. They answer [`crate::questions`].
+    pub refusals: BTreeMap<ServiceId, Vec<(AgentId, String)>>,
     /// Whether the caller has confirmed that a volume may get a second writer.
     pub allows_second_writer: bool,
     /// Whether the services belong to one definition with `sites`, so that equal consequences share a line.

@@ -22,6 +22,7 @@ mod index;
 pub mod limits;
 mod loss;
 mod needs;
+mod outlook;
 pub mod placement;
 pub mod releases;
 mod report;
@@ -36,15 +37,22 @@ pub use change::{Change, Departure, Exit};
 pub use data::policies::external;
 pub use index::Index;
 pub use loss::loss;
+pub use needs::hosts::Question;
 pub use needs::ingress::{IngressAgents, unmeasured};
 pub use world::{Context, Reports};
 
 use definition::Id;
+use needs::fates::predict;
 use world::{Comparison, World};
 
 /// The consequences of a change that the caller may know, the worst first.
 pub fn analyze(context: &Context<'_>, change: &Change) -> Vec<Warning> {
-    compare(&Comparison::new(context, change))
+    compare(&Comparison::new(context, change, predict))
+}
+
+/// What to ask agents before [`analyze`], for [`Change::refusals`].
+pub fn questions(context: &Context<'_>, change: &Change) -> Vec<Question> {
+    needs::hosts::questions(&Comparison::new(context, change, |_| Default::default()))
 }
 
 fn compare(both: &Comparison<'_>) -> Vec<Warning> {
@@ -59,7 +67,7 @@ fn compare(both: &Comparison<'_>) -> Vec<Warning> {
 /// The part of [`analyze`] for an API whose responses have no place for a warning: a second writer that is refused, and a
 /// protected path that falls to another service.
 pub fn objections(context: &Context<'_>, change: &Change) -> Vec<Warning> {
-    let (both, mut all) = (Comparison::new(context, change), Vec::new());
+    let (both, mut all) = (Comparison::new(context, change, predict), Vec::new());
     data::writers::compare(&both, &mut all);
     all.retain(|it| it.severity == Severity::Refusal);
     all.extend(exposure::protected_routes::uncovered(&both));

@@ -8,5 +8,9 @@ pub const PLAN_ATTEMPTS: usize = 1_000_000;
 pub const LISTED_NAMES: usize = 5;
 /// Consequences of one code that have a line of their own. One more line stands for the rest.
 pub const FINDINGS_PER_CODE: usize = 8;
+/// Agents that are asked whether they would start one service. The others are not checked.
+pub const QUESTIONED_AGENTS: usize = 8;
+/// Such questions about one change. Further services are not checked.
+pub const QUESTIONS: usize = 64;
 /// Agents that are asked for the traffic of one service. More: their requests are left out.
 pub const TRAFFIC_AGENTS: usize = 64;

@@ -5,7 +5,7 @@ use shoal_v1::consequences::{Loss, LostData, LostService};
 
 use crate::change::{Change, Departure};
 use crate::data::losses::departing;
-use crate::needs::majorities;
+use crate::needs::{fates, majorities};
 use crate::world::{Comparison, Context};
 
 /// What would happen without the machines that have these names.
@@ -14,7 +14,7 @@ pub fn loss(context: &Context<'_>, departure: Departure, machines: Vec<String>) 
         departure: Some(departure),
         ..Change::default()
     };
-    let both = Comparison::new(context, &change);
+    let both = Comparison::new(context, &change, fates::predict);
     let world = &both.after;
     let visible = world.outlooks.iter().filter(|(id, _)| {
         world

@@ -1,6 +1,6 @@
 //! Orders and abridges findings, and words what their messages share.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use shoal_v1::warning::{Code, Kind, Object, Warning};
@@ -16,9 +16,10 @@ pub(crate) fn about(id: &shoal_api::ServiceId, code: Code, why: impl Display) ->
 pub(crate) fn listed(names: impl IntoIterator<Item: Display>) -> String {
     let mut names = names.into_iter();
     let first = Vec::from_iter(names.by_ref().take(LISTED_NAMES).map(|it| it.to_string()));
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
+    match (names.next(), names.count()) {
+        (None, _) => first.join(", "),
+        (Some(last), 0) => format!("{}, {last}", first.join(", ")),
+        (Some(_), more) => format!("{} and {} more", first.join(", "), more + 1),
     }
 }
 
@@ -34,6 +35,7 @@ pub(crate) fn period(seconds: u64) -> String {
 
 /// Sorts the worst first. Beyond [`FINDINGS_PER_CODE`] findings of a code, one line stands for the rest.
 pub(crate) fn calm(mut all: Vec<Warning>, is_for_sites: bool) -> Vec<Warning> {
+    drop_superseded(&mut all);
     if is_for_sites {
         all = by_definition(all);
     }
@@ -54,6 +56,21 @@ pub(crate) fn calm(mut all: Vec<Warning>, is_for_sites: bool) -> Vec<Warning> {
         first.iter().cloned().chain([summary]).collect()
     });
     abridged.collect()
+}
+
+/// A route that falls to an unprotected service is not also reported as removed.
+fn drop_superseded(all: &mut Vec<Warning>) {
+    let routes = |own: &Warning| {
+        let routes = own.objects.iter().filter(|it| it.kind == Kind::Route);
+        let service = own.service().map(str::to_owned);
+        Vec::from_iter(routes.map(|it| (service.clone(), it.name.trim_end_matches('/').to_owned())))
+    };
+    let open = all.iter().filter(|it| it.code == Code::RouteUnprotected);
+    let open = BTreeSet::from_iter(open.flat_map(routes));
+    all.retain(|own| {
+        let removed = (own.code == Code::RouteRemoved).then(|| routes(own));
+        removed.is_none_or(|it| it.is_empty() || it.iter().any(|it| !open.contains(it)))
+    });
 }
 
 /// Merges the findings of the sites of one definition that have the same code and routes. The first site's message stays.

@@ -7,6 +7,7 @@ use std::sync::{Mutex, PoisonError};
 use shoal_api::job::Switch;
 use shoal_api::{AgentId, AgentInfo, NodeId, ServiceId, ServiceSpec, Timestamp};
 use shoal_auth::authorize::Sight;
+use shoal_builtin::placement::{Filter, Needs};
 use shoal_builtin::services::{Fate, Placed};
 use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_controllers::volumes::agent_name;
@@ -17,7 +18,7 @@ use shoal_proxy::setup::Settings;
 use crate::change::{Change, Exit};
 use crate::definition::{Definition, Id};
 use crate::index::{Index, Link, links};
-use crate::needs::fates::{self, Outlook};
+use crate::outlook::Outlook;
 use crate::report::listed;
 
 /// What agents have reported to this master, outside the ledger.
@@ -229,6 +230,28 @@ impl<'a> World<'a> {
         all.filter(|it| it.fate == Fate::Stays && it.lost.is_none())
     }
 
+    /// The placement rules of a service that has no instances.
+    pub fn filter<'s>(&self, id: &ServiceId, spec: &'s ServiceSpec) -> Filter<'s> {
+        let fleet = self.state.fleet();
+        let mut filter = Filter::new(Needs::service(spec), &fleet, []);
+        let home = self.state.services.directory_agent(id, spec, &fleet);
+        if let Some(agent) = home.filter(|it| !self.exit_of(*it).is_some_and(Exit::is_permanent)) {
+            filter.stay_on(agent);
+        }
+        filter
+    }
+
+    /// The agent to which a named volume or a host directory ties a service.
+    pub fn tied_agent(&self, id: &ServiceId, spec: &ServiceSpec) -> Option<AgentId> {
+        let services = &self.state.services;
+        let bound = spec
+            .named_volumes()
+            .find_map(|it| services.volumes.named.get(&it.name));
+        bound
+            .map(|it| it.agent)
+            .or_else(|| services.directory_agent(id, spec, &self.state.fleet()))
+    }
+
     /// How an agent leaves, if it does.
     pub fn exit_of(&self, agent: AgentId) -> Option<Exit> {
         let departure = self.change.departure.as_ref()?;
@@ -294,10 +317,15 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl<'a> Comparison<'a> {
-    pub fn new(context: &'a Context<'a>, change: &'a Change) -> Comparison<'a> {
+    /// `predict` returns the outlooks after the change.
+    pub fn new(
+        context: &'a Context<'a>,
+        change: &'a Change,
+        predict: impl FnOnce(&World<'a>) -> BTreeMap<ServiceId, Outlook>,
+    ) -> Comparison<'a> {
         let before = World::new(context, &context.unchanged, &change.already_removed);
         let mut after = World::new(context, change, &change.already_removed);
-        after.outlooks = fates::predict(&after);
+        after.outlooks = predict(&after);
         let edits = after.changed().filter_map(|id| {
             let (old, new) = (before.get(&id), after.get(&id));
             let key = |own: &Definition<'a>| match own {

@@ -5,16 +5,20 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::request::Parts;
 use serde::Serialize;
-use shoal_api::NodeId;
+use shoal_api::{NodeId, Timestamp};
 use shoal_auth::authorize::{Caller, Sight};
-use shoal_consequences::{Change, Context, Reports, analyze};
+use shoal_builtin::services::Download;
+use shoal_consequences::{Change, Context, Question, Reports, analyze, questions};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::query::query;
 use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::View;
 use shoal_v1::consequences::{ALLOW_SECOND_WRITER, DryRun, Reviewed};
 use shoal_v1::warning::{Severity, Warning};
+use tokio::runtime::Handle;
 
+use crate::downloads::{self, DownloadError};
+use crate::limits::QUESTION_TIMEOUT;
 use crate::state::Api;
 
 /// Marks a request whose path is that of a dry run.
@@ -81,8 +85,10 @@ impl Review {
         change: Change,
     ) -> Result<Vec<Warning>, Box<Reply>> {
         let (api, caller, view) = (Arc::clone(api), caller.clone(), view.clone());
-        let found =
-            tokio::task::spawn_blocking(move || self.findings(&api, &caller, &view, change));
+        let found = tokio::task::spawn_blocking(move || {
+            let change = with_refusals(&api, &caller, &view, change);
+            self.findings(&api, &caller, &view, change)
+        });
         found
             .await
             .map_err(|error| Box::new(reply::unchanged(error.to_string(), "")))
@@ -100,6 +106,47 @@ impl Review {
         change: Change,
     ) -> Result<Vec<Warning>, Box<Reply>> {
         self.conclude(self.analyze(api, caller, view, change).await?)
+    }
+}
+
+/// Asks agents whether they would start the services of a change that the caller may make. An agent that does not answer
+/// in time refuses nothing. It blocks, so call it in [`tokio::task::spawn_blocking`].
+pub fn with_refusals(api: &Arc<Api>, caller: &Caller, view: &View, mut change: Change) -> Change {
+    let all = with_context(api, view, &api.policy.sight(caller), |it| {
+        questions(it, &change)
+    });
+    let asking = Vec::from_iter(
+        all.into_iter()
+            .map(|it| tokio::spawn(refusal_of(Arc::clone(api), it))),
+    );
+    for task in asking {
+        if let Ok(Some((asked, why))) = Handle::current().block_on(task) {
+            change
+                .refusals
+                .entry(asked.service)
+                .or_default()
+                .push((asked.agent, why));
+        }
+    }
+    change
+}
+
+async fn refusal_of(api: Arc<Api>, asked: Question) -> Option<(Question, String)> {
+    let needed = [Download::Prerequisites(asked.needed.clone())];
+    let request = downloads::request(
+        &api,
+        api.master.get()?,
+        asked.agent,
+        &needed,
+        (Timestamp::from_nanos(0), 0),
+    );
+    match tokio::time::timeout(QUESTION_TIMEOUT, request)
+        .await
+        .ok()?
+        .err()?
+    {
+        DownloadError::Failed(why) => Some((asked, why)),
+        DownloadError::Unreachable(_) => None,
     }
 }
 

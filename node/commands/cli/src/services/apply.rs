@@ -22,9 +22,9 @@ use super::{
 };
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
-use crate::findings::Held;
 use crate::foreign::files;
 use crate::list::confirm;
+use crate::output::Held;
 use crate::output::{OutputForm, say, text_at};
 use crate::site_rollouts;
 

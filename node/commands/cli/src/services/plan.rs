@@ -18,8 +18,8 @@ use super::project_plan::{self, Planned};
 use super::{PlanFlags, fit, list, many_sites, native};
 use crate::definitions::compose::Project;
 use crate::definitions::{Definition, Kind};
-use crate::findings::Held;
 use crate::foreign::plan::{LEGACY, gather};
+use crate::output::Held;
 use crate::output::{
     Column, OutputForm, print_json, print_text, report_received, say, table, text_at,
 };

@@ -226,11 +226,6 @@ fn host(service: &mut Service<'_>, mount: &Node, path: &str) -> Option<Node> {
         );
         return None;
     }
-    service.report.warn(
-        mount.position,
-        path,
-        "must exist on the agent, and be in its `host_paths`",
-    );
     Some(placed(json!({ "host": path }), mount.position))
 }
 

@@ -8,7 +8,6 @@ use shoal_builtin::{Fleet, Services};
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use crate::definition::Definition;
-use crate::needs::{filter, tied_agent};
 use crate::placement::unavailable;
 use crate::report::listed;
 use crate::world::{Comparison, World};
@@ -36,7 +35,7 @@ fn group<'a>(
             .next()
             .filter(|_| !is_replaced(id));
         let agent = present
-            .or_else(|| tied_agent(world, id, spec))
+            .or_else(|| world.tied_agent(id, spec))
             .filter(|it| world.exit_of(*it).is_none());
         Some((id.clone(), (spec, agent)))
     });
@@ -54,7 +53,7 @@ fn is_split(world: &World<'_>, group: &Group<'_>) -> bool {
     let takes_all = |agent: AgentId| {
         let mut target = Target::of(&fleet, agent)?;
         for (id, (spec, _)) in &open {
-            let mut filter = filter(world, id, spec);
+            let mut filter = world.filter(id, spec);
             // An instance that is replaced in place keeps its room.
             let mut own = services
                 .service(id)

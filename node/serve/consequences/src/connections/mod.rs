@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use shoal_v1::warning::{Code, Kind, Warning};
 
+use crate::change::Exit;
 use crate::definition::{Definition, Id};
 use crate::index::Link;
 use crate::report::listed;
@@ -191,14 +192,24 @@ fn lost(
 
 fn unreachable(world: &World<'_>, server: &Id, clients: &BTreeSet<Id>) -> Warning {
     let is_departing = matches!(server, Id::Service(id) if world.outlooks.contains_key(id));
+    let is_outage = world
+        .change
+        .departure
+        .iter()
+        .any(|it| it.exit == Exit::Outage);
     let (why, remedy) = match world.get(server) {
-        None => ("is removed", "change or stop its clients first"),
-        Some(_) if is_departing => ("stops", "keep it running on another agent"),
-        Some(own) if !world.runs(&own) => {
-            ("has no instances", "change or suspend its clients first")
-        }
+        None => ("will be removed", "change or stop its clients first"),
+        Some(_) if is_departing && is_outage => (
+            "will stop",
+            "give it failover, or an instance on another agent",
+        ),
+        Some(_) if is_departing => ("will stop", "move it to another agent first"),
+        Some(own) if !world.runs(&own) => (
+            "will have no instances",
+            "change or suspend its clients first",
+        ),
         Some(_) => (
-            "has other names or networks",
+            "will have other names or networks",
             "keep the earlier network or alias, or change its clients",
         ),
     };
@@ -281,7 +292,7 @@ fn cut_off(own: &Definition<'_>, others: &BTreeSet<Id>, verb: &str) -> Warning {
         |finding, it| it.tag(finding),
     );
     finding.about(Kind::Site, site).with_remedy(format!(
-        "set `site` to {site} for {names} too, or remove it from {id}"
+        "set `site` to {site} for those too, or remove it from {id}"
     ))
 }
 

@@ -11,7 +11,8 @@ use shoal_proxy::setup::Settings;
 use shoal_v1::warning::{Code, Kind, Severity, Warning};
 use shoal_workload::Decoded;
 
-use crate::definition::Definition;
+use crate::change::Exit;
+use crate::definition::{Definition, Id};
 use crate::index::Link;
 use crate::report::{about, listed};
 use crate::world::{Comparison, World};
@@ -31,9 +32,14 @@ fn ingress_agents<'a>(
 ) -> impl Iterator<Item = (AgentId, &'a AgentInfo)> {
     let selection = Selection::of(settings.on.iter().map(|it| &it.words));
     let selects = selection.filter();
+    // A confined agent listens only for the host names of its own site.
+    let routed = world.all_linked(&Link::Ingress);
+    let sites = BTreeSet::from_iter(routed.iter().filter_map(Definition::site));
+    let listens =
+        |it: &AgentInfo| !it.is_confined() || it.site().is_some_and(|it| sites.contains(&it));
     let all = world
         .agents()
-        .filter(|it| it.1.supports(Feature::Ingress) && selects(it.1));
+        .filter(|it| it.1.supports(Feature::Ingress) && selects(it.1) && listens(it.1));
     Vec::from_iter(all).into_iter()
 }
 
@@ -128,9 +134,14 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         let entries = dropped(both, old);
         if !entries.is_empty() {
             let finding = id
-                .tag(unserved(&entries, &format!(" of {id}")))
+                .tag(unserved(&entries, &format!(" ({id})")))
                 .about_all(Kind::Route, &entries);
-            out.push(finding.with_remedy("point them at another service first"));
+            out.push(
+                finding.with_remedy(match both.edits.iter().any(|it| it.id == *id) {
+                    true => "point them at another service first",
+                    false => "run an instance on another agent",
+                }),
+            );
         }
     }
     for (id, old, new) in both.edits.iter().filter_map(|it| it.update()) {
@@ -143,14 +154,18 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         }
     }
     let change = both.after.change;
-    if change.ingress.is_none()
-        && !change
-            .departure
-            .as_ref()
-            .is_some_and(|it| it.exit.ends_agent())
-    {
-        return;
+    if change.ingress.is_some() || change.departure.iter().any(|it| it.exit.ends_agent()) {
+        of_listeners(both, &edited, out);
     }
+}
+
+/// The routes of the other services that lose the agents or the ports on which they are served.
+fn of_listeners(
+    both: &Comparison<'_>,
+    edited: &BTreeMap<Id, Definition<'_>>,
+    out: &mut Vec<Warning>,
+) {
+    let change = both.after.change;
     let [before, after] = [&both.before, &both.after].map(|world| {
         BTreeSet::from_iter(
             world
@@ -187,7 +202,9 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
                 .with_remedy(remedy),
         );
     } else if !both.after.linked(&Link::Ingress).is_empty() {
-        out.extend(other_addresses(both, &before - &after));
+        let mut agents = &before - &after;
+        agents.retain(|it| both.after.state.has_session(*it) || change.ingress.is_some());
+        out.extend(other_addresses(both, agents));
     }
 }
 
@@ -210,10 +227,19 @@ fn other_addresses(both: &Comparison<'_>, agents: BTreeSet<AgentId>) -> Option<W
     } else {
         Severity::Note
     };
+    let is_outage = both
+        .after
+        .change
+        .departure
+        .iter()
+        .any(|it| it.exit == Exit::Outage);
     Some(
         finding
             .with_severity(severity)
-            .with_remedy("point its clients, their DNS records or their load balancer elsewhere"),
+            .with_remedy(match is_outage {
+                true => "a floating address or a load balancer would move its clients",
+                false => "point its clients, their DNS records or their load balancer elsewhere",
+            }),
     )
 }
 

@@ -42,12 +42,12 @@ pub(crate) fn copy(world: &World<'_>, taken: u64, holder: Option<shoal_api::Agen
 /// A predicate about a volume, such as `has no other copy`.
 pub(crate) fn describe(copy: Option<&DataCopy>) -> String {
     let Some(DataCopy { agent, age_seconds }) = copy else {
-        return "has no other copy".to_owned();
+        return "it has no other copy".to_owned();
     };
     let age = period(*age_seconds);
     match agent {
-        Some(agent) => format!("has a snapshot on {agent} that is {age} old"),
-        None => format!("has an off-site backup that is {age} old"),
+        Some(agent) => format!("its newest copy is a snapshot on {agent} that is {age} old"),
+        None => format!("its newest copy is an off-site backup that is {age} old"),
     }
 }
 

@@ -8,7 +8,6 @@ use shoal_builtin::Services;
 use shoal_builtin::placement::ANY_INSTANCE;
 use shoal_v1::warning::{Code, Kind, Warning};
 
-use crate::needs::{filter, tied_agent};
 use crate::report::{about, listed};
 use crate::world::{Comparison, Edit, World};
 
@@ -86,14 +85,14 @@ fn updated(
     }
     let mut from = world.state.services.directory_agents(id);
     from.extend(world.placed(id).map(|it| it.agent));
-    if let Some(tied) = tied_agent(world, id, new) {
+    if let Some(tied) = world.tied_agent(id, new) {
         return left(world, (id, new), paths, &from, "will").filter(|_| !from.contains(&tied));
     }
     // Instances return to their sized volumes.
     if new.is_resident() {
         return None;
     }
-    let filter = filter(world, id, new);
+    let filter = world.filter(id, new);
     let mut allowed = world
         .agents()
         .filter(|(agent, info)| filter.allows(ANY_INSTANCE, *agent, info));

@@ -103,18 +103,26 @@ pub(crate) fn departing(world: &World<'_>) -> Vec<Holding> {
         });
     let mut all = Vec::from_iter(subjects.filter_map(|it| Holding::of(world, it)));
     let mut directories = BTreeMap::new();
-    for (id, outlook) in &world.outlooks {
-        let spec = world
-            .spec(id)
-            .filter(|it| world.context.sight.service(id, it));
-        for path in spec.into_iter().flat_map(super::directories::tracked) {
-            let local = outlook.from.iter().filter(|it| {
-                state
-                    .offers
-                    .agent(**it)
-                    .is_some_and(|it| it.info.is_local_path(path))
-            });
-            local.for_each(|agent| _ = directories.entry((*agent, path)).or_insert(id));
+    for (id, row) in services.services() {
+        let paths = super::directories::tracked(&row.spec);
+        if paths.is_empty() || !world.context.sight.service(id, &row.spec) {
+            continue;
+        }
+        // A service that is suspended, or that waits for its agent, has its directories there too.
+        let mut agents = services.directory_agents(id);
+        agents.extend(world.placed(id).map(|it| it.agent));
+        agents.retain(|it| world.exit_of(*it).is_some());
+        for (agent, path) in agents
+            .iter()
+            .flat_map(|agent| paths.iter().map(|it| (*agent, *it)))
+        {
+            if state
+                .offers
+                .agent(agent)
+                .is_none_or(|it| it.info.is_local_path(path))
+            {
+                directories.entry((agent, path)).or_insert(id);
+            }
         }
     }
     all.extend(directories.into_iter().map(|((agent, path), id)| Holding {
@@ -163,12 +171,12 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
 fn trashed(world: &World<'_>, own: &Holding) -> Option<Warning> {
     known_agent(world.state, own.agent)?;
     if !world.state.level().supports(Feature::Trash) {
-        let finding = own.finding(world, "is deleted permanently");
+        let finding = own.finding(world, "will be deleted permanently");
         return Some(finding.with_remedy("the trash needs `shoal upgrade finalize`"));
     }
     let finding = own.finding(
         world,
-        "moves to the trash for `trash_retention` (7 days by default)",
+        "will move to the trash for `trash_retention` (7 days by default)",
     );
     let remedy = format!(
         "to get it back, run `shoal trash list --service {}` and `shoal trash restore ID`",
@@ -180,6 +188,9 @@ fn trashed(world: &World<'_>, own: &Holding) -> Option<Warning> {
 fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {
     let (agent, name) = (agent_name(world.state, own.agent), &own.object.1);
     let remedy = match (&own.subject, &own.copy) {
+        (None, _) if exit.is_permanent() && !world.state.has_session(own.agent) => {
+            "if its disk is intact, start the agent again instead".to_owned()
+        }
         (None, _) if exit.is_permanent() => "copy it to another machine first".to_owned(),
         (None, _) => {
             "Shoal does not copy it; back it up yourself, or use a named volume".to_owned()
@@ -201,11 +212,11 @@ fn lost(world: &World<'_>, own: &Holding, exit: Exit) -> Warning {
         }
     };
     let finding = match exit.is_permanent() {
-        true => own.finding(world, "is lost"),
+        true => own.finding(world, "will be lost"),
         false if own.copy.is_some() => own
-            .finding(world, "is unavailable")
+            .finding(world, "will be unavailable")
             .with_severity(Severity::Note),
-        false => own.finding(world, "is unavailable"),
+        false => own.finding(world, "will be unavailable"),
     };
     finding.with_remedy(remedy)
 }
@@ -226,7 +237,7 @@ fn lost_snapshots(both: &Comparison<'_>) -> Option<Warning> {
     let all = Vec::from_iter(all.filter(|it| it.copy.is_none() && !world.is_off(it.agent)));
     let first = &all.first()?.object.1;
     let message = format!(
-        "the only snapshots of the {} are lost",
+        "the only snapshots of the {} will be lost",
         listed(all.iter().map(|it| &it.name))
     );
     let finding = Warning::new(Code::SnapshotsLost, message)

@@ -9,7 +9,6 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_controllers::volumes::subjects;
 use shoal_master::pins_framework;
 use shoal_master::services_framework;
-use shoal_v1::consequences::Outcome;
 use shoal_v1::placement::Shortfall;
 use shoal_workload::Decoded;
 
@@ -17,6 +16,7 @@ use super::{majorities, missing_image, reasons};
 use crate::change::Exit;
 use crate::data::{copies, losses};
 use crate::index::Link;
+use crate::outlook::Outlook;
 use crate::placement::Cluster;
 use crate::placement::plan::Trial;
 use crate::report::period;
@@ -24,32 +24,8 @@ use crate::world::World;
 
 /// The fewest agents that grant a lease.
 const LEASE_AGENTS: u32 = 3;
-
-/// What becomes of one service.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Outlook {
-    /// The departing agents that run it.
-    pub from: BTreeSet<AgentId>,
-    pub before: u32,
-    /// Its instances once all replacements have started.
-    pub after: u32,
-    /// Whether an instance starts on another agent.
-    pub is_replaced: bool,
-    is_failover: bool,
-    pub detail: String,
-    pub remedy: &'static str,
-}
-
-impl Outlook {
-    pub fn outcome(&self) -> Outcome {
-        match self.after {
-            0 => Outcome::Stops,
-            after if after < self.before => Outcome::Shrinks,
-            _ if self.is_failover => Outcome::FailsOver,
-            _ => Outcome::Moves,
-        }
-    }
-}
+const RESTORE_OR_REMOVE: &str =
+    "`shoal volumes restore` starts it from a snapshot, and `shoal volumes remove` starts it empty";
 
 /// What happens to the instances of one service that are on departing agents.
 enum Verdict {
@@ -97,7 +73,31 @@ pub(crate) fn predict(world: &World<'_>) -> BTreeMap<ServiceId, Outlook> {
             outlook(world, own, departure.exit, &mut trial)?,
         ))
     });
-    outlooks.collect()
+    let mut outlooks = BTreeMap::from_iter(outlooks);
+    if departure.exit.is_permanent() {
+        outlooks.extend(released(world));
+    }
+    outlooks
+}
+
+/// The services that wait for the agent with their host directories, and start elsewhere once it is gone.
+fn released(world: &World<'_>) -> Vec<(ServiceId, Outlook)> {
+    let (services, fleet) = (&world.state.services, world.state.fleet());
+    let all = services.services().filter_map(|(id, row)| {
+        let waits =
+            row.spec.instances > 0 && !row.spec.has_volumes() && world.placed(id).next().is_none();
+        let agent = waits.then(|| services.directory_agent(id, &row.spec, &fleet))??;
+        world.exit_of(agent)?;
+        let outlook = Outlook {
+            from: BTreeSet::from([agent]),
+            after: row.spec.instances,
+            is_replaced: true,
+            detail: "it starts on another agent, without its host directory".to_owned(),
+            ..Outlook::default()
+        };
+        Some((id.clone(), outlook))
+    });
+    all.collect()
 }
 
 fn outlook(
@@ -122,7 +122,7 @@ fn outlook(
     }
     leaving.first()?;
     let verdict = of_data(world, (id, spec), exit, &own.from)
-        .unwrap_or_else(|| of_masters(world, (id, spec), exit));
+        .unwrap_or_else(|| of_masters(world, (id, spec), exit, leaving.len() as u32));
     match verdict {
         Verdict::Lost(why, remedy) => (own.detail, own.remedy) = (why, remedy),
         Verdict::Replaced(count, how) => {
@@ -142,7 +142,13 @@ fn outlook(
                 trial.place(&wanted, &kept, None)
             {
                 own.after -= missing;
-                own.detail = format!("a replacement does not fit ({})", reasons(&why));
+                own.detail = match spec
+                    .site()
+                    .filter(|it| majorities::of_site(world, &it.site).remaining == 0)
+                {
+                    Some(policy) => format!("no agent of site {} remains", policy.site),
+                    None => format!("a replacement does not fit ({})", reasons(&why)),
+                };
                 own.remedy = "add capacity, or change its constraints";
             }
         }
@@ -223,96 +229,90 @@ fn of_data(
             .filter(|_| !exit.is_permanent())
             .map(|_| Verdict::Lost(format!("its host directory is on {agents}"), remedy));
     }
-    let agent_of = |it: &Subject| {
-        state
-            .services
-            .volumes
-            .agent_of(it)
-            .filter(|it| from.contains(it))
-    };
-    let volumes = Vec::from_iter(
-        subjects(state, id.as_str())
-            .into_iter()
-            .filter_map(|it| Some((agent_of(&it)?, it))),
+    of_volumes(world, (id, spec), exit, from)
+}
+
+/// The takeover of a service by a neighbour that has a standby and snapshots of all its volumes.
+fn failover(world: &World<'_>, id: &ServiceId, volumes: &[(AgentId, Subject)]) -> Option<Verdict> {
+    let newest = |it| copies::snapshots(world, it).map(|it| it.taken).max();
+    let taken = volumes.iter().map(|it| newest(&it.1)).min()??;
+    let age = period(copies::copy(world, taken, None).age_seconds);
+    let how = format!(
+        "a neighbour starts it from a snapshot that is {age} old, and later writes are lost"
     );
+    (standbys(world, id) > 0).then_some(Verdict::FailsOver(how))
+}
+
+/// The verdict for a service with volumes, or `None` if it starts elsewhere without them.
+fn of_volumes(
+    world: &World<'_>,
+    (id, spec): (&ServiceId, &ServiceSpec),
+    exit: Exit,
+    from: &BTreeSet<AgentId>,
+) -> Option<Verdict> {
+    let (state, agents) = (world.state, world.agent_names(from.iter().copied()));
+    let subjects = subjects(state, id.as_str()).into_iter();
+    let located = subjects.filter_map(|it| Some((state.services.volumes.agent_of(&it)?, it)));
+    let volumes = Vec::from_iter(located.filter(|it| from.contains(&it.0)));
     let fails_over = Decoded::of(spec)
         .native()
         .and_then(|it| it.snapshots.as_ref())
         .is_some_and(|it| it.failover);
+    let is_abrupt = matches!(exit, Exit::Outage | Exit::Gone);
+    if let Some(verdict) = failover(world, id, &volumes).filter(|_| fails_over && is_abrupt) {
+        return Some(verdict);
+    }
     let why = format!("its volumes are on {agents}");
+    let can_move = |(agent, it): &(AgentId, Subject)| losses::can_move(world, *agent, it);
     Some(match exit {
-        Exit::Drain {
-            moves_volumes: true,
-            ..
-        } => match volumes
-            .iter()
-            .all(|(agent, it)| losses::can_move(world, *agent, it))
-        {
-            true => Verdict::Replaced(
-                u32::MAX / 2,
-                "each instance stops briefly while its volumes move".to_owned(),
-            ),
-            false => Verdict::Lost(
-                format!("{why}, and no other agent can take them"),
-                "add capacity, or change its constraints",
-            ),
-        },
-        Exit::Outage if fails_over => {
-            let newest = |it| copies::snapshots(world, it).map(|it| it.taken).max();
-            match volumes
-                .iter()
-                .map(|it| newest(&it.1))
-                .min()
-                .flatten()
-                .filter(|_| standbys(world, id) > 0)
-            {
-                Some(taken) => {
-                    let age = period(copies::copy(world, taken, None).age_seconds);
-                    Verdict::FailsOver(format!(
-                        "a neighbour starts it from a snapshot that is {age} old, and later writes are lost"
-                    ))
-                }
-                None => Verdict::Lost(
-                    format!("{why}, and no remaining agent has a snapshot and a standby"),
-                    "see `shoal site status`",
-                ),
-            }
-        }
+        _ if exit.moves_volumes() && volumes.iter().all(can_move) => Verdict::Replaced(
+            u32::MAX / 2,
+            "each instance stops briefly while its volumes move".to_owned(),
+        ),
+        _ if exit.moves_volumes() => Verdict::Lost(
+            format!("{why}, and no other agent can take them"),
+            "add capacity, or change its constraints",
+        ),
+        Exit::Outage if fails_over => Verdict::Lost(
+            format!("{why}, and no remaining agent has a snapshot and a standby"),
+            "see `shoal site status`",
+        ),
         Exit::Outage => Verdict::Lost(
             why,
             "it starts when the machine returns, or after `shoal volumes restore`",
         ),
-        Exit::Drain {
-            is_permanent: false,
-            ..
-        } => Verdict::Lost(why, "`shoal drain --move-volumes` moves them"),
+        _ if !exit.is_permanent() => Verdict::Lost(why, "`shoal drain --move-volumes` moves them"),
         // The ledger drops sized volumes with their agent, unless a snapshot can restore them.
         Exit::Gone | Exit::Drain { .. } => {
             let is_dropped = |(_, it): &(AgentId, Subject)| {
                 it.home().is_some() && !state.services.volumes.transfers.has_snapshots(it)
             };
-            match volumes.iter().all(is_dropped) {
-                true => return None,
-                false => Verdict::Lost(
-                    why,
-                    "`shoal volumes restore` starts it from a snapshot, and `shoal volumes remove` starts it empty",
-                ),
+            if volumes.iter().all(is_dropped) {
+                return None;
             }
+            Verdict::Lost(why, RESTORE_OR_REMOVE)
         }
     })
 }
 
-/// The verdict for a service that could run elsewhere.
-fn of_masters(world: &World<'_>, (id, spec): (&ServiceId, &ServiceSpec), exit: Exit) -> Verdict {
+/// The verdict for `lost` instances of a service that could run elsewhere.
+fn of_masters(
+    world: &World<'_>,
+    (id, spec): (&ServiceId, &ServiceSpec),
+    exit: Exit,
+    lost: u32,
+) -> Verdict {
     let has_masters = majorities::of_masters(world).holds;
     let waits = exit == Exit::Outage && spec.unreachable == Unreachable::Wait;
     if let Some(policy) = spec
         .site()
-        .filter(|it| it.standby > 0 && exit == Exit::Outage && (waits || !has_masters))
+        .filter(|it| it.standby > 0 && exit == Exit::Outage)
     {
         let site = majorities::of_site(world, &policy.site);
         let count = standbys(world, id);
-        if count > 0 && site.remaining * 2 >= site.total {
+        // With too few standbys, the masters place the replacements if they can.
+        let least = if waits || !has_masters { 1 } else { lost };
+        if count >= least && site.remaining * 2 >= site.total {
             return Verdict::Replaced(
                 count,
                 format!(

@@ -1,6 +1,7 @@
 //! The needs model: the agents, secrets, images and majorities without which a workload does not start.
 
 pub(crate) mod fates;
+pub(crate) mod hosts;
 pub(crate) mod ingress;
 pub(crate) mod majorities;
 mod secrets;
@@ -9,7 +10,7 @@ use std::collections::BTreeMap;
 
 use shoal_api::job::{JobName, JobSpec, Switch};
 use shoal_api::task::Demand;
-use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
+use shoal_api::{Feature, ServiceId, ServiceSpec};
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Target};
 use shoal_builtin::services::StartObstacle;
 use shoal_controllers::images::record::{ImageRecord, id_in};
@@ -18,41 +19,20 @@ use shoal_v1::placement::Placement;
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::Job;
 
-use crate::change::Exit;
 use crate::definition::{Definition, Id};
 use crate::index::Link;
 use crate::placement::Cluster;
 use crate::report::listed;
 use crate::world::{Comparison, Edit, World};
 
-/// The placement rules of a service that has no instances.
-pub(crate) fn filter<'a>(world: &World<'_>, id: &ServiceId, spec: &'a ServiceSpec) -> Filter<'a> {
-    let fleet = world.state.fleet();
-    let mut filter = Filter::new(Needs::service(spec), &fleet, []);
-    let home = world.state.services.directory_agent(id, spec, &fleet);
-    if let Some(agent) = home.filter(|it| !world.exit_of(*it).is_some_and(Exit::is_permanent)) {
-        filter.stay_on(agent);
-    }
-    filter
-}
-
-/// The agent to which a named volume or a host directory ties a service.
-pub(crate) fn tied_agent(world: &World<'_>, id: &ServiceId, spec: &ServiceSpec) -> Option<AgentId> {
-    let services = &world.state.services;
-    let bound = spec
-        .named_volumes()
-        .find_map(|it| services.volumes.named.get(&it.name));
-    bound
-        .map(|it| it.agent)
-        .or_else(|| services.directory_agent(id, spec, &world.state.fleet()))
-}
+/// The kinds of reasons for agents that were never candidates.
+const IRRELEVANT: [&str; 2] = ["agent_state", "site"];
 
 /// The reasons of a failed placement in one phrase. They name no agent.
 pub(crate) fn reasons(placement: &Placement) -> String {
-    let relevant = placement
-        .reasons
-        .iter()
-        .filter(|it| it.kind != "agent_state" && (it.permanent || !placement.permanent));
+    let relevant = placement.reasons.iter().filter(|it| {
+        !IRRELEVANT.contains(&it.kind.as_str()) && (it.permanent || !placement.permanent)
+    });
     let all = Vec::from_iter(relevant.map(|it| it.message.as_str()).take(3));
     match all.is_empty() {
         true => "no other agent is available".to_owned(),
@@ -93,11 +73,12 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
             None => Vec::new(),
         });
     }
+    hosts::compare(world, out);
     secrets::compare(both, out);
     ingress::compare(both, out);
-    if let Some(departure) = &world.change.departure {
+    if world.change.departure.is_some() {
         out.extend(majorities::findings(both));
-        departed(world, departure.exit, out);
+        departed(world, out);
         out.extend(stranded_jobs(both));
     }
 }
@@ -250,7 +231,7 @@ fn stranded_jobs(both: &Comparison<'_>) -> Option<Warning> {
 }
 
 /// One finding for all services that stop or move for the same reason.
-fn departed(world: &World<'_>, exit: Exit, out: &mut Vec<Warning>) {
+fn departed(world: &World<'_>, out: &mut Vec<Warning>) {
     let mut groups = BTreeMap::<_, Vec<_>>::new();
     for (id, outlook) in &world.outlooks {
         if world
@@ -263,17 +244,12 @@ fn departed(world: &World<'_>, exit: Exit, out: &mut Vec<Warning>) {
                 .push(id);
         }
     }
-    let late = match exit {
-        Exit::Drain { migrates: true, .. } => " at the drain's deadline",
-        Exit::Drain { .. } | Exit::Gone | Exit::Outage => "",
-    };
     for ((outcome, detail, remedy), ids) in groups {
         let names = listed(&ids);
         let finding = match outcome {
-            Outcome::Stops => Warning::new(
-                Code::ServiceStops,
-                format!("{names} will stop{late}: {detail}"),
-            ),
+            Outcome::Stops => {
+                Warning::new(Code::ServiceStops, format!("{names} will stop: {detail}"))
+            }
             Outcome::Shrinks if remedy.is_empty() => Warning::note(
                 Code::ServiceStops,
                 format!("{names} will have fewer instances: {detail}"),

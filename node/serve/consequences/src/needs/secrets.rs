@@ -87,7 +87,7 @@ fn deleted(world: &World<'_>, name: &str, out: &mut Vec<Warning>) {
     }
     if !routes.is_empty() {
         let message = format!(
-            "the routes of {} lose their passwords or their certificate with the secret {name}",
+            "the routes of {} will fail without the secret {name}, which has their passwords or their certificate",
             listed(&routes)
         );
         let finding = missing(name, message, &routes);

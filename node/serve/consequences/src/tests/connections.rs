@@ -75,18 +75,20 @@ fn a_site_cuts_a_service_off_from_all_neighbours_once() {
 #[test]
 fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
     let service = |name: &str, keys: &str| {
-        format!("[service.'home/{name}']\ncommand = 'x'\nproject = 'home'\n{keys}\n")
+        format!(
+            "[service.'iot/{name}']\nimage = {{ name = 'x', docker_rules = true }}\nproject = 'iot'\n{keys}\n"
+        )
     };
     let (broker, split) = (
         service("broker", "constraints = ['hostname == a']\ncpus = 3"),
-        ["Warning LoopbackSplit /home/broker /home/hub"],
+        ["Warning LoopbackSplit /iot/broker /iot/hub"],
     );
     let hub = |keys: &str| service("hub", &format!("env.URL = 'mqtt://localhost'\n{keys}"));
     let mut cluster = Cluster::new(&["a", "b"]);
     assert!(cluster.plan(&(broker.clone() + &hub(""))).is_empty());
     assert_eq!(cluster.plan(&(broker.clone() + &hub("cpus = 2"))), split);
     cluster.apply(&(broker + &hub("")));
-    assert!(cluster.standing("/home/hub").is_empty());
+    assert!(cluster.standing("/iot/hub").is_empty());
     let elsewhere = hub("constraints = ['hostname == b']");
     assert_eq!(cluster.plan(&elsewhere), split);
     assert!(
@@ -95,9 +97,9 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
             .is_empty()
     );
     cluster.apply(&elsewhere);
-    assert_eq!(cluster.standing("/home/hub"), split);
+    assert_eq!(cluster.standing("/iot/hub"), split);
     assert!(
-        cluster.standing("/home/broker").is_empty()
+        cluster.standing("/iot/broker").is_empty()
             && cluster.plan(&(elsewhere + "cpus = 1")).is_empty()
     );
 }

@@ -199,7 +199,10 @@ fn a_host_directory_keeps_its_service_or_is_left_behind() {
     cluster.apply(&db(""));
     let home = cluster.agents_of("/db").remove(0);
     let left = format!("Warning HostDirectoryLeft /db {home}");
-    assert_eq!(cluster.plan(&db("env.A = '1'")), [left.clone()]);
+    assert_eq!(
+        cluster.plan(&db("env.A = '1'")),
+        std::slice::from_ref(&left)
+    );
     assert_eq!(
         cluster.without(&home, DRAIN),
         [left, "Note InstancesMove /db".to_owned()]
@@ -225,4 +228,21 @@ fn a_host_directory_keeps_its_service_or_is_left_behind() {
             .is_empty()
     );
     assert_eq!(cluster.without(&home, DRAIN), ["Warning ServiceStops /db"]);
+}
+
+#[test]
+fn a_host_directory_is_lost_with_its_agent_also_while_its_service_does_not_run() {
+    let db = "[service.db]\ncommand = 'x'\nvolumes = [{ path = 'data', host = '/srv/db' }]\nstay_on_agent = true\n";
+    let mut cluster = Cluster::new(&["a", "b"]);
+    cluster.apply(db);
+    let home = cluster.agents_of("/db").remove(0);
+    let lost = format!("Warning VolumesLost /db {home}");
+    cluster.agents.remove(&home);
+    cluster.run(300);
+    assert_eq!(
+        cluster.without(&home, Exit::Gone),
+        [&lost, "Note InstancesMove /db"]
+    );
+    cluster.apply(&format!("{db}instances = 0"));
+    assert_eq!(cluster.without(&home, Exit::Gone), [lost]);
 }

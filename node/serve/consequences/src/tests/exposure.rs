@@ -56,8 +56,8 @@ fn a_protected_path_can_fall_to_another_service_or_to_a_trusted_proxy() {
     let mut cluster = Cluster::new(&["a"]);
     cluster.apply(&(web("") + "[service.shop]\ncommand = 'x'\nports.http.hostnames = ['a.test']"));
     assert_eq!(
-        cluster.of(&removal(&["/web"]))[1],
-        "Warning RouteUnprotected /web a.test/admin/"
+        cluster.of(&removal(&["/web"])),
+        ["Warning RouteUnprotected /web a.test/admin/"]
     );
     assert_eq!(
         cluster.plan(&web("").replace(", http.allow = ['::1']", "")),

@@ -197,6 +197,11 @@ fn a_site_fails_a_volume_over_with_a_snapshot_and_a_majority() {
         outcome(&mut cluster, &[&home]),
         (Some(Outcome::FailsOver), true)
     );
+    let evicted = cluster.without(&home, Exit::Gone);
+    assert!(
+        evicted.contains(&"Note InstancesMove /db".to_owned()),
+        "{evicted:?}"
+    );
     assert_eq!(outcome(&mut cluster, &others[..1]), (None, true));
     assert_eq!(
         outcome(&mut cluster, &others),
@@ -218,4 +223,38 @@ fn nothing_moves_without_a_majority_of_masters() {
         cluster.of(&change),
         ["Warning ServiceStops /web", "Warning MajorityLost"]
     );
+}
+
+#[test]
+fn the_possible_agents_of_a_service_are_asked_for_its_host_paths() {
+    let mut cluster = Cluster::new(&["a rack:x", "b rack:x", "c"]);
+    let db = |volumes: &str| {
+        service(
+            "db",
+            &format!("constraints = ['rack == x']\nvolumes = [{volumes}]"),
+        )
+    };
+    let asked = |cluster: &mut Cluster, text: &str| {
+        let all = cluster.with(&Sight::default(), |it| crate::questions(it, &file(text)));
+        Vec::from_iter(
+            all.iter()
+                .map(|it| cluster.master.state().agent_label(it.agent)),
+        )
+    };
+    let (data, host) = (
+        "{ path = 'd', source = 'd' }",
+        "{ path = 'h', host = '/srv', read_only = true }",
+    );
+    assert_eq!(asked(&mut cluster, &db(host)), ["a", "b"]);
+    assert!(asked(&mut cluster, &db(data)).is_empty());
+    cluster.apply(&db(data));
+    let both = db(&format!("{data}, {host}"));
+    assert_eq!(asked(&mut cluster, &both), cluster.agents_of("/db"));
+    let mut refused = file(&both);
+    refused
+        .refusals
+        .insert(id("/db"), vec![(cluster.agent("a"), "no".to_owned())]);
+    assert_eq!(cluster.of(&refused), ["Warning CannotStart /db"]);
+    cluster.apply(&both);
+    assert!(asked(&mut cluster, &both).is_empty());
 }

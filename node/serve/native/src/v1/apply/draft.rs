@@ -19,7 +19,7 @@ use shoal_master::batch::{Staged, Step};
 use shoal_master::limits::ASKED_BYTES;
 use shoal_master::{Refused, View};
 use shoal_serve_core::limits::LANES;
-use shoal_serve_core::review::{Review, refusal_among};
+use shoal_serve_core::review::{Review, refusal_among, with_refusals};
 use shoal_serve_core::state::Api;
 use shoal_serve_core::{changes, lanes};
 use shoal_spec::apply::{Applied, AppliedDeployment, Apply, Outcome};
@@ -101,11 +101,15 @@ impl Planner {
         }
     }
 
-    /// The consequences of a change.
+    /// The consequences of a change. It blocks while agents answer.
     ///
     /// # Errors
     /// It would add a second writer to a database.
-    pub fn review(&self, change: Change) -> Result<Vec<Warning>, Refusal> {
+    pub fn review(&self, mut change: Change) -> Result<Vec<Warning>, Refusal> {
+        // The answers would tell a viewer which paths exist on an agent.
+        if may_deploy(&self.api, &self.caller).is_ok() {
+            change = with_refusals(&self.api, &self.caller, &self.view, change);
+        }
         let findings = self
             .review
             .findings(&self.api, &self.caller, &self.view, change);

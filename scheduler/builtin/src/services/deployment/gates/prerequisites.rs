@@ -47,6 +47,14 @@ impl Prerequisites {
 }
 
 impl Services {
+    /// What a definition needs of a host, apart from secrets. `None` if that is nothing, or if its jobs could still create it.
+    pub fn host_prerequisites(&self, spec: &ServiceSpec) -> Option<Prerequisites> {
+        let mut all = Prerequisites::of(spec);
+        all.secrets.clear();
+        let is_known = || self.definitions.job_dependencies(spec).is_empty();
+        (all != Prerequisites::default() && is_known()).then_some(all)
+    }
+
     /// The prerequisites of an update that replaces each instance on its agent. Those of the old definition count too,
     /// because no rollback helps if the agent has lost one since.
     pub(super) fn prerequisites(

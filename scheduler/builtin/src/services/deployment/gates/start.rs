@@ -241,7 +241,7 @@ fn describe((obstacle, has): (Obstacle, Amount), spec: &ServiceSpec) -> String {
                 Field::Region => "@region",
                 Field::Zone => "@zone",
             };
-            format!("violates its constraint on `{field}`; see `shoal agents`")
+            format!("violates its constraint on `{field}`")
         }
         Obstacle::Remote => "is outside the masters' region; select one in `constraints`".into(),
         Obstacle::Confined => "accepts only work that names its `site`".into(),

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use shoal_v1::warning::Warning;
 
-use crate::output::{printable, say};
+use super::{printable, say};
 
 thread_local! {
     static HELD: RefCell<Option<Vec<Warning>>> = const { RefCell::new(None) };
