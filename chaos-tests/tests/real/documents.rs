@@ -57,6 +57,7 @@ macro_rules! documents {
 documents! {
     api: "docs/api.md",
     authorization: "docs/how-to/authorization.md",
+    changes: "docs/how-to/changes.md",
     compose: "docs/how-to/compose.md",
     dev_cluster: "docs/how-to/dev-cluster.md",
     disk: "docs/how-to/disk.md",
