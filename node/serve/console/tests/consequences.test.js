@@ -87,7 +87,7 @@ browserTest("an agent's page and dialogs show what depends on it", async ({ page
   await stranded.waitFor({ state: "detached" });
   await button(dialog, "Cancel").click();
   await button(page, "Mark gone").click();
-  await consequences(page).getByText(`/outage/data on ${agent} is lost`).waitFor();
+  await consequences(page).getByText(`/outage/data on ${agent} will be lost`).waitFor();
   await button(dialog, "Cancel").click();
   assert.equal((await cluster.get(`agents/${agent}`)).agent.state, "ready");
 
@@ -100,7 +100,7 @@ browserTest("an agent's page and dialogs show what depends on it", async ({ page
   await cluster.until("services?q=/outage/", ({ total }) => total === 0);
   await open(`#/agents/${agent}`);
   await button(row("Named volumes", "/outage/data"), "Remove").click();
-  await consequences(page).getByText("moves to the trash").waitFor();
+  await consequences(page).getByText("will move to the trash").waitFor();
   await button(dialog, "Remove").click();
   await cluster.until("named-volumes", (list) => list.named_volumes.every(({ name }) => name !== "/outage/data"));
 
