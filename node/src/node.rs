@@ -658,6 +658,7 @@ fn introduce_metrics(config: &NodeConfig) {
     });
     security::register_metrics();
     shoal_telemetry::register_metrics();
+    shoal_serve_core::review::register_metrics();
     shoal_dataplane::components::register_metrics();
     shoal_edge_shell::lane::placers::register_metrics();
 }

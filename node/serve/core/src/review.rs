@@ -14,7 +14,7 @@ use shoal_http::query::query;
 use shoal_http::reply::{self, ErrorCode, Reply};
 use shoal_master::View;
 use shoal_v1::consequences::{ALLOW_SECOND_WRITER, DryRun, Reviewed};
-use shoal_v1::warning::{Severity, Warning};
+use shoal_v1::warning::{Class, Severity, Warning};
 use tokio::runtime::Handle;
 
 use crate::downloads::{self, DownloadError};
@@ -172,6 +172,13 @@ pub fn refusal(finding: &Warning) -> Reply {
 /// The response to a change that was made.
 pub fn made(result: impl Serialize, findings: Vec<Warning>) -> Reply {
     reply::json(StatusCode::OK, &Reviewed { result, findings })
+}
+
+/// Exports the counter of consequences before the first one, so that a rate sees it.
+pub fn register_metrics() {
+    for class in Class::MODELS {
+        counter(&catalogue::CONSEQUENCES, &[class.as_str()]).increment(0);
+    }
 }
 
 fn count(findings: &[Warning]) {
