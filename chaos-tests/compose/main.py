@@ -113,7 +113,10 @@ class Shop:
 def exercise(shop: Shop) -> None:
     hosts = shop.cluster.hosts
     shop.run("status shop")
-    check(shop.run("apply --wait compose.yaml").count("is unchanged") == 5, "the second apply changed a service")
+    again = shop.cluster.attempt("apply", "--wait", "compose.yaml", cwd=shop.directory)
+    check(again.returncode == 0 and again.stdout.count("is unchanged") == 5, f"the second apply changed a service: {again}")
+    check("warning:" not in again.stderr, f"an unchanged apply warns: {again.stderr}")
+    print(again.stderr + again.stdout, end="")
     for host, port in itertools.product(hosts, (5432, 6379, 8000)):
         with socket.socket() as probe:
             check(probe.connect_ex((host.address, port)), f"{host.name} exposes port {port} to the LAN")
