@@ -9,6 +9,11 @@ const SMALL = { command: "exec sleep 3600", cpus: 0.01, memory: "32MiB", update:
 const DATABASE = { ...SMALL, command: "echo 17 >data/PG_VERSION; exec sleep 3600", volumes: [{ path: "data", source: "data" }] };
 
 const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+/** Presses a dialog's button and waits until the dialog has closed, because the page has buttons of the same name. */
+async function submit(dialog, name) {
+  await button(dialog, name).click();
+  await dialog.waitFor({ state: "hidden" });
+}
 const consequences = (page) => page.getByRole("region", { name: "Consequences" });
 
 async function settle(cluster, route, body) {
@@ -39,7 +44,7 @@ browserTest("a second writer is refused until it is allowed", async ({ page, clu
   await allow.check();
   await consequences(page).locator(".notice.warning").getByText("PostgreSQL").waitFor();
   assert.equal(await dialog.getByRole("alert").count(), 0);
-  await button(dialog, "Scale").click();
+  await submit(dialog, "Scale");
   await reaches(2);
   await scaleDown();
 
@@ -51,7 +56,7 @@ browserTest("a second writer is refused until it is allowed", async ({ page, clu
   await button(page, "Apply").click();
   await button(page, "Allow a second writer").click();
   await checkViews();
-  await button(dialog, "Allow a second writer").click();
+  await submit(dialog, "Allow a second writer");
   await reaches(2);
   await scaleDown();
 
@@ -60,7 +65,7 @@ browserTest("a second writer is refused until it is allowed", async ({ page, clu
   await open("#/services/writers%2Ftool?tab=versions");
   await button(page, "Roll back").click();
   await allow.check();
-  await button(dialog, "Roll back").click();
+  await submit(dialog, "Roll back");
   await cluster.until("services/writers%2Ftool", ({ version }) => version === 3);
   await cluster.post("groups/writers/stop", { force: true });
 });
@@ -85,23 +90,23 @@ browserTest("an agent's page and dialogs show what depends on it", async ({ page
   await checkViews();
   await dialog.getByLabel("Move volumes").check();
   await stranded.waitFor({ state: "detached" });
-  await button(dialog, "Cancel").click();
+  await submit(dialog, "Cancel");
   await button(page, "Mark gone").click();
   await consequences(page).getByText(`/outage/data on ${agent} will be lost`).waitFor();
-  await button(dialog, "Cancel").click();
+  await submit(dialog, "Cancel");
   assert.equal((await cluster.get(`agents/${agent}`)).agent.state, "ready");
 
   await open("#/projects/outage");
   await button(page, "Stop").click();
   await consequences(page).locator(".note", { hasText: "/outage/data" }).waitFor();
   await checkViews();
-  await button(dialog, "Stop").click();
+  await submit(dialog, "Stop");
   await page.getByRole("heading", { level: 1, name: "Services" }).waitFor();
   await cluster.until("services?q=/outage/", ({ total }) => total === 0);
   await open(`#/agents/${agent}`);
   await button(row("Named volumes", "/outage/data"), "Remove").click();
   await consequences(page).getByText("will move to the trash").waitFor();
-  await button(dialog, "Remove").click();
+  await submit(dialog, "Remove");
   await cluster.until("named-volumes", (list) => list.named_volumes.every(({ name }) => name !== "/outage/data"));
 
   await open("#/sites/site-1");
@@ -136,7 +141,7 @@ browserTest("findings stay text, and a change needs no dry run", async ({ page, 
     await dialog.getByRole("spinbutton").fill(String(at + 1));
     await consequences(page).getByText(text).first().waitFor();
     assert.equal(await dialog.locator("img, [role=alert]").count(), 0);
-    await button(dialog, "Scale").click();
+    await submit(dialog, "Scale");
     await cluster.until("status/unchecked", ({ service }) => service.wanted === at + 1 && service.rollout.state === "succeeded");
   }
   // A response without a code would violate the OpenAPI document.

@@ -14,6 +14,7 @@ browserTest("a job is run, rerun, disabled and removed", async ({ page, cluster,
   const confirm = async (name) => {
     await page.getByRole("button", { name }).first().click();
     await page.getByRole("dialog").getByRole("button", { name }).click();
+    await page.getByRole("dialog").waitFor({ state: "hidden" });
   };
   await cluster.post("apply", { job: JOBS });
   await open("#/jobs?q=report");
