@@ -145,6 +145,14 @@ pub enum Feature {
     StartChecks,
     /// Agents report the database files in named volumes, and definitions say which volumes need protection.
     DataSafeguards,
+    /// The ledger stores notification channels, heartbeats and the problems that were reported.
+    StoredChannels,
+    /// The ledger remembers plain members, and a join token can grant the role `member`.
+    KnownMembers,
+    /// Agents keep a history of their host and its services.
+    HostHistory,
+    /// Agents report failed connections inside private networks, and which ports never had a listener.
+    NeighbourFailures,
 }
 
 impl Feature {
@@ -212,10 +220,14 @@ impl Feature {
             Self::DataSafeguards
             | Self::DependentRetries
             | Self::HostDirectories
+            | Self::HostHistory
             | Self::HostPidPermissions
+            | Self::KnownMembers
+            | Self::NeighbourFailures
             | Self::ProcessExitReasons
             | Self::ProjectOperations
-            | Self::StartChecks => FormatLevel(5),
+            | Self::StartChecks
+            | Self::StoredChannels => FormatLevel(5),
         }
     }
 
