@@ -436,6 +436,36 @@ catalogue! {
         "Time that at least one process of a task was stalled on CPU, memory or disk I/O. Requires cgroup v2.";
     TASK_MEMORY = Kind::Scraped, "shoal_task_memory_bytes", ["framework", "task"],
         "Memory used by this agent's tasks, excluding the page cache.";
+    HOST_CPU = Kind::Scraped, "shoal_host_cpu_seconds_total", ["mode"],
+        "CPU time of this agent's host, summed over its CPUs, by mode: user, system, iowait, steal or idle.";
+    HOST_CPUS = Kind::Scraped, "shoal_host_cpus", [],
+        "Online CPUs of this agent's host.";
+    HOST_LOAD = Kind::Scraped, "shoal_host_load", ["period"],
+        "Load average of this agent's host, by period: 1m, 5m or 15m.";
+    HOST_MEMORY = Kind::Scraped, "shoal_host_memory_bytes", ["kind"],
+        "Memory of this agent's host, by kind: total, available, swap_total or swap_free.";
+    HOST_STALLED = Kind::Scraped, "shoal_host_stalled_seconds_total", ["resource"],
+        "Time that at least one process of this agent's host was stalled, by resource: cpu, memory or io. Requires a kernel with pressure stall information.";
+    HOST_FILESYSTEM_SIZE = Kind::Scraped, "shoal_host_filesystem_size_bytes", ["mountpoint"],
+        "Size of each writable local file system of this agent's host, without the blocks that are reserved for root.";
+    HOST_FILESYSTEM_AVAILABLE = Kind::Scraped, "shoal_host_filesystem_available_bytes", ["mountpoint"],
+        "Free space on each writable local file system of this agent's host.";
+    HOST_FILESYSTEM_INODES = Kind::Scraped, "shoal_host_filesystem_inodes", ["mountpoint"],
+        "Inodes of each writable local file system of this agent's host that has a fixed number of them.";
+    HOST_FILESYSTEM_INODES_FREE = Kind::Scraped, "shoal_host_filesystem_inodes_free", ["mountpoint"],
+        "Free inodes of each writable local file system of this agent's host that has a fixed number of them.";
+    HOST_DISK_BYTES = Kind::Scraped, "shoal_host_disk_bytes_total", ["device", "direction"],
+        "Bytes transferred by each physical disk of this agent's host, by direction: read or write.";
+    HOST_DISK_BUSY = Kind::Scraped, "shoal_host_disk_busy_seconds_total", ["device"],
+        "Time that each physical disk of this agent's host had requests in progress.";
+    HOST_NETWORK_BYTES = Kind::Scraped, "shoal_host_network_bytes_total", ["device", "direction"],
+        "Bytes transferred by each physical network interface of this agent's host, by direction: receive or transmit.";
+    HOST_TEMPERATURE = Kind::Scraped, "shoal_host_temperature_celsius", ["sensor"],
+        "Highest temperature that each kind of sensor of this agent's host reports. Absent without a sensor.";
+    HISTORY_BYTES = Kind::Scraped, "shoal_agent_history_bytes", [],
+        "Size of the usage history on this agent's disk.";
+    HISTORY_FAILURES = Kind::Counter, "shoal_agent_history_failures_total", ["cause"],
+        "Faults of this agent's usage history, by cause: write (retried later), dropped (a sample was never written) or crowded (a sample omits services).";
     NODE_INFO = Kind::Scraped, "shoal_node_info", ["name", "roles"],
         "Always 1; the labels give the node's name and roles (member if it has no role).";
     DATA_SIZE = Kind::Scraped, "shoal_data_size_bytes", [],
