@@ -192,6 +192,8 @@ catalogue! {
         "Times this master asked an ingress agent for the error rate of an update, by result: ok or failed.";
     UPDATE_PROBES = Kind::Counter, "shoal_update_probes_total", ["result"],
         "Connections to instances that this master asked agents to try during updates, by result (ok or failed).";
+    CHANNEL_SENDS = Kind::Counter, "shoal_channel_sends_total", ["kind", "result"],
+        "Attempts to send a notification or a heartbeat, by kind of channel and result: ok or failed.";
     CONTROLLER_ROUNDS = Kind::Counter, "shoal_controller_rounds_total", ["controller"],
         "Reconciliation rounds that this master started as the leader. An idle cluster starts none.";
     UPGRADE_TURNS = Kind::Counter, "shoal_upgrade_turns_total", [],
@@ -342,6 +344,8 @@ catalogue! {
         "Unix time at which a job is due next; absent if it has no schedule, or is disabled or paused.";
     PROBLEMS = Kind::Scraped, "shoal_problems", ["condition"],
         "Problems that `shoal status` reports, by condition. Every master with a current ledger exports them.";
+    PROBLEM = Kind::Scraped, "shoal_problem", ["condition", "severity", "kind", "object", "cause"],
+        "1 for each problem of `shoal status` and each of its objects. `cause` is the condition of its root cause.";
     METRICS_OMITTED = Kind::Scraped, "shoal_metrics_omitted_objects", ["kind"],
         "Objects that have no series of their own because there are too many, by kind: service, job or traffic (services at an ingress).";
     LEDGER_OFFERS = Kind::Gauge, "shoal_ledger_offers", [],
