@@ -64,6 +64,7 @@ fn shell(
         Kind::Evictions => Box::pin(shoal_security::leader::evict(driver, key?.clone())),
         Kind::Images => Box::pin(v1::run_images(driver, api)),
         Kind::Keys => Box::pin(shoal_security::leader::rotate(driver, key?.clone())),
+        Kind::Members => Box::pin(shoal_master_shell::known_members::run(driver)),
         Kind::Networks => Box::pin(shoal_serve_native::networks::run(
             driver,
             api.routes.clone(),
@@ -71,6 +72,7 @@ fn shell(
         Kind::Notifications => Box::pin(shoal_master_shell::notify::dispatcher::run(
             driver,
             config.notify.clone(),
+            api.secrets_key().cloned(),
         )),
         Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),

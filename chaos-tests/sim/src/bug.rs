@@ -99,6 +99,8 @@ pub enum Bug {
     ImageUsersIgnored,
     /// An evicted master is revoked while it still votes.
     RevokeBeforeRemoval,
+    /// The leader forgets a failed member as if it had left.
+    FailedMembersCountAsLeft,
     /// An update of the serversets sees no instance.
     ServersetsForgetInstances,
     /// A controller acts on a transaction that lost a conflict.
@@ -403,6 +405,7 @@ pub const INJECTIONS: &[Injection] = {
             Bug::RevokeBeforeRemoval,
             &[crate::invariants::evictions_keep_their_order::NAME],
         ),
+        injection(World::Whole, Bug::FailedMembersCountAsLeft, &[CONVERGENCE]),
         injection(
             World::Whole,
             Bug::ServersetsForgetInstances,

@@ -29,6 +29,7 @@ kinds! {
     Evictions = "evictions",
     Images = "images",
     Keys = "keys",
+    Members = "members",
     Networks = "networks",
     Notifications = "notifications",
     Outputs = "outputs",

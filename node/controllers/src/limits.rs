@@ -63,7 +63,11 @@ pub const NOTIFY_AT_ONCE: usize = 100;
 pub const NOTIFY_OUTPUT: Duration = Duration::from_secs(10);
 /// The longest backoff for a failing notification channel. Ours.
 pub const NOTIFY_WAIT_MOST: Duration = Duration::from_secs(60);
-/// Queued notifications about services. More: the oldest is dropped. Ours.
+/// Consecutive failures after which the ledger records that a channel keeps failing. Ours: about 15 s of retries.
+pub const NOTIFY_FAILURES: u32 = 5;
+/// Characters of the recorded error of a channel. More: cut off. Ours.
+pub const NOTIFY_ERROR_CHARS: usize = 300;
+/// Queued notifications about services and problems. More: the oldest is dropped. Ours.
 pub const NOTIFY_SERVICE_QUEUE: usize = 1_000;
 /// How long a notification is retried. Longer: it is dropped and the failure is logged. Ours.
 pub const NOTIFY_KEEP: Duration = Duration::from_secs(24 * 3600);
@@ -88,6 +92,33 @@ pub const WATCH_FLAPPING: Duration = Duration::from_secs(600);
 pub const WATCH_MESSAGE_CHARS: usize = 1_000;
 /// The shortest time between two checks of the services that send notifications. Ours.
 pub const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The pause between two checks of `shoal status`, while a channel subscribes to problems. Ours.
+pub const PROBLEM_POLL: Duration = Duration::from_secs(2);
+/// How long a problem must last, or be gone, before a notification is sent. Ours: a restart is shorter.
+pub const PROBLEM_HOLD: Duration = Duration::from_secs(15);
+/// How long the effects of a problem must be unchanged before it is reported, unless it has lasted twice
+/// [`PROBLEM_HOLD`]. A shorter gap does not interrupt a problem, and an object that has had it this long joins the
+/// message of another. Ours.
+pub const PROBLEM_SETTLE: Duration = Duration::from_secs(5);
+/// How long a new leader reports nothing. Ours: agents reconnect and repeat their reports sooner.
+pub const PROBLEM_WARM_UP: Duration = Duration::from_secs(30);
+/// How long an effect may outlast its cause before it is reported as a problem of its own. Ours.
+pub const PROBLEM_OUTLAST: Duration = Duration::from_secs(120);
+/// Objects in one notification. More: they follow in another. Ours.
+pub const PROBLEM_OBJECTS: usize = 100;
+/// Effects that a notification lists. More: it counts them. Ours.
+pub const PROBLEM_EFFECTS: usize = 30;
+/// Characters in the message of a listed effect. More: cut off. Ours.
+pub const PROBLEM_EFFECT_CHARS: usize = 200;
+/// Notifications about problems that one round queues. More: they wait for the next. Ours.
+pub const PROBLEM_MESSAGES: usize = 20;
+/// Reported pairs of a problem and an object that have not ended. More: new ones wait. Ours.
+pub const PROBLEMS_REPORTED: usize = 10_000;
+const _: () = assert!(
+    PROBLEM_POLL.as_secs() < PROBLEM_SETTLE.as_secs()
+        && PROBLEM_SETTLE.as_secs() < PROBLEM_HOLD.as_secs()
+);
 
 /// Host names for which the cluster stores a certificate. More: those of the newest services get none.
 pub const CERTIFICATE_HOSTS: usize = 4096;
@@ -224,6 +255,17 @@ pub const BASELINE_INSTANCES: usize = 2;
 pub const OFFSITE_RETRY: Duration = Duration::from_secs(300);
 /// How long an off-site backup may be older than two intervals. Longer: it is stale.
 pub const OFFSITE_GRACE: Duration = Duration::from_secs(60);
+
+/// Nodes that the ledger remembers for monitoring. More: a new node is a scrape target only while it is alive. Ours: as
+/// many as gossip holds.
+pub const KNOWN_MEMBERS: usize = 10_000;
+/// Records of members that one transaction changes. More: they wait for the next round. Ours.
+pub const MEMBER_WRITES: usize = 500;
+/// The shortest pause between two comparisons of gossip with those records. Ours.
+pub const MEMBER_TICK: Duration = Duration::from_secs(1);
+/// How long a new leader waits for a recorded node that it has not seen alive. Later: the node has failed. Ours: two of
+/// gossip's longest intervals between attempts to reconnect.
+pub const MEMBER_SETTLE: Duration = Duration::from_secs(60);
 
 /// How often the leader examines a project operation in progress. Ours.
 pub const OPERATION_TICK: Duration = Duration::from_millis(200);

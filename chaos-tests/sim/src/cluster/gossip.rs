@@ -29,6 +29,10 @@ impl Gossip {
     pub(super) fn stop(&mut self) {
         *self = Gossip::default();
     }
+
+    pub(super) fn members(&self) -> impl Iterator<Item = &Member> {
+        self.machine.iter().flat_map(Membership::members)
+    }
 }
 
 /// After the last fault, how long a suspect may take to hear of it and to refute.

@@ -12,7 +12,8 @@ const FAULTY: Duration = Duration::from_secs(60);
 /// Far more seeds than needed, so that a change of a state machine only makes the search longer.
 const SEEDS: u64 = 400;
 /// Seed 1 of the whole world has sites, which make it slow. It shows these bugs only at its end, or not at all.
-const FROM_SEED_2: [&str; 3] = [
+const FROM_SEED_2: [&str; 4] = [
+    "FailedMembersCountAsLeft",
     "RefusedSnapshotReplacesOlder",
     "RevokeBeforeRemoval",
     "SilentAgentIsIdle",
@@ -152,6 +153,7 @@ fn wrong_kills_and_deletions_of_controllers_are_found() {
         "RefusedSnapshotReplacesOlder",
         "ImageUsersIgnored",
         "RevokeBeforeRemoval",
+        "FailedMembersCountAsLeft",
         "ServersetsForgetInstances",
         "ProjectStagesOverlap",
     ];

@@ -8,6 +8,7 @@ pub mod backups;
 pub mod controllers;
 pub mod drive;
 pub mod events;
+pub mod known_members;
 pub mod limits;
 pub mod metrics;
 pub mod notify;

@@ -30,6 +30,7 @@ impl Cluster {
             Kind::Evictions => drive(host, evictions::controller()),
             Kind::Images => drive(host, images::controller(self)),
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
+            Kind::Members => drive(host, crate::cluster::whole::members::controller(self, host)),
             Kind::Networks => drive(host, networks::controller()),
             Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),

@@ -69,6 +69,8 @@ pub(in crate::cluster) struct Shells {
     pub counts: BTreeMap<&'static str, u64>,
     /// The rounds that each controller has started.
     pub rounds: BTreeMap<Kind, u64>,
+    /// What the gossip of each master shows its controllers.
+    pub members: [crate::cluster::whole::members::Published; MASTERS],
 }
 
 impl Shells {
@@ -81,6 +83,7 @@ impl Shells {
             answers: BTreeMap::new(),
             counts: BTreeMap::new(),
             rounds: BTreeMap::new(),
+            members: Default::default(),
         }
     }
 }

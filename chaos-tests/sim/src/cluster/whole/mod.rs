@@ -16,6 +16,7 @@ mod gates;
 pub(super) mod images;
 mod lanes;
 mod layers;
+pub(super) mod members;
 mod mesos;
 pub(super) mod networks;
 pub(crate) mod notifications;
@@ -207,7 +208,9 @@ impl Cluster {
         self.oversubscribe();
         self.begin_phase(Phase::Removing);
         self.expect_within(CALM, Cluster::unremoved_whole);
+        self.lose_member();
         self.evict_nodes();
+        self.expect_within(CALM, |world| world.first_agent_differs(None));
         self.check_snapshot();
     }
 

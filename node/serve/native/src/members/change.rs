@@ -3,11 +3,15 @@
 use std::sync::Arc;
 
 use http::StatusCode;
+use shoal_api::NodeId;
 use shoal_api::member::{Member, MemberStatus};
+use shoal_controllers::members::KnownMember;
 use shoal_gossip_shell::gossip::{Removal, TagChange};
 use shoal_http::reply::{self, Reply};
+use shoal_master_shell::drive::mailbox::Mailbox;
+use shoal_master_shell::known_members;
 use shoal_membership::{EventBody, EventName};
-use shoal_v1::members::{ChangeTags, NewUserEvent, RemoveMember};
+use shoal_v1::members::{ChangeTags, MemberInfo, NewUserEvent, RemoveMember};
 use shoal_v1::responses::Empty;
 
 use super::{Call, Outcome, bad, ended, payload};
@@ -22,18 +26,14 @@ impl Call<'_> {
         Ok(reply::json(StatusCode::ACCEPTED, &Empty {}))
     }
 
-    /// Takes a member that failed off the list.
+    /// Takes a member that failed off the list, and out of the ledger if this node is a master.
     pub async fn remove(&self) -> Outcome {
         let RemoveMember { member, prune } = self.json()?;
-        let found = find(&self.gossip.members(), &member)?;
-        let removable = match (found.status, prune) {
-            (MemberStatus::Failed, _) | (MemberStatus::Left, true) => true,
-            (MemberStatus::Left, false) => {
-                return Ok(reply::json(StatusCode::OK, &super::row(&found)));
-            }
-            (MemberStatus::Alive | MemberStatus::Suspect | MemberStatus::Leaving, _) => false,
+        let found = match find(&self.gossip.members(), &member) {
+            Ok(found) => found,
+            Err(unknown) => return self.remove_forgotten(&member).await?.ok_or(unknown),
         };
-        if !removable {
+        if !matches!(found.status, MemberStatus::Failed | MemberStatus::Left) {
             return Err(Box::new(reply::problem(
                 StatusCode::CONFLICT,
                 format!(
@@ -48,9 +48,45 @@ impl Call<'_> {
             true => Removal::Prune,
             false => Removal::Leave,
         };
-        let removed = self.gossip.remove(found.id, how).await;
-        removed.map_err(|error| ended(&error))?;
+        if prune || found.status == MemberStatus::Failed {
+            let removed = self.gossip.remove(found.id, how).await;
+            removed.map_err(|error| ended(&error))?;
+        }
+        // The leader deletes the record of a member that has left, but may never see a pruned one leave.
+        if let Some((master, node, _)) = self.known(&found.id.to_string())
+            && let Err(error) = known_members::forget(master, node).await
+        {
+            tracing::warn!(%node, %error, "a removed member may stay a known member");
+        }
         Ok(reply::json(StatusCode::OK, &super::row(&found)))
+    }
+
+    /// Removes a node that only the ledger remembers. `None` if there is none.
+    async fn remove_forgotten(&self, wanted: &str) -> Result<Option<Reply>, Box<Reply>> {
+        let Some((master, node, known)) = self.known(wanted) else {
+            return Ok(None);
+        };
+        let forgotten = known_members::forget(master, node).await;
+        forgotten.map_err(|refused| Box::new(crate::v1::refusal(&refused)))?;
+        let row = MemberInfo {
+            id: node.to_string(),
+            name: Some(known.name),
+            addr: known.gossip,
+            status: MemberStatus::Failed.as_str().to_owned(),
+            tags: [("http", known.http), ("roles", known.roles)]
+                .map(|(key, value)| (key.to_owned(), value))
+                .into(),
+            generation: known.generation,
+        };
+        Ok(Some(reply::json(StatusCode::OK, &row)))
+    }
+
+    /// This node's master and its record of the node with this name or id.
+    fn known(&self, wanted: &str) -> Option<(&Mailbox, NodeId, KnownMember)> {
+        let records = self.api.board.watch_records().borrow().records.clone();
+        let mut all = records.list::<KnownMember>();
+        let (id, known) = all.find(|(id, it)| *id == wanted || it.name == wanted)?;
+        Some((self.api.master.get()?, id.parse().ok()?, known))
     }
 
     /// Changes the tags that an operator gave this node.

@@ -61,6 +61,7 @@ impl Call<'_> {
             let (name, site) = (row.info.name.as_str(), row.info.site().unwrap_or_default());
             let labels = [
                 ("__meta_shoal_node", name.to_owned()),
+                ("__meta_shoal_roles", "agent".to_owned()),
                 ("__meta_shoal_site", site.to_string()),
                 (
                     "__metrics_path__",

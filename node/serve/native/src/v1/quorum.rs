@@ -1,10 +1,11 @@
 //! The quorum: who votes, who leads, and how an operator changes that.
 
 use http::StatusCode;
-use shoal_api::RaftId;
 use shoal_api::member::MemberStatus;
+use shoal_api::{Feature, RaftId};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, MasterInfo, Refused, Request};
+use shoal_master_shell::known_members;
 use shoal_serve_core::forward::{PASSED_ON, forward};
 use shoal_serve_core::state::Api;
 use shoal_v1::quorum::{Leader, Quorum, QuorumChange, QuorumChanged, QuorumMaster};
@@ -104,8 +105,19 @@ impl Call<'_> {
     pub(super) async fn quorum_remove(&self) -> Outcome {
         let which: QuorumChange = self.json()?;
         let raft = self.named(which)?;
-        self.as_leader("/shoal/v1/quorum/remove", Request::RemoveMaster(raft))
-            .await
+        let state = self.stale().await?.state;
+        let removing = self.as_leader("/shoal/v1/quorum/remove", Request::RemoveMaster(raft));
+        let reply = removing.await?;
+        // The ledger does not show whether an operator or the leader removed a master, and only this ends its alert.
+        if let Some(node) = state.charter.master(raft).map(|it| it.node)
+            && reply.status().is_success()
+            && state.level().supports(Feature::KnownMembers)
+            && state.offers.agent_of(node).is_none()
+            && let Err(error) = known_members::forget(self.master, node).await
+        {
+            tracing::warn!(%node, %error, "a removed master stays a known member");
+        }
+        Ok(reply)
     }
 
     pub(super) async fn quorum_promote(&self) -> Outcome {

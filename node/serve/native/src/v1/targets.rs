@@ -1,15 +1,17 @@
-//! `GET /shoal/v1/targets`: what Prometheus can scrape, in the form of its HTTP service discovery: every node, and
-//! every port of every instance of a service.
+//! `GET /shoal/v1/targets`: what Prometheus can scrape, in the form of its HTTP service discovery: every node, alive
+//! or failed, and every port of every instance of a service.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use http::StatusCode;
 use serde_json::Value;
-use shoal_api::member::MemberStatus;
+use shoal_api::member::{Member, MemberStatus};
 use shoal_api::{HostPort, TaskState};
-use shoal_gossip_shell::tags;
+use shoal_controllers::members::KnownMember;
 use shoal_http::reply;
+use shoal_ledger::records::Records;
 use shoal_marathon::stored;
+use shoal_master_shell::known_members;
 use shoal_v1::targets::ScrapeTarget;
 
 use super::{Call, Outcome};
@@ -18,24 +20,10 @@ impl Call<'_> {
     pub(super) async fn targets(&self) -> Outcome {
         let view = self.view().await?;
         let (services, sight) = (&view.state.services, self.sight());
-        let members = self.api.board.members();
-        let living = members
-            .iter()
-            .filter(|member| member.status == MemberStatus::Alive && sight.prefix().is_none());
-        let nodes = living.filter_map(|member| {
-            let http = tags::http(member)?;
-            let name = member.name.as_ref().map_or("", |name| name.as_str());
-            let mut labels = BTreeMap::from([("__meta_shoal_node".to_owned(), name.to_owned())]);
-            if self.api.scheme() == "https" {
-                labels.insert("__scheme__".to_owned(), "https".to_owned());
-            }
-            Some(ScrapeTarget {
-                targets: vec![http.to_string()],
-                labels,
-            })
-        });
-        let mut targets: Vec<ScrapeTarget> = nodes.collect();
+        let mut targets = Vec::new();
         if sight.prefix().is_none() {
+            let nodes = nodes(&view.state.records, &self.api.board.members());
+            targets.extend(nodes.into_iter().map(|it| target(it, self.api.scheme())));
             targets.extend(self.relayed_targets(&view.state));
         }
         for (id, row) in services.services() {
@@ -80,5 +68,36 @@ impl Call<'_> {
             }
         }
         Ok(reply::json(StatusCode::OK, &targets))
+    }
+}
+
+/// The live members, and the recorded nodes that have not left. A live node displaces one with its name or address.
+fn nodes(records: &Records, members: &[Member]) -> Vec<KnownMember> {
+    let alive = members.iter().filter(|it| it.status == MemberStatus::Alive);
+    let mut nodes = Vec::from_iter(alive.filter_map(known_members::describe));
+    let names = BTreeSet::from_iter(nodes.iter().map(|it| it.name.clone()));
+    let addresses = BTreeSet::from_iter(nodes.iter().map(|it| it.http.clone()));
+    let gossip = BTreeMap::from_iter(members.iter().map(|it| (it.id.to_string(), it)));
+    for (id, known) in records.list::<KnownMember>() {
+        let has_left = gossip.get(id).is_some_and(|it| known.has_left(it));
+        if !has_left && !names.contains(&known.name) && !addresses.contains(&known.http) {
+            nodes.push(known);
+        }
+    }
+    nodes.retain(|it| !it.http.is_empty());
+    nodes
+}
+
+fn target(node: KnownMember, scheme: &str) -> ScrapeTarget {
+    let mut labels = BTreeMap::from([
+        ("__meta_shoal_node".to_owned(), node.name),
+        ("__meta_shoal_roles".to_owned(), node.roles),
+    ]);
+    if scheme == "https" {
+        labels.insert("__scheme__".to_owned(), scheme.to_owned());
+    }
+    ScrapeTarget {
+        targets: vec![node.http],
+        labels,
     }
 }
