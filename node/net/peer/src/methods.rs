@@ -9,6 +9,7 @@ use shoal_host::roles::NodeRoles;
 enum Dialer {
     Master,
     Agent,
+    MasterOrAgent,
     Any,
 }
 
@@ -38,7 +39,7 @@ fn rule(purpose: Purpose) -> (Dialer, Proof) {
         | Purpose::Inventory
         | Purpose::Audit => (Dialer::Agent, Proof::Certificate),
         Purpose::Secrets => (Dialer::Agent, Proof::CertificateAlways),
-        Purpose::Upgrade => (Dialer::Any, Proof::Certificate),
+        Purpose::Upgrade => (Dialer::MasterOrAgent, Proof::Certificate),
         Purpose::Trust => (Dialer::Any, Proof::KnownKey),
         Purpose::Enroll => (Dialer::Any, Proof::JoinToken),
     }
@@ -49,6 +50,7 @@ pub fn allows(purpose: Purpose, dialer: NodeRoles, listener: NodeRoles) -> bool 
     let has_role = match rule(purpose).0 {
         Dialer::Master => dialer.master,
         Dialer::Agent => dialer.agent,
+        Dialer::MasterOrAgent => dialer.master || dialer.agent,
         Dialer::Any => true,
     };
     has_role && listener.master
@@ -72,7 +74,7 @@ mod tests {
             let allowed = all.filter(|it| allows(*it, NodeRoles::from_bits(bits), master));
             allowed.map(Purpose::label).collect::<Vec<_>>().join(" ")
         };
-        assert_eq!(open(0), "enroll trust upgrade");
+        assert_eq!(open(0), "enroll trust");
         assert_eq!(open(1), "raft forward bootstrap enroll trust upgrade");
         assert_eq!(
             open(2),

@@ -28,7 +28,7 @@ pub fn sign(trust: &TrustStore, to: NodeId, path: &str) -> Option<String> {
     Some(format!("{SCHEME}{}", parts.join(".")))
 }
 
-/// The node that signed a header for `path` on this node, unless it is evicted or certified for another site.
+/// The agent that signed a header for `path` on this node, unless it is evicted or certified for another site.
 pub fn verify(trust: &TrustStore, header: &str, path: &str) -> Option<NodeId> {
     let mut parts = header
         .strip_prefix(SCHEME)?
@@ -53,7 +53,8 @@ pub fn verify(trust: &TrustStore, header: &str, path: &str) -> Option<NodeId> {
     algorithm
         .verify_signature(key, message(own.node, path).as_bytes(), &signature)
         .ok()?;
-    (sender.site == own.site && !state.bundle.is_evicted(sender.node)).then_some(sender.node)
+    let is_neighbour = sender.roles.agent && sender.site == own.site;
+    (is_neighbour && !state.bundle.is_evicted(sender.node)).then_some(sender.node)
 }
 
 fn message(to: NodeId, path: &str) -> String {

@@ -75,10 +75,10 @@ pub async fn connect(
     Ok((socket, info))
 }
 
-/// Dials the HTTPS port of one node, whatever its roles are. Another node at that address receives no data.
+/// Dials the HTTPS port of one agent. Another node at that address receives no data.
 ///
 /// # Errors
-/// The handshake fails, or the certificate is not that of `node`.
+/// The handshake fails, or the certificate is not that of an agent on `node`.
 pub async fn connect_node(
     trust: &TrustStore,
     node: NodeId,
@@ -139,7 +139,7 @@ fn algorithms() -> WebPkiSupportedAlgorithms {
     provider().signature_verification_algorithms
 }
 
-/// Accepts the given node, or else any master, unless it is evicted. The address and the time do not matter.
+/// Accepts the given agent, or else any master, unless it is evicted. The address and the time do not matter.
 #[derive(Debug)]
 struct NodeVerifier(Anchor, WebPkiSupportedAlgorithms, Option<NodeId>);
 
@@ -163,7 +163,8 @@ impl NodeVerifier {
             Anchor::Pin(pin) => chain::pinned(chain, pin).ok_or(HandshakeError::OtherPin)?,
         };
         match self.2 {
-            Some(node) if node == info.identity.node => Ok(()),
+            // Any member can announce itself as an agent in gossip.
+            Some(node) if node == info.identity.node && info.identity.roles.agent => Ok(()),
             Some(_) => Err(HandshakeError::Untrusted),
             None if info.identity.roles.master => Ok(()),
             None => Err(HandshakeError::NoMaster(info.identity.node)),

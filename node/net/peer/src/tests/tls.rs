@@ -493,6 +493,19 @@ async fn only_a_node_of_the_same_site_dials_the_agent_of_a_site() {
     }
 }
 
+#[tokio::test]
+async fn a_member_is_not_dialled_as_an_agent() {
+    let cluster = Cluster::new();
+    let trust = |node, roles| cluster.node(node, roles).trust.unwrap();
+    let (acceptor, agent) = (tls::acceptor(&trust(1, MEMBER)).unwrap(), trust(2, AGENT));
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let stream = TcpStream::connect(listener.local_addr().unwrap()).await;
+    let dialing = connect_node(&agent, NodeId(1), stream.unwrap());
+    let accepting = tls::accept(&acceptor, listener.accept().await.unwrap().0);
+    let (dialed, _accepted) = tokio::join!(dialing, accepting);
+    assert!(dialed.is_err());
+}
+
 #[test]
 fn a_node_proof_outlives_its_certificate_but_is_bound_to_its_receiver_path_and_site() {
     let (mut cluster, foreign) = (Cluster::new(), Cluster::new());
@@ -508,6 +521,7 @@ fn a_node_proof_outlives_its_certificate_but_is_bound_to_its_receiver_path_and_s
     assert_eq!(accepted(&expired, 1, "/b"), None);
     assert_eq!(accepted(&expired, 3, "/a"), None);
     assert_eq!(accepted(&foreign.node(2, AGENT), 1, "/a"), None);
+    assert_eq!(accepted(&cluster.node(5, MEMBER), 1, "/a"), None);
     let elsewhere = NodeIdentity {
         site: Some("other".to_owned()),
         ..cluster.named(4, AGENT)
