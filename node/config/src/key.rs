@@ -558,14 +558,17 @@ impl Setting for Vec<HostPort> {
 
 impl Setting for Vec<NodeRole> {
     const SHAPE: Shape = Shape::List;
-    const RANGE: &'static str = "`master`, `agent`, both or none";
+    const RANGE: &'static str = "`master`, `agent`, both, or `member` for neither";
     const PLACEHOLDER: &'static str = "ROLE";
 
     fn read(texts: &[String]) -> Result<Self, String> {
         let role = |text: &String| match text.as_str() {
             "master" => Ok(NodeRole::Master),
             "agent" => Ok(NodeRole::Agent),
-            other => Err(format!("'{other}' is not a role, expected master or agent")),
+            "member" => Ok(NodeRole::Member),
+            other => Err(format!(
+                "'{other}' is not a role, expected master, agent or member"
+            )),
         };
         texts.iter().map(role).collect()
     }

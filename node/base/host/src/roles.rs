@@ -11,6 +11,8 @@ pub enum NodeRole {
     Master,
     /// It offers resources and runs tasks.
     Agent,
+    /// It only gossips. Every master and agent is a member too.
+    Member,
 }
 
 impl NodeRole {
@@ -19,6 +21,7 @@ impl NodeRole {
         match self {
             NodeRole::Master => "master",
             NodeRole::Agent => "agent",
+            NodeRole::Member => "member",
         }
     }
 }

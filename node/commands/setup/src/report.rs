@@ -6,12 +6,13 @@ use serde::Serialize;
 use shoal_cli::list::confirm;
 use shoal_cli::output::OutputForm;
 use shoal_host::failure::Failure;
+use shoal_host::roles::NodeRole;
 use shoal_pki::TrustStore;
 use shoal_v1::join_tokens::{CreatedJoinToken, role_names};
 
 use crate::launch::Launch;
 use crate::plan::{Plan, Stage};
-use crate::token::describe;
+use crate::token::{MEMBER_NOTICE, describe};
 
 /// The result of a command. `-o json` prints its fields and `launch`.
 #[derive(Debug, Serialize)]
@@ -87,6 +88,9 @@ impl Report {
                 "Move the recovery key off this machine and keep it safe. A backup cannot be restored without it."
                     .to_owned(),
             );
+        }
+        if self.roles == [NodeRole::Member.as_str()] {
+            lines.push(format!("\n{MEMBER_NOTICE}"));
         }
         lines.push(format!("\n{}", self.status(launch)));
         for created in self.join_tokens.iter().flatten() {

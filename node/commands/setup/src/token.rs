@@ -21,7 +21,7 @@ use shoal_v1::join_tokens::{
 pub enum TokenCommand {
     /// Create a join token, and print it once.
     Create {
-        /// The roles that a node may join with, separated by commas.
+        /// The roles that a node may join with, separated by commas. A member also receives the gossip key.
         #[arg(
             long,
             alias = "role",
@@ -33,10 +33,10 @@ pub enum TokenCommand {
         /// The remote site of the nodes. They gossip only within it, and receive only its work and secrets.
         #[arg(long)]
         site: Option<String>,
-        /// How long the token is valid, such as 30m, 12h or 7d [default: 1h for masters, 24h for agents]
+        /// How long the token is valid, such as 30m, 12h or 7d [default: 1h for masters, 24h for others]
         #[arg(long, value_name = "TIME", value_parser = shoal_cli::flags::ago)]
         ttl: Option<Duration>,
-        /// How many nodes may join with it [default: 2 for masters, unlimited for agents]
+        /// How many nodes may join with it [default: 2 for masters, unlimited for others]
         #[arg(long, value_name = "COUNT")]
         uses: Option<u32>,
     },
@@ -48,6 +48,10 @@ pub enum TokenCommand {
         id: String,
     },
 }
+
+/// What an operator must know before a plain member joins.
+pub(crate) const MEMBER_NOTICE: &str = "A member runs no tasks and gets no secrets, but it receives the gossip key. With that key it can read \
+    and forge gossip: report nodes as failed, and send events and queries that run the event handlers of other nodes.";
 
 const COLUMNS: [ColumnOf<JoinTokenInfo>; 5] = [
     ColumnOf::new("ID", |row| row.id.clone()),
@@ -86,6 +90,9 @@ pub fn run(client: &Client, form: OutputForm, command: &TokenCommand) -> Result<
                 say(format_args!(
                     "created join token {id} for {roles} ({terms}); pass it to `shoal cluster join`"
                 ));
+                if info.roles == [NodeRole::Member.as_str()] {
+                    say(format_args!("{MEMBER_NOTICE}"));
+                }
             }
             confirm(form, &document, &format!("{token}\n"))
         }

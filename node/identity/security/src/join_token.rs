@@ -233,6 +233,12 @@ impl Terms {
                     .to_owned(),
             );
         }
+        if self.site.is_some() && !self.roles.agent {
+            return Err(
+                "masters cannot monitor a plain member in a remote site; omit the site, or use the role agent"
+                    .to_owned(),
+            );
+        }
         if !self.site.as_deref().is_none_or(is_site) {
             let most = shoal_pki::limits::SITE_CHARACTERS;
             return Err(format!(

@@ -19,7 +19,7 @@ pub fn revoke_path(id: &str) -> String {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct CreateJoinToken {
-    /// `master`, `agent` or both. Empty means `agent`.
+    /// `master`, `agent`, both, or `member` for a node that only gossips. Empty means `agent`.
     pub roles: Vec<String>,
     /// The site of the nodes that join with it.
     pub site: Option<String>,
@@ -85,7 +85,5 @@ pub struct JoinTokenList {
 
 /// Roles as the documents and the configuration list them.
 pub fn role_names(roles: NodeRoles) -> Vec<String> {
-    let all = [(roles.master, "master"), (roles.agent, "agent")];
-    let held = all.into_iter().filter(|(is_held, _)| *is_held);
-    held.map(|(_, name)| name.to_owned()).collect()
+    roles.to_string().split(',').map(str::to_owned).collect()
 }

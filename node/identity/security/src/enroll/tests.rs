@@ -140,6 +140,24 @@ fn an_agent_gets_its_site_but_no_cluster_key_and_no_name_of_a_master() {
 }
 
 #[test]
+fn a_token_for_members_grants_no_other_role() {
+    let mut cluster = Cluster::new();
+    let token = cluster.token(0, None);
+    for roles in [MASTER, AGENT] {
+        let refused = cluster.join(&application(&token, 1, roles));
+        assert_eq!(refused.err(), Some("wrong_role"));
+    }
+    let mut member = application(&token, 1, 0);
+    let grant = cluster.join(&member).unwrap();
+    let info = CertificateInfo::parse(&grant.certificate).unwrap();
+    assert!(info.identity.uri().ends_with("/member"));
+    assert_eq!(grant.cluster_key, None);
+    // A repeated join needs no token, so it must not change the roles.
+    member.roles = AGENT;
+    assert_eq!(cluster.join(&member).err(), Some("wrong_role"));
+}
+
+#[test]
 fn a_name_is_taken_while_its_node_starts_or_is_alive() {
     let mut cluster = Cluster::new();
     let token = cluster.token(AGENT, None);

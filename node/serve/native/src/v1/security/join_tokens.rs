@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use http::StatusCode;
+use shoal_api::Feature;
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::{self, Reply};
 use shoal_ledger::records::Records;
+use shoal_master::Refused;
 use shoal_pki::Authority;
 use shoal_pki::records::JoinTokenRecord;
 use shoal_security::join_token::{JoinToken, Terms, is_expired, make_room};
@@ -14,7 +16,7 @@ use shoal_security::{enroll, limits};
 use shoal_serve_core::route::security::JoinTokenRoute;
 use shoal_v1::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 
-use super::{Call, Outcome, pki_problem, problem};
+use super::{Call, Outcome, pki_problem, problem, refusal};
 
 impl Call<'_> {
     pub(super) async fn join_tokens(&self, route: JoinTokenRoute) -> Outcome {
@@ -39,6 +41,12 @@ impl Call<'_> {
     async fn create_join_token(&self) -> Outcome {
         self.trust()?;
         let terms = terms(self.json()?).map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+        let feature = Feature::KnownMembers;
+        if terms.roles == NodeRoles::default()
+            && !self.view().await?.state.level().supports(feature)
+        {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
+        }
         let created = self.update_records(|records, transaction| {
             let now = clock::calendar();
             if !make_room(records, transaction, now) {
@@ -90,7 +98,8 @@ fn terms(request: CreateJoinToken) -> Result<Terms, String> {
         match role.as_str() {
             "master" => roles.master = true,
             "agent" => roles.agent = true,
-            _ => return Err("a role is `master` or `agent`".to_owned()),
+            "member" => {}
+            _ => return Err("a role is `master`, `agent` or `member`".to_owned()),
         }
     }
     let standard = Terms::standard(roles);
@@ -115,7 +124,10 @@ mod tests {
         assert_eq!(limits("{}"), Ok((2, 86_400, None)));
         assert_eq!(limits(r#"{"roles":["master"]}"#), Ok((1, 3600, Some(2))));
         assert_eq!(limits(r#"{"ttl_seconds":5,"uses":9}"#), Ok((2, 5, Some(9))));
+        assert_eq!(limits(r#"{"roles":[]}"#), Ok((2, 86_400, None)));
+        assert_eq!(limits(r#"{"roles":["member"]}"#), Ok((0, 86_400, None)));
         for bad in [
+            r#"{"site":"oslo","roles":["member"]}"#,
             r#"{"roles":["admin"]}"#,
             r#"{"ttl_seconds":0}"#,
             r#"{"ttl_seconds":18446744073709551615}"#,
