@@ -50,6 +50,8 @@ pub const FILE_BYTES: usize = 1024 * 1024;
 pub const FILES: usize = 1_000;
 /// Private networks of one workload.
 pub const PRIVATE_NETWORKS: usize = 16;
+/// Ports in the `expose` of one service. More: refused.
+pub const EXPOSED_PORTS: usize = 64;
 /// Aliases of one workload in one private network.
 pub const NETWORK_ALIASES: usize = 32;
 /// Bytes in the name of a private network, and in an alias. Source: RFC 1035.

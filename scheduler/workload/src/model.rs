@@ -16,6 +16,7 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("colocate", Feature::HostDirectories),
     ("digests", Feature::DockerRules),
     ("dns", Feature::DockerRules),
+    ("expose", Feature::NeighbourFailures),
     ("groups", Feature::DockerRules),
     ("health.update_failures", Feature::UpdateProbes),
     ("image.confined", Feature::DockerRules),

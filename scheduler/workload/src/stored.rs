@@ -1,8 +1,11 @@
 //! A workload as the `definition` of a service or a job in the ledger.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shoal_api::extension::Extension;
+use shoal_api::private_network::PrivateNetworks;
 use shoal_builtin::extension::{WORKLOAD_PREFIX, of_definition};
 
 use crate::model::{Job, Lane, Port, Protocol, Service};
@@ -44,6 +47,18 @@ impl Service {
     pub fn all_ports(&self) -> impl Iterator<Item = (&String, &Port)> {
         let of_sidecars = self.sidecars.values().flat_map(|it| &it.ports);
         self.ports.iter().chain(of_sidecars)
+    }
+
+    /// The TCP ports that it declares on its private address, each once. `compiled` has the numbers of `ports`.
+    pub fn private_tcp_ports(&self, compiled: &PrivateNetworks) -> Vec<u16> {
+        let is_tcp = |name: &str| {
+            let mut all = self.all_ports();
+            all.any(|(own, port)| own == name && port.protocol != Some(Protocol::Udp))
+        };
+        let named = compiled.ports.iter().filter(|it| is_tcp(&it.0));
+        let all = self.expose.iter().copied().chain(named.map(|it| it.1));
+        let mut seen = BTreeSet::new();
+        all.filter(|it| seen.insert(*it)).collect()
     }
 
     /// The published ports, by name, that an [`Extension`] cannot describe.

@@ -20,6 +20,8 @@ pub struct Context {
     pub is_all_level3: bool,
     /// The native names of the volumes whose NFS options are ignored.
     pub local_volumes: BTreeSet<String>,
+    /// Whether the cluster can store the key `expose`.
+    pub stores_expose: bool,
 }
 
 impl Context {

@@ -30,3 +30,5 @@ pub const INLINE_ENTRIES: usize = 100;
 pub const DIAGNOSTICS: usize = 500;
 /// Protections that the warning about a service's Traefik labels names. It omits further middlewares.
 pub const NAMED_PROTECTIONS: usize = 4;
+/// Ports of one `expose` that are recorded. The native key takes no more.
+pub const EXPOSED_PORTS: usize = 64;

@@ -203,6 +203,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
         [None, Some(mut after)]
             if after.snapshots.is_some()
                 || after.stay_on_agent.or(after.colocate).is_some()
+                || !after.expose.is_empty()
                 || after.restart.per_index
                 || after.update.max_error_rate.is_some()
                 || after.all_ports().any(|(_, it)| {
@@ -212,6 +213,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
         {
             after.snapshots = None;
             (after.stay_on_agent, after.colocate) = (None, None);
+            after.expose.clear();
             after.update.max_error_rate = None;
             let of_sidecars = after
                 .sidecars

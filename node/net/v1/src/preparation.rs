@@ -70,7 +70,10 @@ impl ProjectRequest {
 impl ProjectPlan {
     /// The context of the final translation.
     pub fn context(&self, outline: &Outline) -> Context {
-        outline.keeping(&self.earlier, &self.local_volumes)
+        Context {
+            stores_expose: self.stores_expose,
+            ..outline.keeping(&self.earlier, &self.local_volumes)
+        }
     }
 
     /// Completes each definition, and gives the jobs in `depends_on` the builds of their services.

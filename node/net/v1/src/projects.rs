@@ -44,6 +44,9 @@ pub struct ProjectPlan {
     /// The names of the NFS volumes that stay local.
     #[serde(default)]
     pub local_volumes: std::collections::BTreeSet<String>,
+    /// Whether the cluster can store the key `expose`.
+    #[serde(default)]
+    pub stores_expose: bool,
     /// The keys to add to the other services, by id.
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
     /// The value of the key `digests`, by id.

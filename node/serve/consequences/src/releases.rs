@@ -68,12 +68,13 @@ pub fn at_current_scale(
     spec
 }
 
-/// Whether two versions differ at most in their scale, their update policy and `restart.on_apply`.
+/// Whether two versions differ at most in their scale, their update policy, `expose` and `restart.on_apply`.
 pub fn is_same_release(one: &ServiceSpec, other: &ServiceSpec) -> bool {
     let release = |spec: &ServiceSpec| {
         Service::stored(&spec.definition).map(|it| Service {
             update: Default::default(),
             digests: Default::default(),
+            expose: Vec::new(),
             restart: Restart {
                 on_apply: None,
                 ..it.restart

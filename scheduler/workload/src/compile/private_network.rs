@@ -8,7 +8,7 @@ use shoal_api::{ServiceId, ServiceSpec};
 
 use super::key::Key;
 use super::named::{is_path, split_site};
-use crate::limits::{NETWORK_ALIASES, NETWORK_NAME_BYTES, PRIVATE_NETWORKS};
+use crate::limits::{EXPOSED_PORTS, NETWORK_ALIASES, NETWORK_NAME_BYTES, PRIVATE_NETWORKS};
 use crate::model::{Image, Job, Network, NetworkMode, PrivateNetwork, Runtime, Service, Short};
 
 /// The workload that joins.
@@ -22,6 +22,9 @@ struct Member<'a> {
 
 /// Adds the networks to each container of a service.
 pub(super) fn of_service(root: &Key, id: &ServiceId, service: &Service, spec: &mut ServiceSpec) {
+    root.at_most("expose", service.expose.len(), EXPOSED_PORTS);
+    let why = "0 is not a port; use numbers from 1 to 65535";
+    root.refuse_if(service.expose.contains(&0), "expose", why);
     let site = service.site.as_deref();
     let (group, name) = split_site(id, site).0.rsplit_once('/').unwrap_or_default();
     let member = Member {
@@ -229,6 +232,7 @@ mod tests {
                 json!({ "private_network": "a/../b" }),
                 "not the name of a network",
             ),
+            (json!({ "expose": [80, 0] }), "0 is not a port"),
             (
                 json!({ "private_network": "a@site" }),
                 "not the name of a network",

@@ -182,6 +182,9 @@ container! {
         /// Whether the `site` prefers an outage to a second process. The service then runs only under a lease from a
         /// majority of at least three agents. Default: false.
         pub exclusive: bool,
+        /// The TCP ports besides `ports` that neighbours in a `private_network` use. An update fails if one of them stops
+        /// accepting connections. A change restarts nothing.
+        pub expose: Vec<u16>,
         /// The readiness check. An update waits until each new instance passes it.
         pub ready: Option<Ready>,
         /// The time between leaving the routes and `pre_stop` or SIGTERM. Default: `"2s"` with a published port or a

@@ -98,6 +98,27 @@ fn keys_keep_their_meaning() {
 }
 
 #[test]
+fn the_exposed_tcp_ports_of_a_pod_are_kept_if_the_cluster_can_store_them() {
+    let context = crate::Context {
+        stores_expose: true,
+        ..Default::default()
+    };
+    let keys = "expose: [80, 53/udp, 0, z, 90-91/tcp]\n b: {image: i, network_mode: 'service:a', expose: [80, 70]}";
+    let native = |keys| super::read_in(&context, keys, &[]).native["shop/a"].take();
+    assert_has(&native(keys), "expose: [70, 80, 90, 91]");
+    assert_has(&native(keys)["sidecars"]["b"], "expose: null");
+    assert_has(
+        &native("expose: [80]\n  network_mode: host"),
+        "expose: null",
+    );
+    let many = native("expose: [1-65535]")["expose"]
+        .as_array()
+        .map(Vec::len);
+    assert_eq!(many, Some(crate::limits::EXPOSED_PORTS));
+    assert_has(&read(keys, &[]).native["shop/a"], "expose: null");
+}
+
+#[test]
 fn under_the_earlier_rules_a_database_image_gets_a_volume_by_its_name() {
     let native = super::read_in(
         &crate::Context::earlier(),

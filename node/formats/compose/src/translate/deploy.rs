@@ -84,6 +84,7 @@ pub(super) fn translate(service: &mut Service<'_>) {
     }
     if is_oneshot || service.extension.is("oneshot") {
         service.native.put("oneshot", true);
+        service.native.take("expose");
         if !written.has("healthcheck") {
             service.native.take("health");
         }

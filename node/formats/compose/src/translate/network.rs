@@ -9,11 +9,12 @@ use shoal_document::warning::Code;
 
 use super::{Service, names};
 use crate::context::Rules;
+use crate::limits::EXPOSED_PORTS;
 use crate::load::short;
 use crate::tree::{Tree, placed};
 
 pub(super) fn translate(service: &mut Service<'_>) {
-    // Every port is reachable in a private network, and `aliases` reads the other two keys.
+    // `expose` and `aliases` read these keys together with those of the sidecars.
     for key in ["expose", "links", "container_name"] {
         service.rest.take(key);
     }
@@ -66,6 +67,25 @@ pub(super) fn translate(service: &mut Service<'_>) {
             port(service, &mut item);
             service.rest.push("ports", item);
         }
+        expose(service);
+    }
+}
+
+/// Records the TCP ports that updates must keep open. Neighbours can reach every other port too.
+fn expose(service: &mut Service<'_>) {
+    if !service.context.stores_expose || !service.native.has("private_network") {
+        return;
+    }
+    let all = service.project.root.entries("services");
+    let pod = all.filter(|(name, _)| names::main(service.project, name) == service.name);
+    let ranges = pod.flat_map(|it| it.1.list("expose")).filter_map(|item| {
+        let text = item.str("").trim().to_ascii_lowercase();
+        short::range(text.strip_suffix("/tcp").unwrap_or(&text))
+    });
+    let ports = ranges.flatten().filter(|it| *it != 0).take(EXPOSED_PORTS);
+    let ports = BTreeSet::from_iter(ports);
+    if !ports.is_empty() {
+        service.native.put("expose", json!(ports));
     }
 }
 

@@ -36,7 +36,7 @@ const FOREIGN: &[(&str, &str)] = &[
     ("container docker", "image"),
     ("artifact artifacts uris", "fetch"),
     ("mounts volumemount volumemounts", "volumes"),
-    ("port portdefinitions portmappings expose", "ports"),
+    ("port portdefinitions portmappings", "ports"),
     ("healthcheck healthchecks checks livenessprobe", "health"),
     ("readiness readinesschecks readinessprobe", "ready"),
     ("upgradestrategy strategy rollingupdate", "update"),

@@ -610,8 +610,8 @@ fn an_edit_of_the_health_checks_keeps_the_native_keys_of_each() {
 }
 
 #[test]
-fn the_keys_of_placement_restart_nothing_and_survive_an_update_through_marathon() {
-    for key in ["stay_on_agent = false", "colocate = false"] {
+fn the_keys_that_only_masters_read_restart_nothing_and_survive_an_update_through_marathon() {
+    for key in ["stay_on_agent = false", "colocate = false", "expose = [80]"] {
         for level in [2, 3] {
             let (old, mut new) = (stored("", level).unwrap(), stored(key, 5).unwrap());
             let wanted = export::service(&new).native;

@@ -1,10 +1,11 @@
-//! Runs the controller of updates, has agents connect to instances as their data planes do, and collects error rates.
+//! Runs the controller of updates, has agents connect to instances as their data planes and neighbours do, and collects error rates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http_body_util::Full;
+use shoal_api::private_network::{self, Membership, PrivateNetworks};
 use shoal_api::{AgentId, Feature, HostPort, InstanceId, ServiceId};
 use shoal_builtin::services::{Path, ServiceRow};
 use shoal_client::copy::Order;
@@ -18,6 +19,7 @@ use shoal_proxy::setup::Settings;
 use shoal_proxy::traffic::Reading;
 use shoal_routes::table::{Deriver, Endpoint};
 use shoal_serve_core::state::Api;
+use shoal_workload::model::Service;
 use tokio::time::timeout;
 
 use super::copy::Copier;
@@ -86,8 +88,8 @@ pub(super) fn samples_of(
     samples
 }
 
-/// The connections that one agent is asked to open.
-type Targets = Vec<(Path, InstanceId, HostPort)>;
+/// A connection that an agent is asked to open.
+type Target = (Path, InstanceId, HostPort);
 
 async fn perform(copier: Copier, probe: Probe) -> Vec<Attempt> {
     let mut running = tokio::task::JoinSet::new();
@@ -102,8 +104,8 @@ async fn perform(copier: Copier, probe: Probe) -> Vec<Attempt> {
     running.join_all().await.into_iter().flatten().collect()
 }
 
-fn targets(probe: &Probe) -> BTreeMap<AgentId, Targets> {
-    let (state, mut all) = (&*probe.state, BTreeMap::<_, Targets>::new());
+fn targets(probe: &Probe) -> BTreeMap<AgentId, Vec<Target>> {
+    let (state, mut all) = (&*probe.state, BTreeMap::<_, Vec<_>>::new());
     let row = state.services.service(&probe.service);
     let endpoints = row.map(|row| Deriver::default().endpoints_of(state, &probe.service, row));
     for endpoint in endpoints.iter().flatten().take(PROBED_PORTS) {
@@ -126,7 +128,68 @@ fn targets(probe: &Probe) -> BTreeMap<AgentId, Targets> {
             }
         }
     }
+    for (agent, target) in row
+        .and_then(|it| private_targets(probe, it))
+        .unwrap_or_default()
+    {
+        all.entry(agent).or_default().push(target);
+    }
     all
+}
+
+/// The connections to the ports that the new definition declares in its private networks.
+fn private_targets(probe: &Probe, row: &ServiceRow) -> Option<Vec<(AgentId, Target)>> {
+    let (state, spec) = (&*probe.state, &row.goal.spec);
+    if !state.level().supports(Feature::NeighbourFailures) || spec.supervision().is_oneshot {
+        return None;
+    }
+    let own = spec.private_networks()?;
+    let ports = Service::stored(&spec.definition)?.private_tcp_ports(own);
+    let (agents, mut all) = (neighbours(state, row.number, own), Vec::new());
+    for port in ports.into_iter().take(PROBED_PORTS) {
+        let path = Path {
+            port: port.to_string(),
+            agent: String::new(),
+        };
+        let is_wanted = probe.paths.is_empty() || probe.paths.contains(&path);
+        for instance in probe.instances.iter().filter(|_| is_wanted) {
+            let placed = state
+                .services
+                .instance(*instance)
+                .and_then(|it| it.placed());
+            if let Some(ip) = placed.and_then(|it| private_network::address(&it.networks)) {
+                let target = (
+                    path.clone(),
+                    *instance,
+                    HostPort::new(&ip.to_string(), port),
+                );
+                all.extend(agents.iter().map(|it| (*it, target.clone())));
+            }
+        }
+    }
+    Some(all)
+}
+
+/// Connected agents that run an instance in one of a service's networks. Those of other services come first.
+fn neighbours(state: &State, service: u64, own: &PrivateNetworks) -> Vec<AgentId> {
+    let is_shared = |it: &Membership| own.networks.iter().any(|own| own.name == it.name);
+    let rows = state.services.services().map(|(_, row)| row);
+    let mut rows = Vec::from_iter(rows.filter(|row| {
+        (row.spec.private_networks()).is_some_and(|it| it.networks.iter().any(is_shared))
+    }));
+    rows.sort_by_key(|it| it.number == service);
+    let instances = rows
+        .iter()
+        .flat_map(|it| state.services.instances_of(it.number));
+    let routed = instances.filter_map(|(_, it)| it.placed()).filter(|it| {
+        let agent = state.offers.agent(it.agent);
+        it.serves()
+            && private_network::address(&it.networks).is_some()
+            && agent.is_some_and(|it| it.is_connected() && it.info.supports(Feature::UpdateProbes))
+    });
+    let mut seen = BTreeSet::new();
+    let agents = routed.map(|it| it.agent).filter(|it| seen.insert(*it));
+    agents.take(PROBING_AGENTS).collect()
 }
 
 /// The connected agents that forward TCP connections to a port, and can probe it.
@@ -152,8 +215,9 @@ fn entrances(state: &State, endpoint: &Endpoint) -> Vec<AgentId> {
     all.map(|(id, _)| id).collect()
 }
 
-async fn ask(copier: Copier, agent: AgentId, name: String, targets: Targets) -> Vec<Attempt> {
-    let addresses = Vec::from_iter(targets.iter().map(|it| it.2.to_string()));
+async fn ask(copier: Copier, agent: AgentId, name: String, targets: Vec<Target>) -> Vec<Attempt> {
+    // Several paths can share one connection.
+    let addresses = BTreeSet::from_iter(targets.iter().map(|it| it.2.to_string()));
     let body = Bytes::from(serde_json::to_vec(&addresses).expect("addresses are strings"));
     let sending = copier.send::<Vec<Option<String>>>(agent, Order::Connect, Full::new(body));
     let errors = timeout(PROBE_WAIT, sending)
@@ -161,29 +225,27 @@ async fn ask(copier: Copier, agent: AgentId, name: String, targets: Targets) -> 
         .ok()
         .and_then(Result::ok)
         .unwrap_or_default();
-    let attempts = targets
-        .into_iter()
-        .enumerate()
-        .map(|(at, (path, instance, address))| {
-            let error = match errors.get(at) {
-                None => Some(format!("agent {name} does not answer")),
-                Some(error) => error.as_ref().map(|it| {
-                    format!(
-                        "agent {name} {}",
-                        shoal_proxy::explain_failure(&address.to_string(), it)
-                    )
-                }),
-            };
-            counter(
-                &catalogue::UPDATE_PROBES,
-                &[if error.is_none() { "ok" } else { "failed" }],
-            )
-            .increment(1);
-            Attempt {
-                path,
-                instance,
-                error,
-            }
-        });
+    let errors = BTreeMap::from_iter(addresses.into_iter().zip(errors));
+    let attempts = targets.into_iter().map(|(path, instance, address)| {
+        let error = match errors.get(&address.to_string()) {
+            None => Some(format!("agent {name} does not answer")),
+            Some(error) => error.as_ref().map(|it| {
+                format!(
+                    "agent {name} {}",
+                    shoal_proxy::explain_failure(&address.to_string(), it)
+                )
+            }),
+        };
+        counter(
+            &catalogue::UPDATE_PROBES,
+            &[if error.is_none() { "ok" } else { "failed" }],
+        )
+        .increment(1);
+        Attempt {
+            path,
+            instance,
+            error,
+        }
+    });
     attempts.collect()
 }

@@ -1,13 +1,15 @@
 //! Holds an update until agents have connected to its new instances. From format level 4.
 //!
-//! A *path* is a port of the service, as one agent forwards it. Before the update changes an instance, the leader records
-//! the *baseline*: the paths that reach the old instances. A new instance's watch time starts only when all of those
-//! reach it too. The `updates` controller probes the paths and decides about failures.
+//! A *path* is a port of the service, as one agent forwards it or as its neighbours in a private network use it.
+//! Before the update changes an instance, the leader records the *baseline*: the paths that reach the old instances. A
+//! new instance's watch time starts only when all of those reach it too. The `updates` controller probes the paths and
+//! decides about failures.
 
 use shoal_api::{Feature, InstanceId, ServiceId};
 use shoal_ledger::{Proto, Table};
 
 use super::rollback::is_release;
+use crate::services::volumes::directories::Keys;
 use crate::services::{
     Action, ActionKind, Consequence, Context, Due, Moment, ServiceRow, Services,
 };
@@ -25,13 +27,13 @@ pub(crate) struct Verification {
     paths: Vec<Path>,
 }
 
-/// A published port or an ingress route on one agent.
+/// A published port or an ingress route on one agent, or a port in a private network.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Path {
-    /// The name of the service's port.
+    /// The name of the service's port, or the number of one in a private network.
     #[prost(string, tag = "1")]
     pub port: String,
-    /// The id of the agent.
+    /// The id of the agent. Empty in a private network, because neighbours can move during the update.
     #[prost(string, tag = "2")]
     pub agent: String,
 }
@@ -132,15 +134,18 @@ impl Services {
         let (new, old): (Vec<_>, Vec<_>) = self
             .instances_of(row.number)
             .partition(|(_, it)| it.configured == row.goal.configured);
+        // No definition has this key below its level.
+        let exposes = row.goal.spec.private_networks().is_some()
+            && !Keys::of(&row.goal.spec).expose.is_empty();
         let serving = old
             .iter()
             .filter_map(|(_, it)| it.placed())
-            .filter(|it| it.serves() && !it.ports.is_empty());
+            .filter(|it| it.serves() && (exposes || !it.ports.is_empty()));
         let mut agents = serving.filter_map(|it| now.fleet.agent(it.agent));
         // The data of such a service can choose its ports, and a rollback of its restart would change nothing.
         let (spec, former) = (&row.goal.spec, row.goal.former.as_ref());
         let only_restarts = former.is_some_and(|it| it.spec.definition == spec.definition);
-        if spec.ports.is_empty()
+        if (spec.ports.is_empty() && !exposes)
             || (only_restarts && spec.has_volumes())
             || !agents.any(|it| it.supports(Feature::UpdateProbes))
         {

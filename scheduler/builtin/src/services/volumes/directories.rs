@@ -340,12 +340,14 @@ impl Services {
     }
 }
 
-/// The keys of a native definition that only placement reads.
+/// The keys of a native definition that its compiled form lacks, and that apply reads.
 #[derive(Debug, Default, serde::Deserialize)]
 pub(crate) struct Keys {
     pub(crate) project: Option<String>,
     pub(crate) stay_on_agent: Option<bool>,
     pub(crate) colocate: Option<bool>,
+    #[serde(default)]
+    pub(crate) expose: Vec<u16>,
 }
 
 impl Keys {
