@@ -14,6 +14,7 @@ from pathlib import Path
 
 import echo
 from hosts import LAN_ADDRESS, Cluster, Host, child_of, isolate, run
+from neighbours import broken_neighbour, broken_neighbour_in_site, unreachable_update
 from tasks import PATIENCE_SECONDS, Task, apply, ask, check_echo, exchange, expect, service
 from testbed import CheckError, check, spawn, until
 from truth import Truth
@@ -345,6 +346,7 @@ def clean_up(cluster: Cluster) -> None:
 
 
 STEPS = [names, large_packets, ports, other_networks, forged_source, outsiders, instances, pods_and_jobs, deleted_bridge]
+STEPS += [broken_neighbour, broken_neighbour_in_site, unreachable_update]
 STEPS += [doctor, repairs, data_plane_crash, handovers, restarts, reboot, port_in_use, eviction, dark_site, clean_up]
 
 

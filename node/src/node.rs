@@ -516,7 +516,7 @@ impl Node {
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.rng);
         self.masters.follow_plans(&agent.window, &self.gossip);
         let sources = publish::sources(&self.me, &agent.window);
-        publish::route(&agent, channels, &dataplane, &stopped);
+        publish::route(&agent, channels, feed.clone(), &dataplane, &stopped);
         publish::float(
             &self.floating,
             &self.me,

@@ -19,7 +19,7 @@ use shoal_host::stop::Stop;
 use shoal_proxy::agent::{self, Settings};
 use shoal_proxy::follow::Feed;
 use shoal_proxy::networks::{Channels, Sources};
-use shoal_proxy::protocol::Routes;
+use shoal_proxy::protocol::{Failure, Routes};
 use tokio::sync::watch;
 
 /// Starts the supervisor of the data plane in the agent's `directory`.
@@ -165,13 +165,32 @@ pub fn float(
     });
 }
 
-/// Starts the agent's router of private networks.
-pub fn route(agent: &AgentRuntime, masters: Channels, dataplane: &Supervisor, stop: &Stop) {
+/// Starts the agent's router of private networks, and reports the instances that fail their neighbours.
+pub fn route(
+    agent: &AgentRuntime,
+    masters: Channels,
+    feed: Feed,
+    dataplane: &Supervisor,
+    stop: &Stop,
+) {
+    let (refusals, mut found) = watch::channel(Vec::<private::Refusal>::new());
+    tokio::spawn(async move {
+        while found.changed().await.is_ok() {
+            let all = found.borrow_and_update().clone().into_iter();
+            let all = all.map(|it| Failure {
+                service: it.service,
+                error: it.error,
+                ..Failure::default()
+            });
+            feed.report(|it| it.failed_neighbours = all.collect());
+        }
+    });
     let Channels { table, report } = masters;
     let (config, status) = dataplane.component::<shoal_dataplane::components::Networks>();
     let channels = private::Channels {
         table,
         report,
+        refusals,
         config,
         status,
     };

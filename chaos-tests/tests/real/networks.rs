@@ -100,6 +100,7 @@ fn a_private_network_spans_hosts_and_excludes_other_networks() {
         "ports",
         "other_networks",
         "forged_source",
+        "unreachable_update",
     ];
     let output = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/networks/run"))
         .arg(machine::shoal())

@@ -161,6 +161,7 @@ fn route_messages() -> Vec<Vec<u8>> {
         faults: vec![Default::default()],
         follows: true,
         broken_paths: vec![Default::default()],
+        failed_neighbours: vec![Default::default()],
         network: Some(Default::default()),
         forwarding: Some(Default::default()),
         nfs: Some(Default::default()),

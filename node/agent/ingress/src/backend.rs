@@ -60,7 +60,7 @@ impl Backend {
 
     pub fn suspect(&self, service: &str) -> Option<Suspect> {
         self.outcomes
-            .suspect(service, &self.address, self.pool().failed)
+            .suspect(service, &self.address, self.pool().failed, Instant::now())
     }
 
     pub fn is_suspended(&self) -> bool {
@@ -97,6 +97,10 @@ impl Backend {
         let stream = timeout(limits::INGRESS_CONNECT, self.open(dial)).await;
         attempt.ignore();
         let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        match stream {
+            Ok(_) => self.outcomes.accept(),
+            Err(_) => self.outcomes.refuse(),
+        }
         let failed = stream.is_err().then(Instant::now);
         let previous = std::mem::replace(&mut self.pool().failed, failed);
         if let (Err(error), None) = (&stream, previous) {

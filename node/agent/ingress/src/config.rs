@@ -231,6 +231,9 @@ pub struct Status {
     /// The instances whose requests fail.
     #[prost(message, repeated, tag = "60")]
     pub suspects: Vec<crate::outcomes::Suspect>,
+    /// The instances that have accepted a client, each as `HOST:PORT`.
+    #[prost(string, repeated, tag = "61")]
+    pub served: Vec<String>,
 }
 
 /// A port, a certificate or a route that the ingress cannot use.

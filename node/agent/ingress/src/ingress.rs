@@ -126,6 +126,7 @@ impl Ingress {
             .concat(),
             open_connections: open as u64,
             suspects: self.shared.table().suspects(),
+            served: self.shared.table().served(),
             ..self.shared.counters.status()
         }
     }

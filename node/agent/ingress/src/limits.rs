@@ -98,6 +98,10 @@ pub const ACCESS_LOG_UNUSED: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const FAILING_COUNT: u32 = 3;
 /// The least time from the first of them to the latest.
 pub const FAILING_AFTER: Duration = Duration::from_secs(10);
+/// The time within which failed connections count once, because one client causes several attempts.
+pub const FAILING_ATTEMPTS: Duration = Duration::from_secs(3);
+/// How long a new instance may take to accept its first connection. Without a health check, it is routed before it listens.
+pub const FAILING_START: Duration = Duration::from_secs(30);
 /// How long a failure is remembered.
 pub const FAILING_MEMORY: Duration = Duration::from_secs(30);
 /// The resolution of the recent traffic of a service.

@@ -2,11 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use http::{HeaderMap, HeaderName, StatusCode};
 use tokio::time::Instant;
 
-use crate::limits::{FAILING_AFTER, FAILING_COUNT, FAILING_MEMORY};
+use crate::limits::{
+    FAILING_AFTER, FAILING_ATTEMPTS, FAILING_COUNT, FAILING_MEMORY, FAILING_START,
+};
 
 static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 
@@ -22,15 +25,50 @@ pub struct Suspect {
     /// Whether it accepts connections and fails them. Otherwise a connection has failed, which a probe must confirm.
     #[prost(bool, tag = "3")]
     pub accepts: bool,
+    /// Whether several clients have failed to connect.
+    #[prost(bool, tag = "4")]
+    pub is_repeated: bool,
+}
+
+/// Failures without a success between them: the first, the latest, and their number.
+#[derive(Debug, Default)]
+struct Streak(Mutex<Option<(Instant, Instant, u32)>>);
+
+impl Streak {
+    /// A failure within `spacing` of the latest one does not count.
+    fn add(&self, now: Instant, spacing: Duration) {
+        let mut streak = self.lock();
+        *streak = Some(match streak.filter(|it| now - it.1 < FAILING_MEMORY) {
+            None => (now, now, 1),
+            Some(old) if now - old.1 < spacing => old,
+            Some((first, _, count)) => (first, now, count.saturating_add(1)),
+        });
+    }
+
+    fn is_long(&self, now: Instant) -> bool {
+        self.lock().is_some_and(|(first, latest, count)| {
+            count >= FAILING_COUNT
+                && latest - first >= FAILING_AFTER
+                && now - latest < FAILING_MEMORY
+        })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<(Instant, Instant, u32)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// The failed exchanges with one instance since its last successful one, and the totals of its HTTP requests.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Outcomes {
+    /// When the instance entered the routes.
+    since: Instant,
+    has_accepted: AtomicBool,
+    /// The failed connections. They matter only until the first successful one.
+    refusals: Streak,
     /// Keeps successes from locking.
     has_failed: AtomicBool,
-    /// The first failure, the latest, and their number.
-    streak: Mutex<Option<(Instant, Instant, u32)>>,
+    streak: Streak,
     requests: AtomicU64,
     errors: AtomicU64,
 }
@@ -39,7 +77,38 @@ pub struct Outcomes {
 #[derive(Debug)]
 pub struct Exchange<'a>(&'a Outcomes);
 
+impl Default for Outcomes {
+    fn default() -> Outcomes {
+        Outcomes {
+            since: Instant::now(),
+            has_accepted: AtomicBool::default(),
+            refusals: Streak::default(),
+            has_failed: AtomicBool::default(),
+            streak: Streak::default(),
+            requests: AtomicU64::default(),
+            errors: AtomicU64::default(),
+        }
+    }
+}
+
 impl Outcomes {
+    /// Records a successful connection.
+    pub fn accept(&self) {
+        if !self.has_accepted() {
+            self.has_accepted.store(true, Relaxed);
+        }
+    }
+
+    /// Records a failed connection.
+    pub fn refuse(&self) {
+        self.refusals.add(Instant::now(), FAILING_ATTEMPTS);
+    }
+
+    /// Whether the instance has ever accepted a client.
+    pub fn has_accepted(&self) -> bool {
+        self.has_accepted.load(Relaxed)
+    }
+
     /// Starts an exchange.
     pub fn begin(&self) -> Exchange<'_> {
         Exchange(self)
@@ -73,7 +142,7 @@ impl Outcomes {
     pub fn succeed(&self) {
         if self.has_failed.load(Relaxed) {
             self.has_failed.store(false, Relaxed);
-            *self.streak() = None;
+            *self.streak.lock() = None;
         }
     }
 
@@ -83,20 +152,8 @@ impl Outcomes {
     }
 
     fn fail_at(&self, now: Instant) {
-        let mut streak = self.streak();
-        let (first, _, count) = streak
-            .filter(|it| now - it.1 < FAILING_MEMORY)
-            .unwrap_or((now, now, 0));
-        *streak = Some((first, now, count.saturating_add(1)));
+        self.streak.add(now, Duration::ZERO);
         self.has_failed.store(true, Relaxed);
-    }
-
-    fn is_failing(&self, now: Instant) -> bool {
-        self.streak().is_some_and(|(first, latest, count)| {
-            count >= FAILING_COUNT
-                && latest - first >= FAILING_AFTER
-                && now - latest < FAILING_MEMORY
-        })
     }
 
     /// The instance as a suspect, if it is one. `refused` is when its last connection failed.
@@ -105,17 +162,16 @@ impl Outcomes {
         service: &str,
         address: &impl ToString,
         refused: Option<Instant>,
+        now: Instant,
     ) -> Option<Suspect> {
-        let accepts = refused.is_none_or(|at| at.elapsed() >= FAILING_MEMORY);
-        (!accepts || self.is_failing(Instant::now())).then(|| Suspect {
+        let accepts = refused.is_none_or(|at| now - at >= FAILING_MEMORY);
+        let is_starting = !self.has_accepted() && now < self.since + FAILING_START;
+        (!is_starting && (!accepts || self.streak.is_long(now))).then(|| Suspect {
             service: service.to_owned(),
             address: address.to_string(),
             accepts,
+            is_repeated: self.refusals.is_long(now),
         })
-    }
-
-    fn streak(&self) -> MutexGuard<'_, Option<(Instant, Instant, u32)>> {
-        self.streak.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -149,15 +205,32 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_attempts_of_one_client_count_once_and_not_while_the_instance_starts() {
+        let outcomes = Outcomes::default();
+        let refuse = |seconds| {
+            let now = outcomes.since + Duration::from_secs(seconds);
+            outcomes.refusals.add(now, FAILING_ATTEMPTS);
+            let suspect = outcomes.suspect("/web", &"a:80", Some(now), now);
+            suspect.map(|it| it.is_repeated)
+        };
+        assert_eq!([0, 10, 20, 30].map(refuse), [None, None, None, Some(true)]);
+        assert_eq!([90, 91, 92, 110, 111].map(refuse), [Some(false); 5]);
+        assert_eq!(refuse(115), Some(true));
+        let now = outcomes.since;
+        outcomes.accept();
+        assert!(outcomes.suspect("/web", &"a:80", Some(now), now).is_some());
+    }
+
+    #[test]
     fn only_recent_failures_without_a_success_between_them_count() {
         let (outcomes, start) = (Outcomes::default(), Instant::now());
         (0..10).for_each(|_| outcomes.fail_at(start));
         let later = start + FAILING_AFTER;
-        assert!(!outcomes.is_failing(later));
+        assert!(!outcomes.streak.is_long(later));
         outcomes.fail_at(later);
-        assert!(outcomes.is_failing(later));
-        assert!(!outcomes.is_failing(later + FAILING_MEMORY));
+        assert!(outcomes.streak.is_long(later));
+        assert!(!outcomes.streak.is_long(later + FAILING_MEMORY));
         outcomes.begin().succeed();
-        assert!(!outcomes.is_failing(later));
+        assert!(!outcomes.streak.is_long(later));
     }
 }

@@ -212,6 +212,15 @@ impl Table {
         all
     }
 
+    /// The addresses of the instances that have accepted a client.
+    pub fn served(&self) -> Vec<String> {
+        let all = self.backends.values();
+        let all = all.filter(|it| it.outcomes.has_accepted());
+        let mut all = Vec::from_iter(all.map(|it| it.address.clone()));
+        all.sort();
+        all
+    }
+
     /// A name with routes of its own never uses those of a wildcard.
     pub fn host(&self, name: &str) -> Result<&Host, Refusal> {
         let wildcard = || {

@@ -1,10 +1,11 @@
-//! The generation of the nftables ruleset, and the few changes to IPv4 tables that each task needs.
+//! The generation of the nftables ruleset, the few changes to IPv4 tables that each task needs, and sets that rules fill.
 //!
 //! Whole tables are left to `nft`. *Source*: `linux/netfilter/nf_tables.h`.
 
 use std::ffi::CStr;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::time::Duration;
 
 use netlink_bindings::nftables::{
     Chained, CmpOps, Nfgenmsg, PayloadBase, PushExprListAttrs, PushSetelemListAttrs, Request,
@@ -53,6 +54,31 @@ impl Generation {
     pub fn next(self) -> Self {
         Self(self.0.checked_add(1).unwrap_or(1))
     }
+}
+
+/// The keys of a set of the type `ipv4_addr . inet_service`, each with the time until it expires.
+///
+/// # Errors
+/// The set does not exist.
+pub fn expiring(table: &CStr, set: &str) -> io::Result<Vec<(SocketAddrV4, Duration)>> {
+    let mut request = Request::new().op_getsetelem_dump(&ipv4());
+    request
+        .encode()
+        .push_table(table)
+        .push_set_bytes(set.as_bytes());
+    let messages = Socket::open(libc::NETLINK_NETFILTER)?.query(&request, |(_, list)| {
+        let elements = list.get_elements().ok()?.get_elem().filter_map(|element| {
+            let key = element.get_key().ok()?.get_value().ok()?;
+            let (ip, rest) = key.split_first_chunk::<4>()?;
+            let port = u16::from_be_bytes(*rest.first_chunk()?);
+            // `netlink-bindings` 0.3.5 reads this attribute in the host's byte order.
+            let millis = u64::from_be(element.get_expiration().ok()?);
+            let address = SocketAddrV4::new((*ip).into(), port);
+            Some((address, Duration::from_millis(millis)))
+        });
+        Some(Vec::from_iter(elements))
+    })?;
+    Ok(messages.concat())
 }
 
 /// A change to the set or chain that it names. A key of several addresses is their concatenation.

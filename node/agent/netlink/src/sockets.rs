@@ -1,10 +1,10 @@
-//! Aborts the TCP connections of other processes, as `ss --kill` does.
+//! Lists and aborts the TCP sockets of other processes, as `ss` does.
 //!
 //! *Source*: sock_diag(7) and `linux/inet_diag.h`.
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddrV4};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 
 use netlink_bindings::inet_diag::{ReqV2, Request, Sockid};
 
@@ -16,6 +16,39 @@ const WAITING: u32 = (1 << 1) | (1 << 2) | (1 << 4) | (1 << 5);
 
 /// The local and the remote address of a connection.
 pub type Ends = (SocketAddrV4, SocketAddrV4);
+
+/// The state of a socket, with the kernel's number.
+#[derive(Clone, Copy, Debug)]
+pub enum State {
+    /// It has a connection.
+    Established = 1,
+    /// It accepts connections.
+    Listening = 10,
+}
+
+/// The local addresses of the TCP sockets in one state, in the network namespace of this thread.
+///
+/// # Errors
+/// The kernel lacks `CONFIG_INET_TCP_DIAG`.
+pub fn local_addresses(state: State) -> io::Result<Vec<SocketAddr>> {
+    let (socket, mut all) = (Socket::open(libc::NETLINK_SOCK_DIAG)?, Vec::new());
+    for family in [libc::AF_INET, libc::AF_INET6] {
+        let dump = Request::new().op_tcp_diag_dump(&ReqV2 {
+            family: family as u8,
+            protocol: libc::IPPROTO_TCP as u8,
+            states: 1 << state as u32,
+            ..ReqV2::new()
+        });
+        all.extend(socket.query(&dump, |(it, _)| {
+            let ip = match family {
+                libc::AF_INET => IpAddr::from(*it.sockid.src.first_chunk::<4>()?),
+                _ => Ipv6Addr::from(it.sockid.src).to_canonical(),
+            };
+            Some(SocketAddr::new(ip, it.sockid.sport()))
+        })?);
+    }
+    Ok(all)
+}
 
 /// Aborts these connections in the network namespace of this thread.
 ///

@@ -73,3 +73,17 @@ pub const SILENT_CHECKS: u32 = 5;
 pub const PEER_MISSES: u32 = 4;
 /// Peers that one check probes. More: they take turns. Ours.
 pub const PEER_PROBES: usize = 128;
+/// How long the router remembers that a port was tried, and that it accepted. Ours.
+pub const HANDSHAKE_MEMORY: Duration = Duration::from_secs(30);
+/// Ports of an agent's tasks that it remembers so. More: their connections are not judged. Ours.
+pub const HANDSHAKE_PORTS: usize = 4096;
+/// How far two readings of one handshake's time can differ. Ours.
+pub const HANDSHAKE_SLACK: Duration = Duration::from_millis(500);
+/// Checks of the router that find a new failed connection to a port, before it is reported. Ours.
+pub const REFUSED_COUNT: u32 = 3;
+/// The least time from the first of those connections to the latest. Ours.
+pub const REFUSED_AFTER: Duration = Duration::from_secs(10);
+/// How long a ready instance may take to open a port. Ours: without a health check, it is ready before it listens.
+pub const LISTEN_GRACE: Duration = Duration::from_secs(30);
+/// Ports of one service that are known to have had a listener. More: they count as unused. Ours.
+pub const LISTENED_PORTS: usize = 256;

@@ -16,6 +16,7 @@ use crate::floating::Serving;
 use crate::follow::Feed;
 use crate::limits;
 use crate::listeners::{Config, Status};
+use crate::paths::Paths;
 use crate::protocol::{Failure, Routes};
 use crate::site::Entrances;
 use crate::store::Store;
@@ -97,6 +98,7 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
     let mut ingress = settings.ingress.dataplane.1.clone();
     let mut ingress_config = settings.ingress.dataplane.0.subscribe();
     let (mut awaited_until, mut floating) = (None, settings.floating.address.clone());
+    let mut paths = Paths::default();
     loop {
         let all = merge(
             &site_routes.borrow_and_update(),
@@ -119,8 +121,8 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
             .chain((wants_ingress && lacks_ingress).then_some((crate::ingress::SERVICE, 0)));
         let mut failures = overdue(&Vec::from_iter(unserved), &mut awaited_until);
         let deadline = awaited_until.filter(|_| failures.is_empty());
-        let reported = reported.unwrap_or_default();
-        report_paths(settings, &mut config, &reported);
+        let mut reported = reported.unwrap_or_default();
+        report_paths(settings, &mut paths, &mut config, &mut reported);
         failures.extend(reported.failures);
         failures.extend(crate::ingress::failures(ingress.borrow().as_ref()));
         settings
@@ -149,14 +151,20 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
     }
 }
 
-fn report_paths(settings: &Settings, config: &mut Config, ports: &Status) {
+/// Also removes the unused ports from `status`, so that they are no faults of a site.
+fn report_paths(settings: &Settings, paths: &mut Paths, config: &mut Config, status: &mut Status) {
     let (ingress_config, ingress) = &settings.ingress.dataplane;
-    let mut suspects = ports.suspects.clone();
-    suspects.extend(ingress.borrow().iter().flat_map(|it| it.suspects.clone()));
+    if let Some(ingress) = &*ingress.borrow() {
+        status.suspects.extend_from_slice(&ingress.suspects);
+        status.served.extend_from_slice(&ingress.served);
+    }
     let ingress_config = ingress_config.borrow();
     let hosts = ingress_config.as_ref().map_or(&[][..], |it| &it.routes);
-    let broken = crate::paths::judge(config, hosts, &suspects, &ports.unreachable);
-    settings.feed.report(|report| report.broken_paths = broken);
+    let verdict = paths.judge(config, hosts, status);
+    (status.unreachable).retain(|it, _| !verdict.unused.contains(it));
+    settings
+        .feed
+        .report(|it| it.broken_paths = verdict.failures);
 }
 
 fn serving(settings: &Settings, config: &Config, all: &Routes) -> Serving {

@@ -91,6 +91,7 @@ fn legacy_streams(request: &FeedRequest) -> Vec<LegacyStream> {
     floating.floating = rest.floating.take();
     // Such a master ignores them, so they are not worth a connection.
     rest.databases.clear();
+    rest.failed_neighbours.clear();
     let reports = [rest, network, forwarding, floating]
         .into_iter()
         .filter(|it| it.encoded_len() > 0);

@@ -113,6 +113,7 @@ pub(crate) fn failures(status: Option<&Status>) -> impl Iterator<Item = Failure>
             port: problem.port,
             error: problem.error.clone(),
             cause: problem.cause,
+            is_unused: false,
         })
 }
 

@@ -36,7 +36,7 @@ pub struct Config {
     /// One more, on which the agent listens even while the machine lacks it.
     #[prost(fixed32, optional, tag = "55")]
     pub floating: Option<u32>,
-    /// The instances of the agent's site to probe until they accept, each as `HOST:PORT`.
+    /// The instances to probe until they accept, each as `HOST:PORT`.
     #[prost(string, repeated, tag = "50")]
     pub probed: Vec<String>,
     /// The instances to probe repeatedly, because traffic to them has failed.
@@ -113,6 +113,12 @@ pub struct Status {
     /// The instances whose connections fail.
     #[prost(message, repeated, tag = "60")]
     pub suspects: Vec<Suspect>,
+    /// For each TCP port, an instance that has accepted a client.
+    #[prost(string, repeated, tag = "61")]
+    pub served: Vec<String>,
+    /// The probed instances that accept connections.
+    #[prost(string, repeated, tag = "62")]
+    pub reached: Vec<String>,
 }
 
 /// What one socket is bound to.
@@ -378,6 +384,17 @@ impl Listeners {
             .filter(|(it, _)| matches!(it, Binding::Tcp(_)));
         tcp.flat_map(|(_, it)| it.pool.suspects(&it.service))
             .collect()
+    }
+
+    /// See [`Status::served`].
+    pub fn served(&self) -> Vec<String> {
+        let all = self.sockets.values();
+        all.filter_map(|it| it.pool.served()).collect()
+    }
+
+    /// See [`Status::reached`].
+    pub fn reached(&self) -> Vec<String> {
+        self.probes.reached()
     }
 
     /// The number of open TCP connections.

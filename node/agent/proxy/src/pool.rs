@@ -89,6 +89,7 @@ impl Pool {
         loop {
             if let Ok(Ok(stream)) = timeout(limits::PROXY_CONNECT, backend.connect()).await {
                 let outcomes = Arc::clone(&backend.outcomes);
+                outcomes.accept();
                 if backend.failed.is_some() || backend.resolved.is_none() {
                     let resolved = stream.peer_addr().ok();
                     self.replace(Backend {
@@ -99,6 +100,7 @@ impl Pool {
                 }
                 return Ok((stream, outcomes));
             }
+            backend.outcomes.refuse();
             self.suspend(backend.address);
             backend = self.pick().ok_or(Unserved::Unreachable)?;
             let patience = match backend.is_suspended() {
@@ -136,20 +138,33 @@ impl Pool {
 
     /// Prefers other instances to this one for a while.
     pub fn suspend(&self, address: HostPort) {
-        self.replace(Backend {
-            failed: Some(Instant::now()),
-            ..Backend::new(address)
-        });
+        let mut rotation = self.lock();
+        let mut backends = rotation.backends.iter_mut();
+        if let Some(backend) = backends.find(|it| it.address == address) {
+            *backend = Backend {
+                failed: Some(Instant::now()),
+                outcomes: Arc::clone(&backend.outcomes),
+                ..Backend::new(address)
+            };
+        }
     }
 
     /// The instances whose connections fail.
     pub fn suspects(&self, service: &str) -> Vec<Suspect> {
-        let rotation = self.lock();
+        let (rotation, now) = (self.lock(), Instant::now());
         rotation
             .backends
             .iter()
-            .filter_map(|it| it.outcomes.suspect(service, &it.address, it.failed))
+            .filter_map(|it| it.outcomes.suspect(service, &it.address, it.failed, now))
             .collect()
+    }
+
+    /// An instance that has accepted a client.
+    pub fn served(&self) -> Option<String> {
+        let rotation = self.lock();
+        let mut backends = rotation.backends.iter();
+        let served = backends.find(|it| it.outcomes.has_accepted())?;
+        Some(served.address.to_string())
     }
 
     /// All instances.

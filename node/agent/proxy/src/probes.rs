@@ -12,9 +12,12 @@ use tokio::time::{sleep, timeout};
 
 use crate::limits;
 
-/// The error of each probed address, if it has one. Dropping a receiver stops its probe.
+/// `None` before the first success and the second failure.
+type Outcome = Option<Result<(), String>>;
+
+/// The outcome for each probed address. Dropping a receiver stops its probe.
 #[derive(Debug, Default)]
-pub(crate) struct Probes(BTreeMap<(String, Reason), watch::Receiver<Option<String>>>);
+pub(crate) struct Probes(BTreeMap<(String, Reason), watch::Receiver<Outcome>>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Reason {
@@ -48,27 +51,39 @@ impl Probes {
         let errors = self
             .0
             .iter()
-            .filter_map(|((address, _), error)| Some((address.clone(), error.borrow().clone()?)));
+            .filter_map(|((address, _), it)| Some((address.clone(), it.borrow().clone()?.err()?)));
         errors.collect()
     }
+
+    /// The addresses that accept connections.
+    pub fn reached(&self) -> Vec<String> {
+        let all = self.0.iter().filter(|it| *it.1.borrow() == Some(Ok(())));
+        all.map(|((address, _), _)| address.clone()).collect()
+    }
+}
+
+/// Whether the error of a probe shows that nothing listens at its address.
+pub(crate) fn is_refusal(error: &str) -> bool {
+    error == io::ErrorKind::ConnectionRefused.to_string()
 }
 
 /// Describes a failed connection to an instance, with its likely cause. `error` is an [`io::ErrorKind`] as text.
 pub fn explain_failure(address: &str, error: &str) -> String {
-    let cause = match error == io::ErrorKind::ConnectionRefused.to_string() {
+    let cause = match is_refusal(error) {
         true => "the program may listen only on 127.0.0.1, or on another port",
         false => "a firewall or a broken link may block it",
     };
     format!("cannot connect to {address} ({error}): {cause}")
 }
 
-async fn probe(address: &str, reason: Reason, reported: &watch::Sender<Option<String>>) {
+async fn probe(address: &str, reason: Reason, reported: &watch::Sender<Outcome>) {
     let mut has_failed = false;
     loop {
-        let error = connect(address).await.err().map(|it| it.kind().to_string());
+        let result = connect(address).await.map(drop);
         // An instance without a health check enters the routes before it listens.
-        let is_repeated = std::mem::replace(&mut has_failed, error.is_some());
-        reported.send_replace(error.filter(|_| is_repeated));
+        let is_repeated = std::mem::replace(&mut has_failed, result.is_err());
+        let result = result.map_err(|it| it.kind().to_string());
+        reported.send_replace((is_repeated || !has_failed).then_some(result));
         if !has_failed && reason == Reason::New {
             return;
         }

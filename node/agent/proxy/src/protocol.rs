@@ -112,6 +112,9 @@ pub struct Greeting {
     /// The services with an instance to which it cannot forward clients. Their port is 0.
     #[prost(message, repeated, tag = "60")]
     pub broken_paths: Vec<Failure>,
+    /// The same for its own instances that neighbours in a private network cannot connect to.
+    #[prost(message, repeated, tag = "61")]
+    pub failed_neighbours: Vec<Failure>,
     /// An NFS export that its tasks cannot use, and why.
     #[prost(string, optional, tag = "89")]
     pub nfs: Option<String>,
@@ -149,6 +152,9 @@ pub struct Failure {
     /// Set only for a problem of the ingress.
     #[prost(enumeration = "Cause", tag = "4")]
     pub cause: i32,
+    /// Set only for a broken path whose port has never had a listener, while another port of the service has one.
+    #[prost(bool, tag = "5")]
+    pub is_unused: bool,
 }
 
 /// What a master sends to a follower of private networks, and what that agent stores.

@@ -40,7 +40,7 @@ pub struct Hub {
     pub secret_files: Reports<Vec<String>>,
     /// The engines of the named volumes that hold database files.
     databases: Reports<BTreeMap<String, String>>,
-    /// The services to which agents cannot forward clients.
+    /// The services to which agents cannot forward clients, or that fail their neighbours.
     pub broken_paths: Reports<Vec<Failure>>,
     /// The holders of floating addresses.
     pub floating: crate::floating::Hub,
@@ -183,7 +183,8 @@ impl Hub {
                     ..it
                 })
         };
-        let broken = Some(report.broken_paths).filter(|it| !it.is_empty());
+        let broken = [report.failed_neighbours, report.broken_paths].concat();
+        let broken = Some(broken).filter(|it| !it.is_empty());
         self.broken_paths
             .set(node, stamp, broken.map(|it| bounded(it).collect()));
         let both = has_failures.then(|| (bounded(report.failures).collect(), faults.collect()));

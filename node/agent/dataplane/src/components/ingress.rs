@@ -32,11 +32,15 @@ impl Component for Ingress {
     /// Omits the counters, so that traffic does not wake the agent.
     fn status(&self) -> Status {
         let Status {
-            problems, suspects, ..
+            problems,
+            suspects,
+            served,
+            ..
         } = Ingress::status(self);
         Status {
             problems,
             suspects,
+            served,
             ..Status::default()
         }
     }

@@ -30,6 +30,8 @@ impl Component for Ports {
             failures: self.0.failures().to_vec(),
             unreachable: self.0.unreachable(),
             suspects: self.0.suspects(),
+            served: self.0.served(),
+            reached: self.0.reached(),
         }
     }
 

@@ -40,8 +40,14 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
     loop {
         table.mark_unchanged();
         let (own, is_due) = (Arc::clone(networks), Instant::now() >= next_check);
+        let refusals = channels.refusals.clone();
         let outcome = tokio::task::spawn_blocking(move || {
-            let is_needed = own.router.reconcile(&own)?;
+            let is_needed = own.router.reconcile(&own);
+            if is_due || is_needed == Ok(false) {
+                let new = own.router.refusals(&own.leases);
+                refusals.send_if_modified(|old| std::mem::replace(old, new) != *old);
+            }
+            let is_needed = is_needed?;
             if is_due {
                 own.router.repair(&own)?;
             }

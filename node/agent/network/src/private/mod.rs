@@ -12,6 +12,7 @@ mod dial;
 mod dns;
 mod flows;
 mod follow;
+mod handshakes;
 mod links;
 mod plan;
 mod protocol;
@@ -27,6 +28,7 @@ mod tunnel;
 
 pub use dial::{connect, probe, udp_socket};
 pub use follow::follow;
+pub use handshakes::Refusal;
 pub use protocol::{Client, Config, Record, Status, Zone};
 pub use router::Channels;
 pub(crate) use router::Router;

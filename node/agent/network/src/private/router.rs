@@ -19,6 +19,7 @@ use tokio::sync::watch;
 
 use super::addresses::Addresses;
 use super::flows::{Departures, abort_sockets};
+use super::handshakes::{Handshakes, Reading, Refusal, Sockets};
 use super::plan::{Plan, gateway, neighbours, subnet_of};
 use super::protocol::{Config, Status};
 use super::reachability::Reachability;
@@ -36,6 +37,8 @@ pub struct Channels {
     pub table: watch::Receiver<Option<Arc<Table>>>,
     /// To the masters or the site.
     pub report: watch::Sender<Report>,
+    /// To the masters.
+    pub refusals: watch::Sender<Vec<Refusal>>,
     /// To the data plane, which keeps its last configuration while this is `None`.
     pub config: watch::Sender<Option<Config>>,
     /// From the data plane.
@@ -59,6 +62,7 @@ pub struct Router {
 struct State {
     addresses: Addresses,
     departures: Departures,
+    handshakes: Handshakes,
     /// The plan in effect, and the generation of its rules. Any other generation means an external change.
     installed: Option<(Plan, Generation)>,
     identity: Option<Identity>,
@@ -183,6 +187,23 @@ impl Router {
             }
         }
         Ok(())
+    }
+
+    /// The instances that fail their neighbours. A router or a task that cannot be read gives no evidence.
+    pub(super) fn refusals(&self, leases: &Leases) -> Vec<Refusal> {
+        let state = &mut *lock(&self.state);
+        let Some((table, (plan, _))) = state.table.as_ref().zip(state.installed.as_ref()) else {
+            state.handshakes = Handshakes::default();
+            return Vec::new();
+        };
+        let reading = space::within(&self.space, Reading::take).unwrap_or_default();
+        let sockets = |address| {
+            let mut members = leases.members().into_iter();
+            let (lease, _) = members.find(|it| it.1.address == address)?;
+            space::within(&lease.space, Sockets::take).ok()
+        };
+        let own = (&**table, plan.subnet);
+        (state.handshakes).judge(own, &reading, sockets, Instant::now())
     }
 
     fn converge(&self, networks: &Networks, state: &mut State) -> Result<(), String> {

@@ -2,6 +2,7 @@
 
 use super::plan::{Plan, gateway, resolver_alias};
 use super::ruleset::{HAIRPIN, Ruleset};
+use crate::limits::{HANDSHAKE_MEMORY, HANDSHAKE_PORTS};
 
 /// The router's WireGuard device.
 pub const TUNNEL: &str = "tunnel";
@@ -9,6 +10,10 @@ pub const TUNNEL: &str = "tunnel";
 pub const UPLINK: &str = "uplink";
 /// The prefix of the router's links to tasks.
 pub const TASK: &str = "task";
+/// The set of the TCP ports of this agent's tasks that a neighbour has recently tried.
+pub const TRIED: &str = "tried";
+/// The set of those that have recently accepted a connection from anywhere.
+pub const ACCEPTED: &str = "accepted";
 
 /// The whole table of the router.
 pub fn of_router(plan: &Plan) -> Ruleset {
@@ -31,14 +36,21 @@ pub fn of_router(plan: &Plan) -> Ruleset {
     }
 }
 
-/// `leaving` keeps private traffic off the uplink while the tunnel has no route.
+/// `leaving` keeps private traffic off the uplink while the tunnel has no route. `deliveries` sees only the
+/// connections that `forward` has allowed.
 fn fixed_chains(plan: &Plan) -> String {
     let Plan { range, subnet, .. } = plan;
     let (gateway, alias) = (gateway(*subnet), resolver_alias(*subnet));
     let forward = forward_chain(plan);
     let translations = translations(plan).join("\n");
+    let seconds = HANDSHAKE_MEMORY.as_secs();
+    let ports = format!(
+        "type ipv4_addr . inet_service; flags dynamic,timeout; timeout {seconds}s; size {HANDSHAKE_PORTS};"
+    );
     format!(
         r#"table ip shoal {{
+  set {TRIED} {{ {ports} }}
+  set {ACCEPTED} {{ {ports} }}
   chain refuse {{
     meta l4proto tcp reject with tcp reset
     reject
@@ -53,6 +65,7 @@ fn fixed_chains(plan: &Plan) -> String {
     iifname "{UPLINK}" ip saddr {range} drop
     iifname "{UPLINK}" ip daddr {range} drop
     iifname "{TASK}*" fib saddr . iif oif missing drop
+    tcp flags & (syn | ack) == syn | ack iifname "{TASK}*" update @{ACCEPTED} {{ ip saddr . tcp sport }}
   }}
   chain destinations {{
     type nat hook prerouting priority dstnat; policy accept;
@@ -69,6 +82,10 @@ fn fixed_chains(plan: &Plan) -> String {
     type filter hook output priority filter; policy accept;
     ct state invalid tcp flags & rst == 0 goto refuse
     oifname != "{TASK}*" oifname != "lo" jump leaving
+  }}
+  chain deliveries {{
+    type filter hook postrouting priority filter; policy accept;
+    tcp flags & (syn | ack) == syn oifname "{TASK}*" ip saddr @tasks update @{TRIED} {{ ip daddr . tcp dport }}
   }}
   chain senders {{
     type nat hook postrouting priority srcnat; policy accept;

@@ -227,7 +227,7 @@ fn a_server_finds_itself_first_and_never_its_predecessor() {
     );
 }
 
-fn ruleset(instances: &[Ipv4Addr]) -> super::ruleset::Ruleset {
+pub(super) fn ruleset(instances: &[Ipv4Addr]) -> super::ruleset::Ruleset {
     super::rules::of_router(&plan(&table(instances), &[]))
 }
 
