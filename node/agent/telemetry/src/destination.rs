@@ -145,6 +145,10 @@ impl Destination {
     /// The body of the next batch, its number of lines, and whether more are waiting.
     fn encode<P: Protocol>(&self) -> std::io::Result<(Vec<u8>, u64, bool)> {
         let (mut records, has_more) = self.buffer().batch(P::BATCH_LINES)?;
+        if records.is_empty() {
+            // No later success would end the failure of a batch that was lost.
+            self.buffer().health.succeed(0);
+        }
         let (now, mut lines) = (Time::now(), 0);
         for record in &mut records {
             lines += record.lines.len() as u64;

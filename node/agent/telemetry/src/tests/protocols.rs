@@ -81,6 +81,9 @@ async fn only_a_success_or_a_rejection_of_the_data_removes_a_batch() {
             dropped > 0
         );
     }
+    // The batch of this failure is gone.
+    (destination.buffer().health).fail(Instant::now(), "lost".to_owned());
+    assert_eq!(destination.attempt(&otlp, &mut backoff).await, None);
     let mut problems = Problems::default();
     destination
         .buffer()

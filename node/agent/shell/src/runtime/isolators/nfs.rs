@@ -104,6 +104,8 @@ impl NfsMounts {
         for mount in lock(&self.all).iter().filter(|it| !is_living(it.task)) {
             mount.has_ended.store(true, SeqCst);
         }
+        // The thread of a mount may be blocked.
+        self.report();
     }
 
     fn add(
