@@ -4,6 +4,10 @@
 //! its constant. What deliberately does not live here: any counting.
 
 pub mod conditions;
+/// A node certificate with fewer days left is about to expire.
+pub const CERTIFICATE_DAYS: i64 = 30;
+/// The same for the CA.
+pub const CA_DAYS: i64 = 90;
 
 /// What kind of number a metric is.
 #[derive(Clone, Copy, Debug, PartialEq)]

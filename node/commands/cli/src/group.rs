@@ -1,11 +1,13 @@
 //! A group of services, such as a Compose project: the services `/shop/NAME`, and the jobs `shop_NAME`.
 
+use std::collections::BTreeSet;
+
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 pub(crate) use shoal_spec::operations::contains;
 use shoal_spec::read::Kind;
 use shoal_spec::site_rollouts::SiteRollout;
-use shoal_v1::status::{Overview, PATH};
+use shoal_v1::status::{Overview, PATH, Problem};
 
 use crate::response::parse;
 use crate::site_rollouts;
@@ -29,9 +31,17 @@ impl Group {
         status.nodes = None;
         status.services.retain(|it| contains(&path, &it.service));
         status.jobs.retain(|it| contains(&path, &it.job));
-        status.problems.retain(|it| {
+        let is_own = |it: &Problem| {
             it.kind == "leader" || it.object.as_ref().is_some_and(|name| contains(&path, name))
-        });
+        };
+        let own = status
+            .problems
+            .iter()
+            .filter(|it| is_own(it) && !it.cause.is_empty());
+        let causes = BTreeSet::from_iter(own.map(|it| it.cause.clone()));
+        status
+            .problems
+            .retain(|it| is_own(it) || causes.contains(&it.id));
         rollouts.retain(|it| contains(&path, &it.wanted.name));
         let exists = !status.services.is_empty()
             || rollouts.iter().any(|it| it.wanted.kind == Kind::Service);

@@ -1,7 +1,8 @@
 //! The building blocks of the status page: fields, tables, problems and relative times.
 
-use shoal_v1::status::{Problem, RolloutStatus, Severity};
+use shoal_v1::status::{Problem, RolloutStatus, Severity, by_cause};
 
+use crate::limits::STATUS_ROWS;
 use crate::output::{calendar, printable};
 use crate::style::{Style, Tone};
 
@@ -49,15 +50,28 @@ impl Page {
         self.text += &format!("{label} {}{rest}\n", self.state(word));
     }
 
-    pub(crate) fn problems(&mut self, problems: &[Problem]) {
-        for problem in problems {
-            let label = match problem.severity {
+    /// The first causes, each with its effects and the worst of their severities. Returns the number of all causes.
+    pub(crate) fn problems(&mut self, problems: &[Problem]) -> usize {
+        let groups = by_cause(problems);
+        for (root, effects) in groups.iter().take(STATUS_ROWS) {
+            let label = match effects
+                .iter()
+                .map(|it| it.severity)
+                .fold(root.severity, Ord::min)
+            {
                 Severity::Error => self.style.paint(Tone::Bad, "error:"),
                 Severity::Warning => self.style.paint(Tone::Warning, "warning:"),
             };
-            let (message, next) = (printable(&problem.message), printable(&problem.next));
-            self.text += &format!("{label} {message}\n  next: {next}\n");
+            self.text += &format!("{label} {}\n", printable(&root.message));
+            for effect in effects.iter().take(STATUS_ROWS) {
+                self.text += &format!("  effect: {}\n", printable(&effect.message));
+            }
+            if let Some(more @ 1..) = effects.len().checked_sub(STATUS_ROWS) {
+                self.text += &format!("  and {more} more effects\n");
+            }
+            self.text += &format!("  next: {}\n", printable(&root.next));
         }
+        groups.len()
     }
 
     /// A paragraph with a table, unless it has no rows. The second column holds a state.

@@ -2,6 +2,9 @@
 //!
 //! Times are seconds since 1970. States are strings, so that a newer master can add some.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -67,15 +70,158 @@ pub struct Problem {
     pub message: String,
     /// The command to run next.
     pub next: String,
+    /// The objects that it concerns, the main one first.
+    #[serde(default)]
+    pub objects: Vec<Object>,
+    /// Its condition and, unless it lists nodes, a slash and its main object. Entries with the same id are one problem.
+    /// Masters up to release 0.4 send none.
+    #[serde(default)]
+    pub id: String,
+    /// The id of its root cause, which is its own if no other problem explains it.
+    #[serde(default)]
+    pub cause: String,
+}
+
+/// What a problem concerns.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ProblemObject")]
+pub struct Object {
+    /// `master`, `agent`, `member`, `site`, `service`, `job`, `volume`, `image`, `host`, `address` or `upgrade`. Later
+    /// releases add kinds.
+    #[schemars(with = "String")]
+    pub kind: ObjectKind,
+    /// The absolute id of a service or a volume, or else the name.
+    pub name: String,
+}
+
+/// The kind of an [`Object`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ObjectKind {
+    /// A master.
+    Master,
+    /// An agent.
+    Agent,
+    /// A plain gossip member.
+    Member,
+    /// A site.
+    Site,
+    /// A service.
+    Service,
+    /// A job.
+    Job,
+    /// A named volume, or another item of the off-site backups.
+    Volume,
+    /// A loaded image.
+    Image,
+    /// A host name of the ingress.
+    Host,
+    /// A floating address.
+    Address,
+    /// The upgrade to a version.
+    Upgrade,
+    /// A kind of a later release.
+    #[serde(other)]
+    Other,
+}
+
+impl ObjectKind {
+    /// Its name in JSON and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Master => "master",
+            Self::Agent => "agent",
+            Self::Member => "member",
+            Self::Site => "site",
+            Self::Service => "service",
+            Self::Job => "job",
+            Self::Volume => "volume",
+            Self::Image => "image",
+            Self::Host => "host",
+            Self::Address => "address",
+            Self::Upgrade => "upgrade",
+            Self::Other => "other",
+        }
+    }
+
+    /// Whether it is a master, an agent or a member.
+    pub fn is_node(self) -> bool {
+        matches!(self, Self::Master | Self::Agent | Self::Member)
+    }
+}
+
+impl Object {
+    /// An object of any kind.
+    pub fn new(kind: ObjectKind, name: impl Display) -> Object {
+        let name = name.to_string();
+        Object { kind, name }
+    }
+
+    /// An agent.
+    pub fn agent(name: impl Display) -> Object {
+        Object::new(ObjectKind::Agent, name)
+    }
+
+    /// A site.
+    pub fn site(name: impl Display) -> Object {
+        Object::new(ObjectKind::Site, name)
+    }
+
+    /// A service.
+    pub fn service(name: impl Display) -> Object {
+        Object::new(ObjectKind::Service, name)
+    }
+
+    /// A job.
+    pub fn job(name: impl Display) -> Object {
+        Object::new(ObjectKind::Job, name)
+    }
+
+    /// A named volume.
+    pub fn volume(name: impl Display) -> Object {
+        Object::new(ObjectKind::Volume, name)
+    }
 }
 
 impl Problem {
     /// Sets the object that it concerns.
     #[must_use]
-    pub fn about(mut self, object: impl std::fmt::Display) -> Problem {
-        self.object = Some(object.to_string());
+    pub fn about(mut self, object: Object) -> Problem {
+        self.object = Some(object.name.clone());
+        self.naming(object)
+    }
+
+    /// Adds one of its objects.
+    #[must_use]
+    pub fn naming(mut self, object: Object) -> Problem {
+        self.objects.push(object);
         self
     }
+}
+
+/// Each root cause with its effects, in the order of their first entries. An effect whose cause is not listed stands alone.
+pub fn by_cause(problems: &[Problem]) -> Vec<(&Problem, Vec<&Problem>)> {
+    let mut roots = BTreeMap::new();
+    for (at, it) in problems
+        .iter()
+        .enumerate()
+        .filter(|(_, it)| it.id == it.cause)
+    {
+        roots.entry(&it.id).or_insert(at);
+    }
+    let (mut groups, mut places) = (Vec::new(), BTreeMap::new());
+    for (at, problem) in problems.iter().enumerate() {
+        let root = roots
+            .get(&problem.cause)
+            .filter(|_| problem.id != problem.cause);
+        let root = root.copied().unwrap_or(at);
+        let place = *places.entry(root).or_insert_with(|| {
+            groups.push((&problems[root], Vec::new()));
+            groups.len() - 1
+        });
+        groups[place].1.extend((root != at).then_some(problem));
+    }
+    groups
 }
 
 /// The masters and agents.

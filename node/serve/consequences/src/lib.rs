@@ -28,6 +28,7 @@ pub mod releases;
 mod report;
 #[cfg(test)]
 mod tests;
+pub mod visibility;
 mod world;
 
 use shoal_api::ServiceId;

@@ -30,6 +30,17 @@ pub trait Reports {
     fn has_secret_file(&self, name: &str) -> bool;
 }
 
+/// No reports. [`standing`](crate::standing) needs none.
+impl Reports for () {
+    fn database_in(&self, _: NodeId, _: &str) -> Option<String> {
+        None
+    }
+
+    fn has_secret_file(&self, _: &str) -> bool {
+        false
+    }
+}
+
 /// The inputs of an analysis apart from the change.
 pub struct Context<'a> {
     pub(crate) view: &'a View,

@@ -43,5 +43,6 @@ pub mod route;
 pub mod state;
 pub mod streams;
 pub mod teams;
-pub mod visibility;
+
+pub use shoal_consequences::visibility;
 pub mod websocket;

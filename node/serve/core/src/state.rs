@@ -87,7 +87,7 @@ pub struct Api {
     /// The routes of published ports, and the agents that cannot publish them.
     pub routes: Arc<Hub>,
     /// Which workloads share networks, volumes and other objects.
-    pub(crate) links: std::sync::Mutex<shoal_consequences::Index>,
+    pub links: std::sync::Mutex<shoal_consequences::Index>,
     /// The placers of the lane tasks that were submitted to this node.
     pub placers: Placers,
     /// Injects faults on this node, from its start on.

@@ -14,14 +14,12 @@ use shoal_master::State;
 use shoal_master_shell::controllers::Driver;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_peer::Connection;
-use shoal_proxy::protocol::{Cause, Failure};
 use shoal_proxy::setup::Settings;
 use shoal_proxy::setup::grants::{NamedIssuer, WildcardGrant};
 use shoal_serve_core::state::Api;
-use shoal_v1::ingress::{
-    Ingress, IngressCertificate, IngressFailure, IngressFailureCause, IngressIssuer,
-    IngressWildcard,
-};
+use shoal_status::AgentReports;
+use shoal_status::ingress::{agents, hosts};
+use shoal_v1::ingress::{Ingress, IngressCertificate, IngressIssuer, IngressWildcard};
 use shoal_workload::model::Constraint;
 use tokio::sync::mpsc;
 
@@ -49,55 +47,6 @@ pub(crate) fn stored(records: &Records) -> Settings {
     records.get(Settings::NAME).unwrap_or(defaults)
 }
 
-/// The host names with TLS that a caller can see, in alphabetical order.
-pub(crate) fn hosts(inventory: Option<Inventory>, state: &State, sight: &Sight) -> Vec<Host> {
-    let mut hosts = inventory.map_or_else(Vec::new, |it| it.hosts);
-    hosts.retain(|it| match &it.service {
-        Some(id) => state
-            .services
-            .service(id)
-            .is_some_and(|row| sight.service(id, &row.spec)),
-        None => sight.prefix().is_none(),
-    });
-    hosts.sort_by(|a, b| a.name.cmp(&b.name));
-    hosts
-}
-
-/// The number of agents that run the ingress, and their failures. `None` if it is disabled.
-pub(crate) fn agents(api: &Api, state: &State) -> Option<(u32, Vec<IngressFailure>)> {
-    let (selects, reports) = (
-        Settings::of(&state.records)?.filter(state),
-        api.routes.failures(),
-    );
-    let (mut count, mut failures) = (0, Vec::new());
-    for (_, row) in state.offers.agents() {
-        if (row.is_connected() || row.info.site().is_some()) && selects(&row.info) {
-            count += 1;
-            let reported = reports.get(&row.info.node).into_iter().flat_map(|it| &**it);
-            failures.extend(
-                reported
-                    .filter(|it| it.service == shoal_proxy::ingress::SERVICE)
-                    .map(|it| IngressFailure {
-                        agent: row.info.name.to_string(),
-                        port: it.port,
-                        error: it.error.clone(),
-                        cause: Some(cause(it)),
-                    }),
-            );
-        }
-    }
-    Some((count, failures))
-}
-
-fn cause(failure: &Failure) -> IngressFailureCause {
-    match failure.cause() {
-        Cause::Port => IngressFailureCause::Port,
-        Cause::Certificate => IngressFailureCause::Certificate,
-        Cause::Route => IngressFailureCause::Route,
-        Cause::Unknown => crate::compat::ingress_cause(failure),
-    }
-}
-
 pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
     let Settings {
         is_enabled,
@@ -107,7 +56,8 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
         issuers,
         wildcards,
     } = stored(&state.records);
-    let (agents, mut failures) = agents(api, state).unwrap_or_default();
+    let (agents, mut failures) =
+        agents(&AgentReports::of(&api.routes, state), state).unwrap_or_default();
     failures.retain(|_| sight.prefix().is_none());
     let on = on.iter().filter_map(|it| Constraint::from_words(&it.words));
     Ingress {
@@ -133,10 +83,14 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
             .into_iter()
             .filter_map(|(name, it)| Some((name, wildcard(it, sight)?)))
             .collect(),
-        certificates: hosts(Inventory::of(state, api.secrets_key(), now()), state, sight)
-            .into_iter()
-            .map(certificate)
-            .collect(),
+        certificates: hosts(
+            Inventory::of(state, api.secrets_key(), now()).as_ref(),
+            state,
+            sight,
+        )
+        .into_iter()
+        .map(certificate)
+        .collect(),
     }
 }
 
@@ -171,7 +125,7 @@ fn wildcard(grant: WildcardGrant, sight: &Sight) -> Option<IngressWildcard> {
     })
 }
 
-fn certificate(host: Host) -> IngressCertificate {
+fn certificate(host: &Host) -> IngressCertificate {
     let (source, retry) = match host.source {
         Source::Private => ("private", None),
         Source::Acme => ("acme", host.record.paused_until(now())),
@@ -187,12 +141,13 @@ fn certificate(host: Host) -> IngressCertificate {
         state: host.state(now()).to_owned(),
         expires: host
             .served
+            .as_ref()
             .filter(|_| host.is_from_source)
             .map(|(_, it)| it.end as f64),
         retry: retry.filter(|_| host.error.is_some()).map(|it| it as f64),
-        error: host.error,
-        issuer: host.issuer,
-        wildcard: (host.subject != host.name).then_some(host.subject),
-        hostname: host.name,
+        error: host.error.clone(),
+        issuer: host.issuer.clone(),
+        wildcard: (host.subject != host.name).then(|| host.subject.clone()),
+        hostname: host.name.clone(),
     }
 }

@@ -4,9 +4,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod autoscaler;
-mod compat;
 pub mod dns;
-pub mod floating;
 pub mod ingress;
 pub mod keyring;
 pub mod limits;

@@ -84,19 +84,8 @@ pub const RUN_CONSTRAINTS: usize = 32;
 /// Bytes in the variable name or the path that receives a secret of a run. A longer one is rejected.
 pub const RUN_SECRET_PLACE_BYTES: usize = 1024;
 
-/// Addresses that `/shoal/v1/published` lists for one port. More: counted and not listed.
-pub const PUBLISHED_ADDRESSES: usize = 100;
-
-/// Pending services and jobs whose placement the cluster's status analyses. The others are listed without a reason.
-pub const STATUS_ANALYSES: usize = 100;
 /// Characters of a command in the list of services. The rest is omitted.
 pub const LISTED_COMMAND_CHARS: usize = 200;
-/// Instances in the status of a service, the unhealthy ones first. The others are only counted.
-pub const STATUS_INSTANCES: usize = 50;
-/// Failures of a service, and ended runs of a job, in its status.
-pub const STATUS_HISTORY: usize = 5;
-/// How long the status reports a failed deployment as a problem.
-pub const STATUS_FAILED_ROLLOUT: Duration = Duration::from_secs(86_400);
 
 /// API tokens that have not expired. Every node stores their hashes. More: 409.
 pub const API_TOKENS: usize = 1000;
@@ -130,20 +119,6 @@ pub const SEARCH_BYTES: usize = 256;
 pub const SUMMARY_PROBLEMS: usize = 50;
 /// Recent deployments in the summary of a cluster. More: the oldest are left out. Ours.
 pub const SUMMARY_CHANGES: usize = 12;
-/// The share of `kv_quota` from which `shoal status` warns about the key-value store. Ours.
-pub const STORE_WARNING_PERCENT: u64 = 90;
-/// The share of its limit from which `shoal status` warns about the ledger's snapshot. Ours: large snapshots are rare.
-pub const SNAPSHOT_WARNING_PERCENT: usize = 50;
-/// The same for the table of certificates that an agent receives. Ours.
-pub const CERTIFICATES_WARNING_PERCENT: usize = 90;
-/// With less than this left of `kv_quota`, the store counts as full. Ours: a few small nodes.
-pub const STORE_FULL_BYTES: u64 = 1024;
-/// How long a job may be due before `shoal status` reports that the leader does not act on it. Ours.
-pub const STATUS_STALLED: Duration = Duration::from_secs(60);
-/// How long a notification may be queued before `shoal status` reports it. Ours.
-pub const STATUS_UNDELIVERED: Duration = Duration::from_secs(900);
-/// The shortest run that `shoal status` reports as blocking its schedule. Ours.
-pub const STATUS_HUNG_RUN: Duration = Duration::from_secs(3_600);
 
 /// Bytes in the settings of the ingress. More: refused.
 pub const INGRESS_SETTINGS_BYTES: usize = 64 * 1024;
@@ -201,8 +176,6 @@ pub const TRAFFIC_WAIT: Duration = Duration::from_secs(4);
 /// Concurrent API requests for traffic. More: they wait for [`TRAFFIC_WAIT`], and then get 503.
 pub const TRAFFIC_REQUESTS: usize = 4;
 
-/// How long `shoal status` warns of the writes that a failover has lost. Ours.
-pub const LOST_WRITES_WARNING: Duration = Duration::from_secs(24 * 3600);
 /// The interval of off-site backups, unless one is set.
 pub const OFFSITE_EVERY: Duration = Duration::from_secs(3600);
 /// The shortest interval of off-site backups. Shorter: refused.

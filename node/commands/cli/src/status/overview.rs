@@ -9,8 +9,8 @@ use crate::page::{Page, rollout};
 
 pub(super) fn write(page: &mut Page, overview: &Overview, published: &Published, lanes: &Lanes) {
     let problems = &overview.problems;
-    page.problems(&problems[..problems.len().min(STATUS_ROWS)]);
-    more(page, problems.len(), "shoal status -o json");
+    let causes = page.problems(problems);
+    more(page, causes, "shoal status -o json");
     if problems.is_empty() {
         page.push("No problems.\n");
     }

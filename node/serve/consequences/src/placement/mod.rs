@@ -109,6 +109,26 @@ impl<'a> Cluster<'a> {
         })
     }
 
+    /// The unavailable agents that could start a task, or that hold what it needs.
+    pub fn awaited(
+        &self,
+        diagnose: impl Fn(&Target<'_>) -> Vec<(Obstacle, Amount)>,
+    ) -> Vec<AgentId> {
+        let is_elsewhere = |it: &Obstacle| {
+            use Obstacle::{AssignedElsewhere, HostDirectory, NamedVolume, VolumesElsewhere};
+            matches!(
+                it,
+                VolumesElsewhere | NamedVolume(..) | HostDirectory | AssignedElsewhere
+            )
+        };
+        let unavailable = self.agents.iter().filter(|it| it.unavailable.is_some());
+        let awaited = unavailable.filter(|agent| {
+            let mut obstacles = diagnose(&agent.target).into_iter();
+            obstacles.all(|(it, _)| !it.is_permanent() && !is_elsewhere(&it))
+        });
+        awaited.map(|it| it.target.agent).collect()
+    }
+
     /// Groups the agents by the obstacles that `diagnose` finds.
     pub fn summarize(
         &self,

@@ -13,8 +13,9 @@ use shoal_master::{Answer, View};
 use shoal_serve_core::listing;
 use shoal_serve_core::route::sites::SiteRoute;
 use shoal_serve_core::state::Api;
-use shoal_serve_native::floating::Reported;
 use shoal_serve_native::v1::paging::Paging;
+use shoal_status::AgentReports;
+use shoal_status::floating::Reported;
 use shoal_v1::sites::{SiteStatus, Sites};
 
 use super::{from_agent, from_ledger};
@@ -84,7 +85,7 @@ async fn list(
 ) -> Result<Reply, Box<Reply>> {
     let (paging, wanted) = (Paging::of(parameters)?, query(parameters, "state"));
     let view = ledger(api, is_stale).await?;
-    let floating = Reported::of(api, &view.state);
+    let floating = Reported::of(&AgentReports::of(&api.routes, &view.state), &view.state);
     let hub = Arc::clone(&api.routes);
     let write = move || {
         let sites = view.state.sites().into_iter();
@@ -108,7 +109,10 @@ async fn one(api: &Api, sight: &Sight, name: &str, is_stale: bool) -> Result<Rep
     let site = view.state.sites().remove(name);
     let site = site.filter(|site| from_ledger::is_visible(sight, site));
     let site = site.map(|site| from_ledger::describe(&view.state, &api.routes, sight, name, &site));
-    let site = site.map(|site| Reported::of(api, &view.state).complete(&view.state, site));
+    let site = site.map(|site| {
+        Reported::of(&AgentReports::of(&api.routes, &view.state), &view.state)
+            .complete(&view.state, site)
+    });
     let document = text(&site.ok_or_else(|| unknown(name))?);
     Ok(reply::whole(StatusCode::OK, "application/json", document))
 }

@@ -26,7 +26,7 @@ impl Call<'_> {
             let services = &view.state.services;
             let seen = Seen::new(&view.state, &sight);
             let all = services.deployments.all();
-            let all = all.filter(|(_, row)| (with_ended || row.runs()) && is_seen(&seen, row));
+            let all = all.filter(|(_, row)| (with_ended || row.runs()) && seen.deployment_row(row));
             let (page, total) = paging.page(all.filter(|(id, row)| {
                 let id = id.to_string();
                 paging.matches(&Vec::from_iter(service_ids(row).chain([id.as_str()])))
@@ -47,7 +47,9 @@ impl Call<'_> {
         let (services, sight) = (&view.state.services, self.sight());
         let seen = Seen::new(&view.state, &sight);
         let id = DeploymentId::parse(id).ok_or_else(|| unknown(id))?;
-        let row = services.deployment(id).filter(|row| is_seen(&seen, row));
+        let row = services
+            .deployment(id)
+            .filter(|row| seen.deployment_row(row));
         let row = row.ok_or_else(|| unknown(&id.to_string()))?;
         Ok(listing(&view, &describe(services, id, row)))
     }
@@ -67,11 +69,6 @@ impl Call<'_> {
         let command = ServicesCommand::Steer { deployment, how };
         done(&self.master.ask(Request::ChangeServices(command)).await)
     }
-}
-
-pub(super) fn is_seen(seen: &Seen<'_>, row: &DeploymentRow) -> bool {
-    let mut actions = row.steps.iter().flatten();
-    actions.all(|action| seen.service(&action.service)) && seen.covers(row)
 }
 
 /// The service of each action. A service can have several.

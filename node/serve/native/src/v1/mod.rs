@@ -87,7 +87,7 @@ pub use quorum::leader;
 #[cfg(feature = "fuzzing")]
 pub use runs::read_run;
 pub use security::sso::watch_providers;
-pub use status::{metrics, watch};
+pub use status::{metrics, observe, watch};
 pub use trash::patiently;
 pub use updates::run_updates;
 pub use usage::used_on;

@@ -6,8 +6,8 @@ use shoal_proxy::exposure::{Location, is_wildcard};
 use shoal_routes::table::{Deriver, Endpoint};
 use shoal_v1::traefik::{Configuration, Http, Middleware, Router, Server, Service, Tls};
 
-use super::published::is_visible;
 use super::{Call, Outcome};
+use shoal_status::published::is_visible;
 
 /// The middleware that tries another instance if a request could not be sent.
 const RETRY: &str = "shoal-retry";

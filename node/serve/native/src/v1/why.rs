@@ -7,12 +7,13 @@ use shoal_http::reply::{self, Reply};
 use shoal_master::{Answer, Request, State, is_built_in, runs_framework};
 use shoal_offers::allocator::{Explanation, Reasons, RoleExplanation};
 use shoal_serve_core::visibility::Seen;
+use shoal_status::Inspector;
 use shoal_v1::why::{
     FrameworkDiagnosis, OfferObstacles, QuotaDiagnosis, RoleDiagnosis, TaskDiagnosis,
 };
 
 use super::names::framework_named;
-use super::status::Inspector;
+use super::status::of_ledger;
 use super::tasks::slot_named;
 use super::{Call, Outcome, allowed, listing, refusal, unexpected, why_service};
 
@@ -22,7 +23,7 @@ impl Call<'_> {
         let state = &view.state;
         let sight = self.sight();
         let seen = Seen::new(state, &sight);
-        let inspector = Inspector::new(&view, &sight);
+        let inspector = of_ledger(&view, &sight);
         if let Some(service) = why_service::diagnose(&view, &seen, &inspector, name) {
             return Ok(listing(&view, &service));
         }
@@ -31,7 +32,7 @@ impl Call<'_> {
             Some(_) => Ok(runs_framework()),
             None => framework_named(state, &sight, name),
         };
-        let framework = match (framework, inspector.job(name, &mut Vec::new())) {
+        let framework = match (framework, inspector.job(name)) {
             (Ok(framework), _) => framework,
             (Err(_), Some(job)) => return Ok(listing(&view, &job)),
             (Err(refusal), None) => return Err(placed(state, &seen, name, refusal)),

@@ -8,13 +8,13 @@ use shoal_builtin::services::{Fate, Moment, Placed, RoomGiven, RoomMade, Service
 use shoal_builtin::{Fleet, Services};
 use shoal_master::{State, View, is_within_quota};
 use shoal_serve_core::visibility::Seen;
+use shoal_status::Inspector;
 use shoal_v1::deployments::Deployment;
 use shoal_v1::why::{
     AgentObstacles, GivenUp, InstanceFailure, InstanceTarget, PreemptionMade, PreemptionSuffered,
     RestoreHold, ServiceDiagnosis,
 };
 
-use super::status::Inspector;
 use super::{deployments, scaling};
 
 /// Diagnoses the visible service with this name, if there is one.

@@ -9,6 +9,8 @@ use shoal_builtin::jobs::{JobRow, OutputRow, RunRow, Stage, Tail, calendar};
 use shoal_calendar::interval;
 use shoal_chronos::show;
 use shoal_master::jobs_framework;
+use shoal_status::jobs::is_placed;
+pub(super) use shoal_status::jobs::{state, status};
 use shoal_v1::jobs::{
     JobAgent, JobDetails, JobDurations, JobInfo, JobLogTail, JobRun, JobRunOutput,
 };
@@ -50,43 +52,6 @@ fn details(jobs: &Jobs, row: &JobRow) -> JobDetails {
             .filter(|it| matches!(it, Stage::Waiting | Stage::Behind))
             .count(),
         result: show::status(row).to_owned(),
-    }
-}
-
-fn is_placed(stage: &Stage) -> bool {
-    matches!(stage, Stage::Placed { .. })
-}
-
-/// The state of a job in lists and in its status.
-pub(in super::super) fn state(jobs: &Jobs, row: &JobRow) -> &'static str {
-    let stages = || jobs.runs_of(row.number).map(|(_, run)| &run.stage);
-    match () {
-        () if stages().any(is_placed) => "running",
-        () if stages().next().is_some() || lacks_holder(jobs, row) => "pending",
-        () if row.spec.switch == Switch::Off => "disabled",
-        () if row.errors_since > 0 => "failing",
-        () if jobs.is_paused() => "paused",
-        () if row.next.is_some() => "scheduled",
-        () => "idle",
-    }
-}
-
-/// Whether a site job should run, but no agent has it.
-pub(in super::super) fn lacks_holder(jobs: &Jobs, row: &JobRow) -> bool {
-    let is_wanted = row.spec.switch == Switch::On && !jobs.is_paused() && row.next.is_some();
-    let mut pins = jobs
-        .pins_of(row.number)
-        .filter_map(|(_, pin)| jobs.run(pin.run?));
-    is_wanted && jobs.site_of(row.number).is_some() && !pins.any(|pin| is_placed(&pin.stage))
-}
-
-/// The status of an unfinished run.
-pub(in super::super) fn status(stage: &Stage) -> &'static str {
-    match stage {
-        Stage::Placed { .. } => "running",
-        Stage::Paused => "retrying",
-        Stage::Behind => "queued",
-        Stage::Waiting => "pending",
     }
 }
 

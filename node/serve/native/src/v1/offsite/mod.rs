@@ -11,9 +11,8 @@ use std::io;
 
 use http::StatusCode;
 use shoal_api::Feature;
-use shoal_builtin::services::transfers::Subject;
 use shoal_consequences::external;
-use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord};
+use shoal_controllers::offsite::{ItemRecord, Job, LEDGER, TargetRecord};
 use shoal_http::reply::{self, Reply};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::{Records, Transaction};
@@ -24,7 +23,8 @@ use shoal_master_shell::records::{AppliedRecords, read, update};
 use shoal_pki::ClusterKey;
 use shoal_repository::{Repository, Target};
 use shoal_serve_core::route::security::OffsiteRoute;
-use shoal_v1::offsite::{NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteStatus};
+use shoal_status::offsite::{item_name, items};
+use shoal_v1::offsite::{NewOffsiteTarget, OffsiteRestore, OffsiteStatus};
 use tokio::task::spawn_blocking;
 
 use self::session::Session;
@@ -211,23 +211,7 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
     let Some(target) = TargetRecord::of(&state.records) else {
         return OffsiteStatus::default();
     };
-    let mut all = std::collections::BTreeMap::from_iter(state.records.list::<ItemRecord>());
-    all.entry(LEDGER).or_default();
-    all.retain(|key, _| {
-        [LEDGER, IMAGES].contains(key)
-            || state
-                .services
-                .volumes
-                .agent_of(&Subject::parse(key))
-                .is_some()
-    });
-    let items = Vec::from_iter(all.into_iter().map(|(key, it)| OffsiteItem {
-        name: item_name(state, &Subject::parse(key)),
-        stale: target.is_stale(&it, now()),
-        repository: it.repository,
-        taken: it.taken,
-        error: it.error,
-    }));
+    let items = Vec::from_iter(items(state, &target, now()).into_iter().map(|(_, it)| it));
     let services = state.services.services();
     let omitted = services.filter(|(_, row)| {
         let sidecars = row.spec.containers().iter().map(|it| &it.demands[..]);
@@ -255,13 +239,6 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
             .chain(jobs)
             .chain(lanes)
             .collect(),
-    }
-}
-
-fn item_name(state: &State, subject: &Subject) -> String {
-    match state.services.name_of(subject) {
-        (name, Some(index)) => format!("{name}[{index}]"),
-        (name, None) => name,
     }
 }
 

@@ -3,14 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use shoal_status::image_volumes::{
+    anonymous, has_docker_rules, is_kernel_path, is_mounted, obstacle,
+};
 use shoal_v1::projects::{ContainerAddition, ProjectPlan, ProjectRequest, completed};
 use shoal_v1::warning::{Code, Severity, Warning};
+use shoal_workload::compile;
 use shoal_workload::model::{Container, Image, Inspected, Pid, Service, Volume};
-use shoal_workload::{KeyError, compile};
 
 use super::inspect::{Answer, Answers, Version};
-use super::rules::has_docker_rules;
-use super::subject::{Subject, containers, is_single, split};
+use super::subject::{Subject, containers, split};
 use crate::limits::ANONYMOUS_NAME_BYTES;
 
 /// Where release 0.3.0 gave some database images a volume, whatever they declare.
@@ -113,43 +115,6 @@ pub(super) fn warn_of_discarded(
 fn is_root(user: &str) -> bool {
     let name = user.split(':').next().unwrap_or_default();
     matches!(name, "" | "root") || name.parse() == Ok(0_u32)
-}
-
-/// Why a service cannot have an anonymous volume.
-pub(super) fn obstacle(id: &str, service: &Service) -> Option<String> {
-    if !is_single(service) {
-        return Some("replicated and standby services stay free to move".to_owned());
-    }
-    let mut pinned = service.clone();
-    pinned
-        .volumes
-        .push(anonymous("/.anonymous", "anonymous".to_owned()));
-    compile::service(id, &pinned)
-        .err()
-        .map(|it| format!("a volume conflicts with {}", KeyError::join(&it)))
-}
-
-fn anonymous(path: &str, source: String) -> Volume {
-    Volume {
-        path: path.to_owned(),
-        source: Some(source),
-        anonymous: true,
-        ..Volume::default()
-    }
-}
-
-/// Whether a container mounts something at a path, or lasting storage above it. A volume there would hide that data.
-pub(super) fn is_mounted(own: &Container, path: &str) -> bool {
-    let path = Path::new(path);
-    let is_lasting = |it: &Volume| {
-        !it.read_only
-            && (it.source.is_some() || it.size.is_some() || it.host.is_some() || it.nfs.is_some())
-    };
-    own.tmpfs.iter().any(|it| path == Path::new(&it.0.path))
-        || own
-            .volumes
-            .iter()
-            .any(|it| path == Path::new(&it.path) || is_lasting(it) && path.starts_with(&it.path))
 }
 
 impl Change<'_> {
@@ -313,13 +278,6 @@ fn is_replaced(own: &Container, path: &str) -> bool {
         .map(|it| &it.path)
         .chain(own.tmpfs.iter().map(|it| &it.0.path));
     mounts.any(|it| Path::new(it) == Path::new(path))
-}
-
-/// Images for systemd declare /sys/fs/cgroup, which holds no data.
-pub(super) fn is_kernel_path(path: &str) -> bool {
-    ["/dev", "/proc", "/sys"]
-        .iter()
-        .any(|it| Path::new(path).starts_with(it))
 }
 
 /// Refuses an update that would erase a `VOLUME`, because the agent is too old to carry it over.

@@ -1,6 +1,7 @@
 //! Decides whether a Compose service gets Docker's rules, or keeps those of release 0.3.0.
 
 use shoal_api::{Feature, FormatLevel};
+use shoal_status::image_volumes::has_docker_rules;
 use shoal_v1::projects::{ProjectPlan, ProjectRequest};
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::compile;
@@ -50,10 +51,6 @@ impl Rules {
     pub fn needs_images(self) -> bool {
         matches!(self, Rules::Docker | Rules::OldAgent)
     }
-}
-
-pub(super) fn has_docker_rules(service: &Service) -> bool {
-    service.image.as_ref().is_some_and(|it| it.0.docker_rules)
 }
 
 /// Whether an update from one definition to the other replaces no instance.

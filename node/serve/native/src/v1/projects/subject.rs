@@ -10,8 +10,9 @@ use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs};
 use shoal_controllers::rollouts::record::Rollout;
 use shoal_master::State;
 use shoal_spec::read::{Kind, MultiSite};
+pub(super) use shoal_status::image_volumes::{containers, is_single};
 use shoal_v1::projects::{Keys, ProjectRequest};
-use shoal_workload::model::{Container, Instances, Service};
+use shoal_workload::model::{Instances, Service};
 use shoal_workload::{KeyError, Workload, compile};
 
 /// A service, or a definition with `sites`.
@@ -99,15 +100,6 @@ pub(super) fn split(id: &str) -> (&str, &str) {
     id.rsplit_once('/').unwrap_or(("", id))
 }
 
-/// The containers of a service, by the name of the sidecar.
-pub(super) fn containers(service: &Service) -> BTreeMap<Option<String>, Container> {
-    let sidecars = service
-        .sidecars
-        .iter()
-        .map(|(name, it)| (Some(name.clone()), it.clone()));
-    sidecars.chain([(None, service.container())]).collect()
-}
-
 /// Whether a file has left a deployed service as it is. Mounts do not count, because a plan adds some.
 pub(super) fn is_same(old: &Service, new: &Service) -> bool {
     let [old, new] = [old, new].map(|it| {
@@ -188,13 +180,6 @@ impl<'a> Subject<'a> {
             .map(|it| &it.service)
             .filter(|it| has_started && is_single(it))
     }
-}
-
-/// Whether a service has at most one instance, and no standby.
-pub(super) fn is_single(service: &Service) -> bool {
-    matches!(service.instances, None | Some(Instances::Count(0 | 1)))
-        && service.autoscale.is_none()
-        && service.standby.unwrap_or(0) == 0
 }
 
 fn candidates(

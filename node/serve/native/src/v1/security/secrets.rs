@@ -33,7 +33,6 @@ use shoal_v1::warning::{Code, Kind, Warning};
 use super::super::allowed;
 use super::super::paging::Paging;
 use super::{Call, Outcome, problem};
-use crate::ingress;
 
 /// How many references the refusal of a deletion names.
 const NAMED_REFERENCES: usize = 5;
@@ -162,7 +161,8 @@ impl Call<'_> {
     /// Why visible hosts and routes cannot use the latest version of a secret.
     fn ingress_warnings(&self, state: &State, key: &ClusterKey, name: &SecretName) -> Vec<Warning> {
         let (sight, passwords) = (self.sight(), Passwords::of(state, Some(key)));
-        let hosts = ingress::hosts(Inventory::of(state, Some(key), now()), state, &sight);
+        let inventory = Inventory::of(state, Some(key), now());
+        let hosts = shoal_status::ingress::hosts(inventory.as_ref(), state, &sight);
         let certificates = hosts.iter().filter_map(|it| {
             let message = rejected_certificate(it, name)?;
             Some(Warning::new(Code::CertificateMissing, message).about(Kind::Route, &it.name))

@@ -14,7 +14,7 @@ use shoal_v1::services::{STATES, ServiceDetails, ServiceEntry, ServiceList};
 use shoal_v1::status::ServiceSummary;
 
 use super::super::paging::Paging;
-use super::{Call, Inspector, Outcome, listing};
+use super::{Call, Outcome, listing, of_ledger};
 use crate::limits::LISTED_COMMAND_CHARS;
 
 impl Call<'_> {
@@ -28,7 +28,7 @@ impl Call<'_> {
         }
         let (view, sight) = (self.best_view().await?, self.sight());
         self.written(view, move |view| {
-            let inspector = Inspector::new(view, &sight);
+            let inspector = of_ledger(view, &sight);
             let (summarize, details) = (inspector.summarizer(), details(&view.state.services));
             let rows = view.state.services.services().filter_map(|(id, row)| {
                 let names = [id.as_str(), site(row).unwrap_or_default()];
@@ -57,7 +57,7 @@ impl Call<'_> {
     pub(super) async fn show_service(&self, name: &str) -> Outcome {
         let (view, sight) = (self.best_view().await?, self.sight());
         let (id, row) = self.visible_service(&view, name)?;
-        let summary = Inspector::new(&view, &sight).summarizer()(&id, row);
+        let summary = of_ledger(&view, &sight).summarizer()(&id, row);
         let details = details(&view.state.services)(row);
         Ok(listing(&view, &entry(row, summary, details)))
     }

@@ -8,8 +8,7 @@ use shoal_builtin::services::{ActionKind, Done};
 use shoal_master::State;
 use shoal_v1::overview::{Allocation, Capacity, ClusterSummary, RecentChange};
 
-use super::super::deployments::is_seen;
-use super::{Call, Inspector, Outcome};
+use super::{Call, Inspector, Outcome, observe};
 use crate::limits::{SUMMARY_CHANGES, SUMMARY_PROBLEMS};
 
 impl Call<'_> {
@@ -17,8 +16,8 @@ impl Call<'_> {
         let (view, sight) = (self.best_view().await?, self.sight());
         let api = std::sync::Arc::clone(self.api);
         self.written(view, move |view| {
-            let inspector = Inspector::new(view, &sight);
-            let mut all = inspector.overview(&api);
+            let inspector = Inspector::new(view, &sight, observe(&api, view));
+            let mut all = inspector.overview();
             let problem_count = all.problems.len();
             all.problems.truncate(SUMMARY_PROBLEMS);
             ClusterSummary {
@@ -28,7 +27,7 @@ impl Call<'_> {
                 services: count(all.services.into_iter().map(|service| service.state)),
                 jobs: count(all.jobs.into_iter().map(|job| job.state)),
                 capacity: inspector.sees_nodes().then(|| capacity(&view.state)),
-                changes: inspector.recent_changes(),
+                changes: recent_changes(&inspector),
             }
         })
         .await
@@ -65,42 +64,42 @@ fn capacity(state: &State) -> Capacity {
     }
 }
 
-impl Inspector<'_> {
-    fn recent_changes(&self) -> Vec<RecentChange> {
-        let services = &self.view.state.services;
-        let all = services.deployments.all();
-        let mut all: Vec<_> = all.filter(|(_, row)| is_seen(&self.seen, row)).collect();
-        all.sort_by_key(|(id, _)| Reverse(*id));
-        let changes = all.into_iter().filter_map(|(id, row)| {
-            let actions = || row.steps.iter().flatten();
-            let first = actions().next()?;
-            let mut others: Vec<u64> = actions().map(|action| action.number).collect();
-            others.sort_unstable();
-            others.dedup();
-            let state = match &row.done {
-                Done::Not if row.paused.is_some() => "paused",
-                Done::Not if services.awaits_promotion(id) => "canary",
-                Done::Not if row.undoes.is_some() => "rolling_back",
-                Done::Not => "running",
-                Done::Now | Done::All if row.undoes.is_some() => "rolled_back",
-                Done::Now | Done::All => "succeeded",
-                Done::Failed(_) => "failed",
-            };
-            let action = match first.kind {
-                ActionKind::Start => "start",
-                ActionKind::Stop => "stop",
-                ActionKind::Scale => "scale",
-                ActionKind::Restart => "restart",
-            };
-            Some(RecentChange {
-                deployment: id.to_string(),
-                time: row.version.as_seconds(),
-                state: state.to_owned(),
-                action: action.to_owned(),
-                service: first.service.to_string(),
-                others: others.len() - 1,
-            })
-        });
-        changes.take(SUMMARY_CHANGES).collect()
-    }
+fn recent_changes(inspector: &Inspector<'_>) -> Vec<RecentChange> {
+    let services = &inspector.view.state.services;
+    let all = services.deployments.all();
+    let mut all: Vec<_> = all
+        .filter(|(_, row)| inspector.seen.deployment_row(row))
+        .collect();
+    all.sort_by_key(|(id, _)| Reverse(*id));
+    let changes = all.into_iter().filter_map(|(id, row)| {
+        let actions = || row.steps.iter().flatten();
+        let first = actions().next()?;
+        let mut others: Vec<u64> = actions().map(|action| action.number).collect();
+        others.sort_unstable();
+        others.dedup();
+        let state = match &row.done {
+            Done::Not if row.paused.is_some() => "paused",
+            Done::Not if services.awaits_promotion(id) => "canary",
+            Done::Not if row.undoes.is_some() => "rolling_back",
+            Done::Not => "running",
+            Done::Now | Done::All if row.undoes.is_some() => "rolled_back",
+            Done::Now | Done::All => "succeeded",
+            Done::Failed(_) => "failed",
+        };
+        let action = match first.kind {
+            ActionKind::Start => "start",
+            ActionKind::Stop => "stop",
+            ActionKind::Scale => "scale",
+            ActionKind::Restart => "restart",
+        };
+        Some(RecentChange {
+            deployment: id.to_string(),
+            time: row.version.as_seconds(),
+            state: state.to_owned(),
+            action: action.to_owned(),
+            service: first.service.to_string(),
+            others: others.len() - 1,
+        })
+    });
+    changes.take(SUMMARY_CHANGES).collect()
 }

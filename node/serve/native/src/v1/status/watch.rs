@@ -7,8 +7,9 @@ use shoal_controllers::alerts::{Alerts, Diagnosis, Diagnostics};
 use shoal_controllers::health::Deployment;
 use shoal_master::View;
 use shoal_master_shell::controllers::Driver;
+use shoal_status::{Examined, blocker};
 
-use super::{Inspector, blocker};
+use super::of_ledger;
 
 /// Runs the controller.
 pub async fn run(driver: Driver) {
@@ -28,10 +29,13 @@ impl Diagnostics for Status {
         &'a self,
         view: &'a View,
     ) -> impl Fn(&ServiceId, &ServiceRow, Option<Deployment<'_>>) -> Diagnosis + 'a {
-        let inspector = Inspector::new(view, &self.0);
+        let inspector = of_ledger(view, &self.0);
         move |id, row, deployment| {
-            let mut problems = Vec::new();
-            let (_, placement) = inspector.examine(id, row, deployment, &mut problems);
+            let Examined {
+                placement,
+                problems,
+                ..
+            } = inspector.examine(id, row, deployment);
             let problem = problems.into_iter().find(|it| it.kind == "service");
             Diagnosis {
                 is_blocked: placement.as_ref().and_then(blocker).is_some(),

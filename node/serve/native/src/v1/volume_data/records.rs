@@ -1,42 +1,18 @@
 //! Shows and commits the records of snapshots for the API.
 
-use shoal_auth::authorize::Sight;
-pub use shoal_controllers::snapshots::record::{FailureRecord, Part, SnapshotRecord};
+pub use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
 use shoal_controllers::snapshots::retention;
 use shoal_host::clock;
 use shoal_master::{Answer, Refused, State};
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::limits::RECORD_ATTEMPTS;
 use shoal_master_shell::records::read;
-use shoal_v1::volumes::{SnapshotVolume, VolumeSnapshot};
-
-use super::select::agent_name;
-
-/// Whether a caller sees all volumes of a snapshot.
-pub fn is_visible(record: &SnapshotRecord, sight: &Sight) -> bool {
-    let sees = |it: &Part| {
-        sight.covers(&it.name) && it.users.iter().all(|user| sight.built_in(Some(user)))
-    };
-    record.parts.iter().all(sees)
-}
+pub use shoal_status::volumes::is_snapshot_visible as is_visible;
+use shoal_v1::volumes::VolumeSnapshot;
 
 /// A snapshot as the API shows it.
 pub fn describe(record: &SnapshotRecord, state: &State) -> VolumeSnapshot {
-    let volume = |it: &Part| SnapshotVolume {
-        name: it.name.clone(),
-        index: it.index,
-        path: it.path.clone(),
-    };
-    VolumeSnapshot {
-        id: record.id.clone(),
-        volumes: record.parts.iter().map(volume).collect(),
-        agent: agent_name(state, record.agent()),
-        available: record.is_available(state),
-        taken: record.taken,
-        age_seconds: now().saturating_sub(record.taken),
-        size_bytes: record.size_bytes,
-        frozen_ms: record.frozen_ms,
-    }
+    shoal_status::volumes::describe_snapshot(record, state, now())
 }
 
 /// In seconds since 1970.

@@ -1,6 +1,6 @@
 //! Finds the volumes that a request names, and checks the caller's permissions for them.
 
-use shoal_auth::authorize::{List, Object, Sight};
+use shoal_auth::authorize::{List, Object};
 use shoal_builtin::services::transfers::Subject;
 pub use shoal_controllers::volumes::{
     agent_name, is_moving, known_agent, service, services_of, settled_agent, subjects,
@@ -8,6 +8,8 @@ pub use shoal_controllers::volumes::{
 use shoal_http::reply::Reply;
 use shoal_master::State;
 use shoal_serve_core::authorization;
+use shoal_status::volumes::index_of;
+pub use shoal_status::volumes::{is_visible, name_of};
 
 use super::super::{Call, allowed};
 use super::{invalid, not_found};
@@ -22,31 +24,6 @@ pub(super) fn one_per_group(state: &State, mut subjects: Vec<Subject>) -> Vec<Su
     let mut seen = std::collections::BTreeSet::new();
     subjects.retain(|it| seen.insert(state.moves_with(it)));
     subjects
-}
-
-fn index_of(state: &State, subject: &Subject) -> Option<u32> {
-    match subject {
-        Subject::Home(home) => state.services.volumes.index_of_home(*home),
-        Subject::Named(_) => None,
-    }
-}
-
-/// The service or named volume, and the instance index. `None` once the service is removed.
-pub fn name_of(state: &State, subject: &Subject) -> Option<(String, Option<u32>)> {
-    let name = match subject {
-        Subject::Home(home) => state.services.service_of(*home)?.0.to_string(),
-        Subject::Named(name) => name.clone(),
-    };
-    Some((name, index_of(state, subject)))
-}
-
-/// Whether a caller sees the service or named volume with this full name.
-pub fn is_visible(state: &State, sight: &Sight, name: &str) -> bool {
-    let sees_tasks = match service(state, name) {
-        Some(row) => row.spec.users().all(|user| sight.built_in(user)),
-        None => sight.built_in(None),
-    };
-    sight.covers(name) && sees_tasks
 }
 
 impl Call<'_> {

@@ -25,7 +25,7 @@ pub(super) fn export(inspector: &Inspector<'_>, samples: &mut Samples) {
         (priority(row, &timing), (name, row, timing))
     });
     for (name, row, timing) in bounded("job", all.collect(), samples) {
-        let (summary, _) = inspector.examine_job(name, row, &mut Vec::new());
+        let summary = inspector.examine_job(name, row).summary;
         let name = name.as_str();
         samples.add(&catalogue::JOB_STATE, &[name, &summary.state], 1.0);
         let (success, streak) = (row.last_success, row.errors_since);

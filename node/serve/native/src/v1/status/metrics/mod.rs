@@ -4,6 +4,7 @@
 //! so the masters agree and no counter resets when one restarts.
 
 mod jobs;
+mod problems;
 mod services;
 
 use shoal_auth::authorize::Sight;
@@ -11,7 +12,7 @@ use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_master::View;
 use shoal_serve_core::state::Api;
 
-use super::Inspector;
+use super::{Inspector, observe, of_ledger};
 use crate::limits::{METRICS_OBJECTS, METRICS_STALE};
 
 /// The series of the services, jobs and problems that the caller may see.
@@ -19,18 +20,13 @@ pub fn samples(api: &Api, view: &View, sight: &Sight) -> Samples {
     let mut samples = Samples::default();
     // A master that is cut off must not keep an alert firing.
     if view.age <= METRICS_STALE {
-        let inspector = Inspector::new(view, sight);
+        let inspector = of_ledger(view, sight);
         services::export(&inspector, &mut samples);
         jobs::export(&inspector, &mut samples);
-        let problems = Inspector::new(view, sight).overview(api).problems;
-        for condition in catalogue::conditions::ALL {
-            let count = problems.iter().filter(|it| it.condition == condition.name);
-            samples.add(
-                &catalogue::PROBLEMS,
-                &[condition.name],
-                count.count() as f64,
-            );
-        }
+        problems::export(
+            &Inspector::new(view, sight, observe(api, view)).problems(),
+            &mut samples,
+        );
     }
     samples
 }

@@ -1,0 +1,66 @@
+//! The problems of off-site backups.
+
+use crate::conditions::{OFFSITE_DAMAGED, OFFSITE_PAUSED, OFFSITE_STALE};
+use shoal_controllers::offsite::TargetRecord;
+use shoal_v1::status::{Problem, Severity};
+
+use super::{Inspector, problem};
+use crate::offsite::items;
+
+pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
+    let (state, mut all) = (&inspector.view.state, Vec::new());
+    let Some(target) = TargetRecord::of(&state.records) else {
+        return all;
+    };
+    let warning = |condition, message: String, verb: &str| {
+        problem(
+            Severity::Warning,
+            condition,
+            message,
+            format!("shoal backup {verb}"),
+        )
+    };
+    if let Some(first) = target.damage.first() {
+        all.push(warning(
+            OFFSITE_DAMAGED,
+            format!("the off-site backups failed their verification: {first}"),
+            "verify --repair",
+        ));
+    } else if let Some(error) = &target.prune_error {
+        all.push(warning(
+            OFFSITE_DAMAGED,
+            format!("cannot prune the off-site backups: {error}"),
+            "verify",
+        ));
+    }
+    if target.is_paused(state.incarnation()) {
+        let has_lost_volumes = state.services.volumes.transfers.lost().next().is_some();
+        let verb = if has_lost_volumes {
+            "restore"
+        } else {
+            "resume"
+        };
+        all.push(warning(
+            OFFSITE_PAUSED,
+            "off-site backups are paused".to_owned(),
+            verb,
+        ));
+        return all;
+    }
+    for (subject, item) in items(state, &target, inspector.seconds()) {
+        let name = &item.name;
+        let message = match &item.error {
+            Some(error) => format!("the latest off-site backup of {name} failed: {error}"),
+            None if item.stale => {
+                format!("{name} has no off-site backup from the last two intervals")
+            }
+            None => continue,
+        };
+        let object = inspector.volume(&state.services.name_of(&subject).0);
+        all.push(Problem {
+            object: Some(item.name),
+            ..warning(OFFSITE_STALE, message, "status").naming(object)
+        });
+    }
+    all
+}

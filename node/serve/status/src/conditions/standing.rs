@@ -1,0 +1,37 @@
+//! The consequences of earlier changes that still hold.
+
+use std::sync::Mutex;
+
+use shoal_consequences::{Context, standing};
+use shoal_v1::status::{Object, Problem, Severity};
+use shoal_v1::warning::Class;
+
+use super::{Inspector, NEIGHBOUR_CUT_OFF, ROUTE_BYPASSED, problem};
+
+pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
+    let (observed, own_index) = (&inspector.observed, Mutex::default());
+    let index = observed.links.unwrap_or(&own_index);
+    let context = Context::new(
+        (inspector.view, observed.now),
+        inspector.sight,
+        &(),
+        observed.key,
+        index,
+    );
+    let findings = (inspector.services())
+        .flat_map(|(id, _)| standing(&context, id).into_iter().map(move |it| (id, it)));
+    let problems = findings.map(|(id, it)| {
+        let condition = match it.class == Class::Exposure {
+            true => ROUTE_BYPASSED,
+            false => NEIGHBOUR_CUT_OFF,
+        };
+        problem(
+            Severity::Warning,
+            condition,
+            it.line(),
+            format!("shoal get {id}"),
+        )
+        .about(Object::service(id))
+    });
+    problems.collect()
+}

@@ -1,0 +1,100 @@
+//! The status of the cluster, and the part of it that concerns one name.
+
+use std::collections::BTreeSet;
+
+use shoal_api::ServiceId;
+use shoal_controllers::volumes::subjects;
+use shoal_v1::status::{Detail, Object, Overview, Problem};
+
+use crate::conditions::{self, NO_LEADER};
+use crate::floating::Reported;
+use crate::inspector::{Inspector, Only, job_name};
+use crate::{causes, volumes};
+
+impl Inspector<'_> {
+    /// All problems that the caller may see, with their causes. Errors come first.
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = conditions::detect(self);
+        causes::assign(self, &mut problems);
+        problems.sort_by_key(|problem| problem.severity);
+        problems
+    }
+
+    /// The status of everything that the caller may see.
+    pub fn overview(&self) -> Overview {
+        let floating = Reported::of(&self.observed.agents, &self.view.state).0;
+        let floating = floating
+            .into_iter()
+            .filter(|((site, _), _)| site.is_none() && self.sees_nodes());
+        Overview {
+            problems: self.problems(),
+            nodes: self.sees_nodes().then(|| conditions::nodes::count(self)),
+            floating: floating.map(|(_, it)| it).collect(),
+            services: Vec::from_iter(self.examined_services().iter().map(|it| it.summary.clone())),
+            jobs: Vec::from_iter(self.examined_jobs().iter().map(|it| it.summary.clone())),
+        }
+    }
+
+    /// The status of the service and the job with this name, with the causes of their problems. `None` if the caller
+    /// sees neither.
+    pub fn detail(mut self, name: &str) -> Option<Detail> {
+        let service = format!("/{}", name.trim_matches('/'));
+        let (mut related, mut open) = (BTreeSet::new(), Vec::from_iter(ServiceId::new(&service)));
+        while let Some(id) = open.pop() {
+            if let Some(row) = self
+                .view
+                .state
+                .services
+                .service(&id)
+                .filter(|_| related.insert(id))
+            {
+                open.extend(
+                    row.spec
+                        .dependencies
+                        .iter()
+                        .flat_map(|it| ServiceId::new(it)),
+                );
+            }
+        }
+        self.only = Some(Only {
+            service,
+            related,
+            job: job_name(name),
+        });
+        let (service, job) = (self.service(name), self.job(name));
+        if service.is_none() && job.is_none() {
+            return None;
+        }
+        let (own, mut problems) = (self.own_objects(name), self.problems());
+        let is_own = |it: &Problem| {
+            it.condition == NO_LEADER.name || it.objects.first().is_some_and(|it| own.contains(it))
+        };
+        let causes = BTreeSet::from_iter(
+            problems
+                .iter()
+                .filter(|it| is_own(it))
+                .map(|it| it.cause.clone()),
+        );
+        problems.retain(|it| is_own(it) || causes.contains(&it.id));
+        Some(Detail {
+            problems,
+            service,
+            job,
+        })
+    }
+
+    /// The workloads with a name, with the named volumes and the site of the service.
+    fn own_objects(&self, name: &str) -> BTreeSet<Object> {
+        let state = &self.view.state;
+        let mut all = BTreeSet::from_iter(self.jobs().map(|(name, _)| Object::job(name)));
+        if let Some((id, row)) = self.find_service(name) {
+            let names = subjects(state, id.as_str())
+                .into_iter()
+                .filter_map(|it| volumes::name_of(state, &it));
+            all.extend(names.map(|(name, _)| self.volume(&name)));
+            all.extend(self.site_of(row).map(|(name, _)| Object::site(name)));
+            all.insert(Object::service(id));
+        }
+        all
+    }
+}
