@@ -58,7 +58,7 @@ pub enum Severity {
 pub struct Problem {
     /// How urgent it is.
     pub severity: Severity,
-    /// `leader`, `masters`, `certificate`, `token`, `store`, `agents`, `site`, `service`, `rollout`, `job`, `framework` or `port`.
+    /// `leader`, `masters`, `certificate`, `token`, `store`, `agents`, `members`, `site`, `service`, `rollout`, `job`, `framework` or `port`.
     pub kind: String,
     /// The name of its condition, such as `master_disk_full`. Masters up to release 0.2 send none.
     #[serde(default)]
