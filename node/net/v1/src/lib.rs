@@ -41,6 +41,7 @@ pub mod roles;
 pub mod rollouts;
 pub mod runs;
 pub mod scaling;
+pub mod secrets;
 pub mod services;
 pub mod session;
 pub mod sites;

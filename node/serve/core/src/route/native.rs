@@ -361,6 +361,7 @@ pub(super) const NATIVE: &[Route] = routes! {
     |it| security(SecurityRoute::Secrets(it)) => {
         GET  "secrets"                 VIEW   READ           Method Writes Node All "secrets" => SecretRoute::List;
         GET  "secrets/{secret}"        DEPLOY some(RunTasks) Method Always Node All "secrets" id => SecretRoute::Get(id);
+        GET  "secrets/{secret}/users"  VIEW   READ           Method Writes Node All "secrets" id => SecretRoute::Users(id);
         POST "secrets/{secret}/set"    DEPLOY some(RunTasks) Method Writes Node All "secrets" id => SecretRoute::Set(id);
         POST "secrets/{secret}/delete" DEPLOY some(RunTasks) Method Writes Node All "secrets" id => SecretRoute::Delete(id);
     }

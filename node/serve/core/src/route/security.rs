@@ -157,6 +157,8 @@ pub enum SecretRoute {
     List,
     /// Returns a value.
     Get(String),
+    /// Lists what refers to a secret.
+    Users(String),
     /// Stores a new version.
     Set(String),
     /// Deletes all versions.

@@ -28,6 +28,7 @@ use shoal_secrets::references::{
 };
 use shoal_secrets::store::{self, StoreError};
 use shoal_serve_core::route::security::SecretRoute;
+use shoal_v1::secrets::{SecretUser, SecretUsers};
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use super::super::allowed;
@@ -48,12 +49,13 @@ impl Call<'_> {
         match route {
             SecretRoute::List => self.list_secrets().await,
             SecretRoute::Get(text) => self.get_secret(key, &name(Read, &text)?).await,
+            SecretRoute::Users(text) => self.secret_users(name(List, &text)?).await,
             SecretRoute::Set(text) => self.set_secret(key, &name(Write, &text)?).await,
             SecretRoute::Delete(text) => self.delete_secret(&name(Write, &text)?).await,
         }
     }
 
-    fn secrets_key(&self) -> Result<&ClusterKey, Box<Reply>> {
+    pub(super) fn secrets_key(&self) -> Result<&ClusterKey, Box<Reply>> {
         self.api
             .dev_secrets_key
             .get()
@@ -95,6 +97,24 @@ impl Call<'_> {
         let secrets = store::list(&view.state.records).filter(|secret| is_wanted(&secret.name));
         let (secrets, total) = paging.page(secrets);
         Ok(document(&Listing { secrets, total }))
+    }
+
+    /// A secret that does not exist can have users too.
+    async fn secret_users(&self, name: SecretName) -> Outcome {
+        let (paging, prefix) = (Paging::of(self.query)?, self.caller.prefix().cloned());
+        self.written(self.view().await?, move |view| {
+            let all = users(&view.state, &name).into_iter();
+            let (visible, hidden): (Vec<_>, Vec<_>) =
+                all.partition(|it| is_visible(it, prefix.as_ref()));
+            let named = visible.iter().map(describe);
+            let (users, total) = paging.page(named.filter(|it| paging.matches(&[&it.name])));
+            SecretUsers {
+                users,
+                total,
+                hidden: hidden.len(),
+            }
+        })
+        .await
     }
 
     async fn get_secret(&self, key: &ClusterKey, name: &SecretName) -> Outcome {
@@ -294,16 +314,30 @@ fn parse(text: &str) -> Result<SecretName, Box<Reply>> {
 }
 
 /// A token with a prefix sees only the names that its prefix covers.
-fn in_use(name: &SecretName, users: &[Reference], prefix: Option<&Prefix>) -> Box<Reply> {
-    let is_visible = |user: &&Reference| {
-        prefix.is_none_or(|prefix| match user {
-            Reference::Service(id) => prefix.covers(id.as_str()),
-            Reference::Job(job) => prefix.covers_name(job.as_str()),
-            Reference::Lane(lane) => prefix.covers_name(lane),
-            Reference::Run(_) | Reference::Task(_) => false,
-        })
+fn is_visible(user: &Reference, prefix: Option<&Prefix>) -> bool {
+    prefix.is_none_or(|prefix| match user {
+        Reference::Service(id) => prefix.covers(id.as_str()),
+        Reference::Job(job) => prefix.covers_name(job.as_str()),
+        Reference::Lane(lane) => prefix.covers_name(lane),
+        Reference::Run(_) | Reference::Task(_) => false,
+    })
+}
+
+fn describe(user: &Reference) -> SecretUser {
+    let (kind, name) = match user {
+        Reference::Service(id) => ("service", id.to_string()),
+        Reference::Job(job) => ("job", job.to_string()),
+        Reference::Lane(lane) => ("lane", lane.clone()),
+        Reference::Run(id) => ("run", id.to_string()),
+        Reference::Task(id) => ("task", id.to_string()),
     };
-    let named = users.iter().filter(is_visible).take(NAMED_REFERENCES);
+    let kind = kind.to_owned();
+    SecretUser { kind, name }
+}
+
+fn in_use(name: &SecretName, users: &[Reference], prefix: Option<&Prefix>) -> Box<Reply> {
+    let visible = users.iter().filter(|it| is_visible(it, prefix));
+    let named = visible.take(NAMED_REFERENCES);
     let named: Vec<String> = named.map(ToString::to_string).collect();
     let users = match (named.join(", "), users.len() - named.len()) {
         (names, 0) => names,
