@@ -184,7 +184,7 @@ table! {
         PORT_TAKEN = "port_taken", "port",
             "An agent cannot listen on a published port.";
         SERVICE_UNREACHABLE = "service_unreachable", "service",
-            "A published port or the ingress cannot reach a healthy instance, or gets only errors from it.";
+            "A published port or the ingress cannot reach a healthy instance, or gets only errors from it. Or its neighbours cannot connect to it.";
         INGRESS_CERTIFICATE_FAILING = "ingress_certificate_failing", "certificate",
             "The certificate of a host name cannot be issued, renewed or read from its secret.";
         INGRESS_CERTIFICATE_EXPIRING = "ingress_certificate_expiring", "certificate",

@@ -1,6 +1,6 @@
 //! The services whose instances are healthy, but whose clients fail.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::conditions::{self, SERVICE_UNREACHABLE};
 use crate::published;
@@ -10,7 +10,7 @@ use shoal_v1::status::{Object, Problem, Severity};
 
 use super::{Inspector, problem};
 
-/// One problem for each service to which an agent cannot forward clients.
+/// One problem for each service to which an agent cannot forward clients, or that fails its neighbours.
 pub(super) fn broken_paths(inspector: &Inspector<'_>) -> Vec<Problem> {
     let (state, reports) = (
         &inspector.view.state,
@@ -27,40 +27,45 @@ pub(super) fn broken_paths(inspector: &Inspector<'_>) -> Vec<Problem> {
         let id = ServiceId::new(&failure.service)
             .ok()
             .filter(|it| inspector.seen.service(it))?;
-        let site = state
-            .services
-            .service(&id)?
-            .spec
-            .site()
-            .map(|it| it.site.clone());
+        let spec = &state.services.service(&id)?.spec;
         // An agent of a remote site speaks only for the services of that site.
-        (!agent.info.is_confined() || agent.info.site() == site).then_some((
-            id,
-            &agent.info.name,
-            &failure.error,
-        ))
+        let is_own = !agent.info.is_confined()
+            || agent.info.site().as_ref() == spec.site().map(|it| &it.site);
+        (is_own && !spec.supervision().is_oneshot).then_some((id, &agent.info.name, failure))
     });
-    let mut by_service = BTreeMap::new();
-    for (id, agent, error) in all {
-        by_service.entry(id).or_insert((agent, error, 0)).2 += 1;
+    let mut all = Vec::from_iter(all);
+    all.sort_by_key(|it| it.2.is_unused);
+    let mut by_service = BTreeMap::<_, (_, _, BTreeSet<_>)>::new();
+    for (id, agent, failure) in all {
+        let first = (agent, failure, BTreeSet::new());
+        by_service.entry(id).or_insert(first).2.insert(agent);
     }
-    let problems = by_service.into_iter().map(|(id, (agent, error, count))| {
-        let others = if count > 1 {
-            format!(" (one of {count})")
-        } else {
-            String::new()
-        };
-        let message = format!(
-            "service {id} has an instance that clients cannot use: agent {agent}{others} {error}"
-        );
-        problem(
-            Severity::Error,
-            SERVICE_UNREACHABLE,
-            message,
-            format!("shoal logs {id}"),
-        )
-        .about(Object::service(id))
-    });
+    let problems = by_service
+        .into_iter()
+        .map(|(id, (agent, failure, agents))| {
+            let others = match agents.len() {
+                1 => String::new(),
+                count => format!(" (one of {count})"),
+            };
+            let (severity, what) = match failure.is_unused {
+                true => (
+                    Severity::Warning,
+                    "a port that clients try, and that has never had a listener",
+                ),
+                false => (Severity::Error, "an instance that clients cannot use"),
+            };
+            let message = format!(
+                "service {id} has {what}: agent {agent}{others} {}",
+                failure.error
+            );
+            problem(
+                severity,
+                SERVICE_UNREACHABLE,
+                message,
+                format!("shoal logs {id}"),
+            )
+            .about(Object::service(id))
+        });
     problems.collect()
 }
 

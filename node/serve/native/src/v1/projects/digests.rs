@@ -228,6 +228,7 @@ pub(super) fn written(service: &Service) -> serde_json::Value {
     }
     own.update.canaries.clear();
     own.restart.on_apply = None;
+    own.expose.clear();
     (own.stay_on_agent, own.colocate) = (None, None);
     let of_sidecars = own.sidecars.values_mut().map(|it| &mut it.pid);
     for pid in of_sidecars

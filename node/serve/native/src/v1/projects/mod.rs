@@ -20,6 +20,7 @@ mod tests;
 use std::sync::Arc;
 
 use http::StatusCode;
+use shoal_api::Feature;
 use shoal_auth::authorize::Caller;
 use shoal_http::reply;
 use shoal_master::State;
@@ -100,6 +101,7 @@ pub fn plan(
     freshness: Freshness,
 ) -> Result<ProjectPlan, Unplanned> {
     let (sight, mut plan) = (api.policy.sight(caller), ProjectPlan::default());
+    plan.stores_expose = state.level().supports(Feature::NeighbourFailures);
     let deployed = subject::deployed(state, &sight, request);
     let request = &nfs::keep_local(state, &sight, request, &deployed, &mut plan);
     let subjects = request.services.keys().map(|id| {
