@@ -55,10 +55,11 @@ impl KnownMember {
 }
 
 /// The failed nodes that are neither an agent nor in the quorum, so that no other row of the ledger reports them.
-pub fn failed_plain(view: &View) -> impl Iterator<Item = KnownMember> {
+pub fn failed_plain(view: &View) -> impl Iterator<Item = (NodeId, KnownMember)> {
     let known = view.state.records.list::<KnownMember>();
-    let is_plain = |id: &str| id.parse().is_ok_and(|node| !has_role(view, node));
-    known.filter_map(move |(id, it)| (it.is_failed && is_plain(id)).then_some(it))
+    let failed = known.filter(|(_, it)| it.is_failed);
+    let failed = failed.filter_map(|(id, it)| Some((id.parse().ok()?, it)));
+    failed.filter(|(node, _)| !has_role(view, *node))
 }
 
 fn has_role(view: &View, node: NodeId) -> bool {

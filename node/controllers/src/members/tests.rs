@@ -98,7 +98,7 @@ impl Leader {
     }
 
     fn failed(&self) -> Vec<String> {
-        failed_plain(&self.view).map(|it| it.name).collect()
+        failed_plain(&self.view).map(|it| it.1.name).collect()
     }
 }
 

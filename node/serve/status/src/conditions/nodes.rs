@@ -51,17 +51,22 @@ pub(super) fn masters(inspector: &Inspector<'_>) -> impl Iterator<Item = Problem
 
 /// Reads only the ledger, so every master reports the same, whatever its own gossip has learned.
 pub(super) fn failed_members(inspector: &Inspector<'_>) -> Option<Problem> {
-    let mut names = Vec::from_iter(failed_plain(inspector.view).map(|it| it.name));
-    names.sort_unstable();
-    let next = format!(
-        "shoal force-leave {}  # if it will not return",
-        names.first()?
-    );
-    let subject = subject("member", names.iter().map(String::as_str).collect());
-    let message = format!("{subject} not responding to gossip");
+    let mut failed = Vec::from_iter(failed_plain(inspector.view).map(|(id, it)| (it.name, id)));
+    failed.sort_unstable();
+    // A member chooses its own name, and an operator pastes this command into a shell.
+    let (name, id) = failed.first()?;
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let word = match name.chars().all(is_plain) && !name.starts_with('-') {
+        true => name.clone(),
+        false => id.to_string(),
+    };
+    let next = format!("shoal force-leave {word}  # if it will not return");
+    let names = Vec::from_iter(failed.iter().map(|it| it.0.as_str()));
+    let objects = Vec::from_iter(names.iter().map(|it| Object::new(ObjectKind::Member, it)));
+    let message = format!("{} not responding to gossip", subject("member", names));
     Some(Problem {
-        object: (names.len() == 1).then(|| names[0].clone()),
-        objects: Vec::from_iter(names.iter().map(|it| Object::new(ObjectKind::Member, it))),
+        object: (failed.len() == 1).then(|| name.clone()),
+        objects,
         ..problem(Severity::Warning, conditions::MEMBER_FAILED, message, next)
     })
 }
