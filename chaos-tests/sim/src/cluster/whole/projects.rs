@@ -45,7 +45,7 @@ impl Simulated for ProjectOperations<Ports> {
         if world.bug == Some(Bug::ProjectStagesOverlap)
             && operation.state() == operations::State::Running
             && let Some(request) = world
-                .leader_view()
+                .view_of_leader()
                 .and_then(|view| next_stage(&view, *operation))
         {
             world.ask_leader(request);
@@ -69,7 +69,7 @@ impl Cluster {
             return None;
         }
         let view = self
-            .leader_view()
+            .view_of_leader()
             .filter(|_| self.unfinished_operation().is_none())?;
         let (rng, services) = (&mut self.whole.as_mut()?.rng, &view.state.services);
         let ids = SERVICES.map(|it| ServiceId::new(it).expect("it is a path"));
@@ -101,7 +101,7 @@ impl Cluster {
         Some(format!("project operation {} is still running", running.id))
     }
 
-    fn leader_view(&self) -> Option<View> {
+    fn view_of_leader(&self) -> Option<View> {
         let mut masters = self.masters.iter().filter_map(|it| it.machine.as_ref());
         masters
             .find(|it| it.leadership().leading)
