@@ -2,9 +2,45 @@
 rule_files: [shoal.rules.yml]
 evaluation_interval: 1m
 tests:
+  - name: ShoalClusterDown fires
+    interval: 15s
+    input_series:
+      - series: "up{job=\"shoal-b\",instance=\"anchor\"}"
+        values: "0x160"
+      - series: "up{job=\"shoal-a\",instance=\"anchor\"}"
+        values: "0x160"
+      - series: "shoal_node_info{job=\"shoal-a\",instance=\"m2\",roles=\"master\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalClusterDown
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "shoal-b"
+              cause: "no_leader"
+            exp_annotations:
+              summary: "no master of the cluster can be scraped"
+              description: "All masters are down, or Prometheus cannot reach them. Services may be down too, and no other alert can report that. The alert lasts until the cluster has a leader again."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalClusterDown"
+  - name: ShoalClusterDown is quiet
+    interval: 15s
+    input_series:
+      - series: "up{job=\"shoal\",instance=\"m1\"}"
+        values: "1x160"
+      - series: "shoal_node_info{job=\"shoal\",instance=\"m1\",roles=\"master,agent\"}"
+        values: "1x160"
+      - series: "up{job=\"shoal-services\",instance=\"web\"}"
+        values: "0x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalClusterDown
+        exp_alerts: []
   - name: ShoalNoLeader fires
     interval: 15s
     input_series:
+      - series: "shoal_node_info{job=\"shoal\",instance=\"a\",roles=\"master\"}"
+        values: "1x160"
       - series: "shoal_raft_leading{job=\"shoal\",instance=\"a\"}"
         values: "0x160"
       - series: "shoal_raft_leading{job=\"shoal\",instance=\"b\"}"
@@ -16,6 +52,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "shoal"
+              cause: "no_leader"
             exp_annotations:
               summary: "the cluster has no leader"
               description: "Nothing can be launched, killed or changed. Running tasks continue. The cluster recovers automatically when a majority of the masters can reach each other."
@@ -23,6 +60,8 @@ tests:
   - name: ShoalNoLeader is quiet
     interval: 15s
     input_series:
+      - series: "shoal_node_info{job=\"shoal\",instance=\"a\",roles=\"master\"}"
+        values: "1x160"
       - series: "shoal_raft_leading{job=\"shoal\",instance=\"a\"}"
         values: "1x160"
       - series: "shoal_raft_leading{job=\"shoal\",instance=\"b\"}"
@@ -45,6 +84,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "shoal"
+              cause: "ShoalSeveralLeaders"
             exp_annotations:
               summary: "more than one master reports that it is the leader"
               description: "Only one of them can commit, so the ledger stays consistent. A partitioned leader steps down within seconds, so either a master hangs or two clusters are scraped under one job."
@@ -72,6 +112,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalLeaderUnstable"
             exp_annotations:
               summary: "the leader changed more than four times in 15 minutes"
               description: "Each change pauses writes briefly. Frequent changes mean that heartbeats between the masters arrive late."
@@ -101,6 +142,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "shoal"
+              cause: "master_missing"
             exp_annotations:
               summary: "the loss of one more master stops all writes"
               description: "The cluster works, but only the minimum number of voters for a quorum is alive."
@@ -132,6 +174,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "master_missing"
             exp_annotations:
               summary: "a voting master has been absent for 10 minutes"
               description: "The cluster works, but tolerates fewer failures than intended."
@@ -162,6 +205,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalMasterCutOff"
             exp_annotations:
               summary: "a has no known leader"
               description: "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to another master."
@@ -194,6 +238,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "b"
+              cause: "ShoalReplicaBehind"
             exp_annotations:
               summary: "b is more than 10 000 entries behind"
               description: "Reads on this master block until it has caught up, and it cannot lead until then."
@@ -226,6 +271,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalReplicaStale"
             exp_annotations:
               summary: "a has had no contact with a leader for more than 10 s"
               description: "The master serves outdated data for `?stale=ok`, and refuses all other requests."
@@ -258,6 +304,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalDiskSlow"
             exp_annotations:
               summary: "the p99 log sync latency of a is above 0.25 s"
               description: "Every write waits for a majority of the disks. One slow disk is tolerated on a follower, but slows all writes on the leader."
@@ -286,6 +333,7 @@ tests:
               severity: critical
               job: "shoal"
               instance: "a"
+              cause: "master_disk_full"
             exp_annotations:
               summary: "the log disk of a is full"
               description: "This master keeps its committed data but accepts no new entries. If a majority of the masters is affected, all writes stop."
@@ -311,6 +359,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalRequestsUnavailable"
             exp_annotations:
               summary: "requests time out waiting for a leader"
               description: "Clients get 503 and retry. A normal leader change fails no requests, so the problem lasts longer than an election."
@@ -336,6 +385,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalCommandsDropped"
             exp_annotations:
               summary: "the leader drops commands because its queue is full"
               description: "The load exceeds what the cluster can commit. Dropped commands are retried with the same id, so they are delayed but neither lost nor duplicated."
@@ -362,6 +412,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalMasterBusy"
             exp_annotations:
               summary: "a is busy more than 80 % of the time"
               description: "The master's state machine is single-threaded. When it saturates, responses slow down and elections follow."
@@ -388,6 +439,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "backup_failing"
             exp_annotations:
               summary: "a cannot take its scheduled backups"
               description: "It retries every minute, and keeps its older backups."
@@ -416,6 +468,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "m1"
+              cause: "ShoalBackupOld"
             exp_annotations:
               summary: "The newest backup on m1 is older than two backup intervals"
               description: "A restore from this master's backups would lose every change since then."
@@ -438,8 +491,8 @@ tests:
   - name: ShoalAgentsUnreachable fires
     interval: 15s
     input_series:
-      - series: "shoal_ledger_agents{job=\"shoal\",instance=\"a\",status=\"unreachable\"}"
-        values: "2x160"
+      - series: "shoal_problem{job=\"shoal\",condition=\"agent_disconnected\",object=\"a1\",cause=\"agent_disconnected\"}"
+        values: "1x160"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalAgentsUnreachable
@@ -447,15 +500,18 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              condition: "agent_disconnected"
+              object: "a1"
+              cause: "agent_disconnected"
             exp_annotations:
-              summary: "agents are unreachable"
-              description: "Their tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start on them. Tasks that still run are recovered when the agent returns."
+              summary: "the agent a1 is unreachable"
+              description: "Its tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start on it. Tasks that still run are recovered when the agent returns."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentsUnreachable"
   - name: ShoalAgentsUnreachable is quiet
     interval: 15s
     input_series:
-      - series: "shoal_ledger_agents{job=\"shoal\",instance=\"a\",status=\"unreachable\"}"
-        values: "2x80 0x80"
+      - series: "shoal_problem{job=\"shoal\",condition=\"agent_disconnected\",object=\"a1\",cause=\"agent_disconnected\"}"
+        values: "1x80 stale"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalAgentsUnreachable
@@ -472,6 +528,7 @@ tests:
           - exp_labels:
               severity: critical
               job: "shoal"
+              cause: "agent_disconnected"
             exp_annotations:
               summary: "many agents disconnected at once, and agent removal is paused"
               description: "A network failure is more likely than the failure of all these machines. Their tasks are not marked unreachable for 10 minutes."
@@ -500,6 +557,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalAgentDisconnected"
             exp_annotations:
               summary: "the agent a is not connected to a master"
               description: "Its tasks keep running. It accepts no new tasks, and queues status updates until it reconnects."
@@ -530,6 +588,7 @@ tests:
               severity: critical
               job: "shoal"
               instance: "a"
+              cause: "ShoalKeeperLost"
             exp_annotations:
               summary: "the agent a cannot reach its keeper"
               description: "The keeper is the parent process of the tasks. Without it, the agent cannot start or stop tasks, and the exit codes of running tasks are lost."
@@ -558,6 +617,7 @@ tests:
               severity: critical
               job: "shoal"
               instance: "a"
+              cause: "agent_disk_full"
             exp_annotations:
               summary: "the disk of the agent a is full or read-only"
               description: "The agent is not offered and starts no tasks. Its tasks keep running, and their status updates are held until the disk is writable."
@@ -584,6 +644,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalAgentClockUntrusted"
             exp_annotations:
               summary: "the agent a does not trust its clock"
               description: "The clock is earlier than the agent's last recorded time, or far from the clocks of other members. Jobs that the agent schedules locally use its best time estimate or are held, as each job specifies."
@@ -609,6 +670,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalTasksWaiting"
             exp_annotations:
               summary: "tasks have been waiting for resources for 10 minutes"
               description: "At least one task of `shoal run` does not fit on any agent."
@@ -636,6 +698,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalTasksUnreachable"
             exp_annotations:
               summary: "tasks are unreachable"
               description: "Their agents are unreachable, so the tasks may or may not be running. Each framework decides whether to replace them."
@@ -662,6 +725,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalLaunchesRefused"
             exp_annotations:
               summary: "a refuses to run tasks"
               description: "The tasks request something that the agent lacks or does not support. Their status updates give the reason."
@@ -689,6 +753,7 @@ tests:
               job: "shoal"
               instance: "a"
               kind: "again"
+              cause: "ShoalUpdatesRepeated"
             exp_annotations:
               summary: "a keeps retrying status updates"
               description: "An update is retried until it is committed. Commits are slow, or this agent's connection is."
@@ -716,6 +781,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalGossipSplit"
             exp_annotations:
               summary: "nodes disagree about which members are alive"
               description: "Membership normally converges within seconds. Some nodes cannot exchange UDP packets with others."
@@ -747,6 +813,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalFalseSuspicions"
             exp_annotations:
               summary: "live nodes are often suspected of having failed"
               description: "Packets are lost, or nodes respond too late. A refuted suspicion has no effect on tasks."
@@ -773,6 +840,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalHeldForFailed"
             exp_annotations:
               summary: "a was declared failed while it was running"
               description: "More than once, the node was paused or partitioned for longer than the suspicion timeout."
@@ -799,6 +867,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalNodeStalls"
             exp_annotations:
               summary: "a stalls repeatedly"
               description: "The node is starved of CPU, so other members may declare it failed."
@@ -825,6 +894,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalNameConflict"
             exp_annotations:
               summary: "another live node has the same name as a"
               description: "The newer node exits after 30 s. A master or agent that is already a member keeps running."
@@ -851,6 +921,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalForeignGossip"
             exp_annotations:
               summary: "a receives gossip from outside this cluster"
               description: "The packets are dropped. A sender uses the wrong address, or packets arrive corrupted."
@@ -904,6 +975,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalPeerQueueFull"
             exp_annotations:
               summary: "the send queue from a to a peer is full"
               description: "Dropped messages are sent again later. The peer or the network path to it is slow."
@@ -930,6 +1002,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalNodeDown"
             exp_annotations:
               summary: "a cannot be scraped"
               description: "The node is down, or Prometheus cannot reach it. The master and agent alerts show the impact on the cluster. The name of the scrape job must contain `shoal`."
@@ -939,6 +1012,8 @@ tests:
     input_series:
       - series: "up{job=\"shoal\",instance=\"a\"}"
         values: "1x160"
+      - series: "up{job=\"shoal\",instance=\"anchor\"}"
+        values: "0x160"
       - series: "up{job=\"other\",instance=\"b\"}"
         values: "0x160"
     alert_rule_test:
@@ -960,6 +1035,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalNodeRestarts"
             exp_annotations:
               summary: "a restarted more than twice in 15 minutes"
               description: "The node crashes or is killed repeatedly. Tasks keep running while an agent is down."
@@ -992,6 +1068,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalDataDiskFilling"
             exp_annotations:
               summary: "less than 10 % of the data disk of a is free"
               description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
@@ -1022,6 +1099,7 @@ tests:
               severity: critical
               job: "shoal"
               instance: "a"
+              cause: "ShoalDataDiskAlmostFull"
             exp_annotations:
               summary: "less than 3 % of the data disk of a is free"
               description: "When the disk is full, a master accepts no new log entries and an agent starts no tasks."
@@ -1054,6 +1132,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalFilesLow"
             exp_annotations:
               summary: "a has used 80 % of its file descriptors"
               description: "At the limit, the node accepts no more connections."
@@ -1086,6 +1165,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalHttpErrors"
             exp_annotations:
               summary: "more than 5 % of the HTTP responses of a are server errors"
               description: "These are usually 503s: the cluster has no leader, or this master is partitioned."
@@ -1118,6 +1198,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalHttpSlow"
             exp_annotations:
               summary: "the p99 HTTP latency of a is above 2.5 s"
               description: "Requests wait for the ledger because of an election, a slow disk, or a master that is catching up."
@@ -1145,6 +1226,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalStreamsGivenUp"
             exp_annotations:
               summary: "frameworks read their event streams too slowly"
               description: "The master closes a slow stream, and the framework must subscribe again. No data is lost."
@@ -1172,6 +1254,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ShoalVersionsDiffer"
             exp_annotations:
               summary: "nodes run different versions"
               description: "Mixed versions are expected only during an upgrade."
@@ -1187,6 +1270,134 @@ tests:
       - eval_time: 40m
         alertname: ShoalVersionsDiffer
         exp_alerts: []
+  - name: ShoalHostDiskFilling fires
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_available_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "2400-1x160"
+      - series: "shoal_host_filesystem_size_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "10000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostDiskFilling
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+              mountpoint: "/srv"
+              cause: "ShoalHostDiskFilling"
+            exp_annotations:
+              summary: "/srv on a is 90 % full, or will be full within a day"
+              description: "When the file system is full, tasks that write to it fail, and databases can stop."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHostDiskFilling"
+  - name: ShoalHostDiskFilling is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_available_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "1500x160"
+      - series: "shoal_host_filesystem_size_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "10000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostDiskFilling
+        exp_alerts: []
+  - name: ShoalHostDiskAlmostFull fires
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_available_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "2x160"
+      - series: "shoal_host_filesystem_size_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "100x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostDiskAlmostFull
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "shoal"
+              instance: "a"
+              mountpoint: "/srv"
+              cause: "ShoalHostDiskAlmostFull"
+            exp_annotations:
+              summary: "less than 3 % of /srv on a is free"
+              description: "When the file system is full, tasks that write to it fail, and databases can stop."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHostDiskAlmostFull"
+  - name: ShoalHostDiskAlmostFull is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_available_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "5x160"
+      - series: "shoal_host_filesystem_size_bytes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "100x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostDiskAlmostFull
+        exp_alerts: []
+  - name: ShoalHostInodesFilling fires
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_inodes_free{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "900x160"
+      - series: "shoal_host_filesystem_inodes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "10000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostInodesFilling
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: "shoal"
+              instance: "a"
+              mountpoint: "/srv"
+              cause: "ShoalHostInodesFilling"
+            exp_annotations:
+              summary: "/srv on a has used 90 % of its inodes, or will run out within a day"
+              description: "Without a free inode, no file can be created, even if space is free."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHostInodesFilling"
+  - name: ShoalHostInodesFilling is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_inodes_free{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "9000-10x160"
+      - series: "shoal_host_filesystem_inodes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "10000x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostInodesFilling
+        exp_alerts: []
+  - name: ShoalHostInodesAlmostFull fires
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_inodes_free{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "2x160"
+      - series: "shoal_host_filesystem_inodes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "100x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostInodesAlmostFull
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "shoal"
+              instance: "a"
+              mountpoint: "/srv"
+              cause: "ShoalHostInodesAlmostFull"
+            exp_annotations:
+              summary: "less than 3 % of the inodes of /srv on a are free"
+              description: "Without a free inode, no file can be created, even if space is free."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalHostInodesAlmostFull"
+  - name: ShoalHostInodesAlmostFull is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_host_filesystem_inodes_free{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "5x160"
+      - series: "shoal_host_filesystem_inodes{job=\"shoal\",instance=\"a\",mountpoint=\"/srv\"}"
+        values: "100x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalHostInodesAlmostFull
+        exp_alerts: []
   - name: ShoalCertificateExpiring fires
     interval: 15s
     input_series:
@@ -1200,6 +1411,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "certificate_expiring"
             exp_annotations:
               summary: "The certificate of a expires in less than 30 days"
               description: "A master renews a certificate 60 days before it expires, so renewal has failed for a month. After expiry, masters refuse the node's sessions until it has renewed, and HTTPS clients refuse the node."
@@ -1229,6 +1441,7 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
+              cause: "ca_expiring"
             exp_annotations:
               summary: "The cluster's CA expires in less than 90 days"
               description: "The leader rotates the CA after half of its lifetime, so rotation has failed. After it expires, nodes and clients refuse the cluster's certificates."
@@ -1257,6 +1470,7 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
+              cause: "ShoalTrustBundleStale"
             exp_annotations:
               summary: "a receives no trust updates from the masters"
               description: "The node still accepts API tokens and nodes that were revoked since its last update, and it misses new gossip keys."
@@ -1283,6 +1497,7 @@ tests:
               severity: warning
               job: "shoal"
               site: "shop-1"
+              cause: "site_dark"
             exp_annotations:
               summary: "Site shop-1 is cut off from the masters"
               description: "Fewer than half of the site's agents are connected. If only the uplink is down, its services and jobs keep running and standbys take over. Deployments wait, and a used standby is not replaced."
@@ -1313,6 +1528,7 @@ tests:
               severity: warning
               job: "shoal"
               site: "shop-1"
+              cause: "standbys_missing"
             exp_annotations:
               summary: "Site shop-1 has fewer idle standbys than its services declare"
               description: "If the site loses its uplink and then a machine, that machine's instances may not be replaced."
@@ -1345,6 +1561,7 @@ tests:
               severity: warning
               job: "shoal"
               lane: "quick"
+              cause: "ShoalLaneQueueLong"
             exp_annotations:
               summary: "Lane quick has more queued reservations than slots"
               description: "Tasks arrive faster than the lane finishes them. They start late, and a full queue refuses new ones."
@@ -1375,6 +1592,7 @@ tests:
               severity: critical
               job: "shoal"
               service: "/web"
+              cause: "service_down"
             exp_annotations:
               summary: "Service /web is down"
               description: "It has no healthy instance. A suspended service and one in a dark site do not count as down."
@@ -1407,6 +1625,7 @@ tests:
               severity: warning
               job: "shoal"
               service: "/web"
+              cause: "service_degraded"
             exp_annotations:
               summary: "Service /web is degraded"
               description: "It still serves, but has fewer healthy instances than desired, or its instances keep crashing."
@@ -1441,6 +1660,7 @@ tests:
               severity: warning
               job: "shoal"
               service: "/web"
+              cause: "ShoalServiceCrashLooping"
             exp_annotations:
               summary: "Service /web is in a crash loop"
               description: "Its instances fail soon after each start, or have failed three times each on average in 10 minutes."
@@ -1481,6 +1701,7 @@ tests:
               severity: warning
               job: "shoal"
               service: "/web"
+              cause: "service_unplaceable"
             exp_annotations:
               summary: "The deployment of /web has not finished in 15 minutes"
               description: "It is paused, waits for its canaries to be promoted, or its new instances do not become healthy."
@@ -1513,6 +1734,7 @@ tests:
               severity: warning
               job: "shoal"
               job_name: "backup"
+              cause: "job_failed"
             exp_annotations:
               summary: "Job backup failed"
               description: "Its last run failed after all retries. The alert ends when a run succeeds or the job is disabled."
@@ -1545,9 +1767,10 @@ tests:
               severity: warning
               job: "shoal"
               job_name: "backup"
+              cause: "ShoalJobLate"
             exp_annotations:
               summary: "Job backup started more than a minute late"
-              description: "The alert ends after an hour, or when a scheduled run starts on time."
+              description: "The alert ends after an hour, or when a scheduled run starts on time. It is off for an hour after the cluster had no leader."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalJobLate"
   - name: ShoalJobLate is quiet
     interval: 15s
@@ -1579,6 +1802,7 @@ tests:
               severity: warning
               job: "shoal"
               job_name: "backup"
+              cause: "job_unplaceable"
             exp_annotations:
               summary: "Job backup is due and has not started"
               description: "No agent has room for the run, its start deadline has passed, or an earlier run still blocks it."
@@ -1594,10 +1818,44 @@ tests:
       - eval_time: 40m
         alertname: ShoalJobOverdue
         exp_alerts: []
+  - name: ShoalCriticalProblem fires
+    interval: 15s
+    input_series:
+      - series: "shoal_problem{job=\"shoal\",condition=\"agent_disconnected\",severity=\"error\",object=\"a1\",cause=\"agent_disconnected\"}"
+        values: "1x160"
+      - series: "shoal_problem{job=\"shoal\",condition=\"service_down\",severity=\"error\",object=\"/db\",cause=\"agent_disconnected\"}"
+        values: "1x20 stale"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCriticalProblem
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: "shoal"
+              condition: "agent_disconnected"
+              object: "a1"
+              cause: "agent_disconnected"
+            exp_annotations:
+              summary: "Critical problem: agent_disconnected a1"
+              description: "Because of this problem, a service has failed its users, or the quorum cannot lose another master. The alert lasts as long as the problem, even if the services recover elsewhere."
+              runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCriticalProblem"
+  - name: ShoalCriticalProblem is quiet
+    interval: 15s
+    input_series:
+      - series: "shoal_problem{job=\"shoal\",condition=\"agent_disconnected\",severity=\"error\",object=\"a1\",cause=\"agent_disconnected\"}"
+        values: "1x160"
+      - series: "shoal_problem{job=\"shoal\",condition=\"service_degraded\",severity=\"warning\",object=\"/web\",cause=\"agent_disconnected\"}"
+        values: "1x160"
+      - series: "shoal_problem{job=\"shoal\",condition=\"service_down\",severity=\"error\",object=\"/db\",cause=\"service_down\"}"
+        values: "1x160"
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: ShoalCriticalProblem
+        exp_alerts: []
   - name: ShoalProblem fires
     interval: 15s
     input_series:
-      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"store_full\"}"
+      - series: "shoal_problem{job=\"shoal\",condition=\"member_failed\",object=\"db\",cause=\"member_failed\"}"
         values: "1x160"
     alert_rule_test:
       - eval_time: 40m
@@ -1606,17 +1864,19 @@ tests:
           - exp_labels:
               severity: warning
               job: "shoal"
-              condition: "store_full"
+              condition: "member_failed"
+              object: "db"
+              cause: "member_failed"
             exp_annotations:
-              summary: "The cluster has the problem store_full"
+              summary: "The cluster has the problem member_failed db"
               description: "`shoal status` has reported this condition for five minutes."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalProblem"
   - name: ShoalProblem is quiet
     interval: 15s
     input_series:
-      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"store_full\"}"
-        values: "0x160"
-      - series: "shoal_problems{job=\"shoal\",instance=\"m1\",condition=\"jobs_paused\"}"
+      - series: "shoal_problem{job=\"shoal\",condition=\"member_failed\",object=\"db\",cause=\"member_failed\"}"
+        values: "1x140 stale"
+      - series: "shoal_problem{job=\"shoal\",condition=\"jobs_paused\",cause=\"jobs_paused\"}"
         values: "1x160"
     alert_rule_test:
       - eval_time: 40m

@@ -4,8 +4,11 @@
 //! does not live here: anything that counts, and anything that computes when a page is looked at.
 
 pub mod alert;
+pub mod alertmanager;
 pub mod alerts;
 pub mod boards;
+pub mod causes;
+pub mod conditions;
 pub mod grafana;
 pub mod panel;
 pub mod query;

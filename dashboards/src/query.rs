@@ -2,7 +2,7 @@
 
 use shoal_catalogue::{Kind, Metric};
 
-/// One condition on a label: a value, or several with `|` or `.*` in between.
+/// One condition on a label: a value, or a pattern after `~`. A leading `!` negates either.
 pub type Matcher<'a> = (&'a str, &'a str);
 
 /// The samples of a metric, as a rule sees them: of every cluster.
@@ -33,10 +33,11 @@ fn selector(metric: &Metric, name: &str, matchers: Vec<Matcher<'_>>) -> String {
         .map(|(label, value)| {
             let known = ["job", "instance"].contains(&label) || metric.labels.contains(&label);
             assert!(known, "{} has no label {label}", metric.name);
-            match value.strip_prefix('~') {
-                Some(pattern) => format!("{label}=~\"{pattern}\""),
-                None => format!("{label}=\"{value}\""),
-            }
+            let operators = [("!~", "!~"), ("~", "=~"), ("!", "!=")].into_iter();
+            let mut found =
+                operators.filter_map(|(mark, it)| Some((it, value.strip_prefix(mark)?)));
+            let (operator, value) = found.next().unwrap_or(("=", value));
+            format!("{label}{operator}\"{value}\"")
         })
         .collect();
     match conditions.is_empty() {

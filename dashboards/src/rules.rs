@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use crate::alert::{Alert, Labels, Series};
 use crate::alerts::Group;
+use crate::causes::{self, EFFECT_HOLD, LINGER};
 
 /// When a test looks at what fires.
 const LOOK: &str = "40m";
@@ -18,26 +19,60 @@ pub fn runbook(base: &str, alert: &Alert) -> String {
     format!("{base}#{}", alert.name)
 }
 
+const HEAD: &str = "\
+# Alert rules of Shoal for Prometheus 2.42 or later; written by `shoal dashboards`.
+#
+# An expression starts with the alert's condition. Its `unless` terms hold it back while another alert explains it, and
+# its last `or` term keeps it firing while its node or cluster cannot be observed. A second rule of the same name fires
+# with `effect=\"true\"` while it is explained.
+groups:
+";
+
 /// The rules. `base` is where the nodes' page of runbooks is.
 pub fn rules(groups: &[Group], base: &str) -> String {
-    let mut text =
-        String::from("# Alert rules of Shoal for Prometheus; written by `shoal dashboards`.\n");
-    text.push_str("groups:\n");
-    for group in groups {
-        writeln!(text, "  - name: {}\n    rules:", group.name).expect("a string takes all");
-        for alert in &group.alerts {
-            rule(&mut text, alert, base).expect("a string takes all");
-        }
-    }
+    let mut text = String::from(HEAD);
+    write_rules(&mut text, groups, base).expect("a string takes all");
     text
 }
 
-fn rule(text: &mut String, alert: &Alert, base: &str) -> std::fmt::Result {
-    writeln!(text, "      - alert: {}", alert.name)?;
-    writeln!(text, "        expr: {}", quoted(&alert.expression))?;
-    writeln!(text, "        for: {}", alert.hold)?;
+fn write_rules(text: &mut String, groups: &[Group], base: &str) -> std::fmt::Result {
+    for group in groups {
+        writeln!(text, "  - name: {}\n    rules:", group.name)?;
+        for alert in &group.alerts {
+            start(text, "alert", alert.name, &causes::own_expression(alert))?;
+            writeln!(text, "        for: {}", alert.hold)?;
+            writeln!(text, "        keep_firing_for: {LINGER}")?;
+            describe(text, alert, ("cause", causes::cause(alert)), base)?;
+            if let Some(expression) = causes::effect_expression(alert) {
+                start(text, "alert", alert.name, &expression)?;
+                writeln!(text, "        for: {EFFECT_HOLD}")?;
+                describe(text, alert, ("effect", "true"), base)?;
+            }
+        }
+    }
+    writeln!(text, "  - name: shoal-outages\n    rules:")?;
+    for (name, expression) in causes::records() {
+        start(text, "record", name, &expression)?;
+    }
+    Ok(())
+}
+
+fn start(text: &mut String, kind: &str, name: &str, expression: &str) -> std::fmt::Result {
+    writeln!(text, "      - {kind}: {name}\n        expr: |-")?;
+    expression
+        .lines()
+        .try_for_each(|line| writeln!(text, "          {line}"))
+}
+
+fn describe(
+    text: &mut String,
+    alert: &Alert,
+    (label, value): (&str, &str),
+    base: &str,
+) -> std::fmt::Result {
     writeln!(text, "        labels:")?;
     writeln!(text, "          severity: {}", alert.severity.as_str())?;
+    writeln!(text, "          {label}: {}", quoted(value))?;
     writeln!(text, "        annotations:")?;
     for (name, value) in annotations(alert, base) {
         writeln!(text, "          {name}: {}", quoted(&value))?;
@@ -98,16 +133,19 @@ fn case(
     };
     writeln!(text, "        exp_alerts:\n          - exp_labels:")?;
     writeln!(text, "              severity: {}", alert.severity.as_str())?;
-    for (name, value) in labels {
-        writeln!(text, "              {name}: {}", quoted(value))?;
+    let expanded = |template: &str| {
+        let expand = |text: String, (label, known): &(&str, &str)| {
+            text.replace(&format!("{{{{ $labels.{label} }}}}"), known)
+        };
+        quoted(&labels.iter().fold(template.to_owned(), expand))
+    };
+    let others = labels.iter().filter(|(name, _)| *name != "cause");
+    for (name, value) in others.chain([&("cause", causes::cause(alert))]) {
+        writeln!(text, "              {name}: {}", expanded(value))?;
     }
     writeln!(text, "            exp_annotations:")?;
     for (name, value) in annotations(alert, base) {
-        let mut value = value;
-        for (label, known) in labels {
-            value = value.replace(&format!("{{{{ $labels.{label} }}}}"), known);
-        }
-        writeln!(text, "              {name}: {}", quoted(&value))?;
+        writeln!(text, "              {name}: {}", expanded(&value))?;
     }
     Ok(())
 }

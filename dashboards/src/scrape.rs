@@ -6,6 +6,8 @@ use crate::rules::quoted;
 pub const CA_FILE: &str = "shoal-ca.crt";
 /// The file with a token of the role `metrics`, beside the configuration.
 pub const TOKEN_FILE: &str = "shoal.token";
+/// The `instance` of a static target, by which the rules know a cluster even if no node can be discovered.
+pub const ANCHOR: &str = "anchor";
 
 /// The masters of a cluster, each as `HOST:PORT`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,12 +20,15 @@ pub enum Masters {
 
 const HEAD: &str = "\
 # Prometheus configuration for a Shoal cluster; written by `shoal dashboards`.
-# Paths are relative to this file. Add an `alerting` section to send alerts to your Alertmanager.
+# Paths are relative to this file.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
 rule_files:
   - shoal.rules.yml
+alerting:
+  alertmanagers:
+    - static_configs: [{targets: [\"127.0.0.1:9093\"]}]
 scrape_configs:
   # One job for each cluster. The alert rules expect `shoal` in its name.
   - job_name: shoal
@@ -45,15 +50,27 @@ pub fn configuration(masters: &Masters) -> String {
     lines.push("# Every master lists all nodes. Prometheus merges the lists.".to_owned());
     lines.push("http_sd_configs:".to_owned());
     for address in addresses {
-        let url = quoted(&format!("{scheme}://{address}/shoal/v1/targets"));
+        let url = quoted(&format!("{scheme}://{address}/shoal/v1/targets?stale=ok"));
         lines.push(format!("  - url: {url}"));
         lines.extend(access.iter().map(|line| format!("    {line}")));
+    }
+    if let Some(first) = addresses.first() {
+        let labels =
+            format!("instance: {ANCHOR}, __meta_shoal_node: {ANCHOR}, __metrics_path__: /health");
+        lines.extend([
+            "# This target has no metrics. It lets the rules report a cluster whose masters are all down.".to_owned(),
+            "static_configs:".to_owned(),
+            format!("  - targets: [{}]", quoted(first)),
+            format!("    labels: {{{labels}}}"),
+        ]);
     }
     lines.extend(
         [
             "relabel_configs:",
             "  # The lists also have the ports of services, which must not receive this job's requests and token.",
             "  - {source_labels: [__meta_shoal_node], regex: .+, action: keep}",
+            "  # The rules match nodes with the problems of `shoal status` by this label.",
+            "  - {source_labels: [__meta_shoal_node], target_label: node}",
         ]
         .map(str::to_owned),
     );

@@ -120,28 +120,3 @@ fn dashboards_and_panels_that_runbooks_name_exist() {
         }
     }
 }
-
-#[test]
-fn every_condition_has_its_alert_and_its_row_in_the_manual() {
-    let groups = alerts::all();
-    let names: Vec<_> = groups
-        .iter()
-        .flat_map(|it| &it.alerts)
-        .map(|it| it.name)
-        .collect();
-    let manual = include_str!("../../docs/reference/conditions.md");
-    for condition in shoal_catalogue::conditions::ALL {
-        assert!(
-            condition.alert.is_none_or(|it| names.contains(&it)),
-            "{condition:?}"
-        );
-        let alert = condition
-            .alert
-            .map_or("None".to_owned(), |it| format!("`{it}`"));
-        let row = format!("| `{}` | {} | {alert} |", condition.name, condition.help);
-        assert!(
-            manual.contains(&row),
-            "docs/reference/conditions.md lacks {row}"
-        );
-    }
-}

@@ -48,7 +48,7 @@ fn write_files(folder: &Path) {
     assert!(output.status.success(), "{}", said(&output));
 }
 
-/// Writes each alert's rule and test cases to files of their own, and returns the names of the test files.
+/// Writes each alert's main rule and test cases to files of their own, and returns the names of the test files.
 ///
 /// promtool evaluates every loaded rule in every case, so its time grows with the square of the number of alerts.
 fn split_by_alert(directory: &Path) -> Vec<String> {
@@ -59,7 +59,8 @@ fn split_by_alert(directory: &Path) -> Vec<String> {
     let mut cases: Vec<&str> = tests.split(ITEM).collect();
     let header = cases.remove(0);
     let mut files = Vec::new();
-    for rule in rules.split(ITEM).flat_map(|it| it.split(RULE).skip(1)) {
+    let rules = rules.split(ITEM).flat_map(|it| it.split(RULE).skip(1));
+    for rule in rules.filter(|it| !it.contains("\n          effect: ")) {
         let alert = rule.lines().next().unwrap();
         let (rule_file, test_file) = (format!("{alert}.yml"), format!("{alert}.test.yml"));
         let mut test = header.replace("shoal.rules.yml", &rule_file);
@@ -92,10 +93,13 @@ fn promtool_accepts_and_proves_the_rules() {
     let split = split_by_alert(&folder.path().join("prometheus"));
     let split = split.iter().map(String::as_str).collect();
     let tests = shoal_testkit::scaled(split, vec!["shoal.rules.test.yml"]);
+    let stories = include_str!("prometheus/causes.test.yml");
+    fs::write(folder.path().join("prometheus/causes.test.yml"), stories).unwrap();
     for arguments in [
         vec!["check", "config", "prometheus.yml"],
         vec!["check", "rules", "shoal.rules.yml"],
         [vec!["test", "rules"], tests].concat(),
+        vec!["test", "rules", "causes.test.yml"],
     ] {
         let output = promtool(&arguments);
         assert!(output.status.success(), "{arguments:?}: {}", said(&output));
@@ -108,6 +112,87 @@ fn promtool_accepts_and_proves_the_rules() {
     fs::write(&rules, broken).expect("the rules can be written");
     let output = promtool(&["test", "rules", "ShoalNoLeader.test.yml"]);
     assert!(!output.status.success(), "{}", said(&output));
+}
+
+#[test]
+fn an_edited_configuration_is_kept() {
+    let folder = tempfile::tempdir().unwrap();
+    write_files(folder.path());
+    for program in ["prometheus", "alertmanager"] {
+        let path = folder.path().join(format!("{program}/{program}.yml"));
+        let (text, new) = (fs::read(&path).unwrap(), path.with_extension("yml.new"));
+        assert!(!new.exists(), "an unchanged file needs no copy");
+        fs::write(&path, "edited").unwrap();
+        write_files(folder.path());
+        assert_eq!(fs::read(&path).unwrap(), b"edited");
+        assert_eq!(fs::read(&new).unwrap(), text);
+    }
+}
+
+/// The labels of an alert, and whether Alertmanager must send it.
+const INHIBITIONS: [(&str, bool); 9] = [
+    ("ShoalCriticalProblem job=a cause=agent_disconnected", true),
+    (
+        "ShoalServiceDown job=a cause=agent_disconnected effect=true",
+        false,
+    ),
+    ("ShoalServiceDown job=a cause=service_down", true),
+    ("ShoalNodeDown job=a cause=member_failed effect=true", true),
+    (
+        "ShoalServiceDown job=b cause=agent_disconnected effect=true",
+        true,
+    ),
+    ("ShoalClusterDown job=c cause=no_leader", true),
+    ("ShoalNoLeader job=c cause=no_leader", true),
+    ("ShoalAgentDiskFull job=c cause=agent_disk_full", false),
+    ("Other job=c", true),
+];
+
+#[test]
+fn alertmanager_inhibits_only_the_effects_of_a_cause() {
+    if !machine::has("prometheus-alertmanager") || !machine::has("amtool") {
+        let why = "Alertmanager is not installed (Debian: apt-get install prometheus-alertmanager)";
+        return shoal_testkit::skip_missing_tool(why);
+    }
+    let folder = tempfile::tempdir().unwrap();
+    write_files(folder.path());
+    let directory = folder.path().join("alertmanager");
+    let address = format!("127.0.0.1:{}", machine::free_port());
+    let amtool = |line: &str| {
+        let output = Command::new("amtool")
+            .arg(format!("--alertmanager.url=http://{address}"))
+            .args(line.split(' '))
+            .current_dir(&directory)
+            .output()
+            .unwrap();
+        check(output.status.success(), || said(&output)).map(|()| output.stdout)
+    };
+    amtool("check-config alertmanager.yml").unwrap();
+    let alertmanager = Command::new("prometheus-alertmanager")
+        .args(["--config.file=alertmanager.yml", "--storage.path=data"])
+        .args(["--cluster.listen-address=", "--log.level=error"])
+        .arg(format!("--web.listen-address={address}"))
+        .current_dir(&directory)
+        .stdin(Stdio::null())
+        .spawn();
+    let _alertmanager = Server(alertmanager.unwrap());
+    until("Alertmanager answers", seconds(30), || {
+        amtool("alert query")
+    });
+    for (index, (labels, _)) in INHIBITIONS.iter().enumerate() {
+        amtool(&format!("alert add alertname={labels} index={index}")).unwrap();
+    }
+    until("the effects are inhibited", seconds(30), || {
+        let active: Vec<Value> = serde_json::from_slice(&amtool("alert query -o json")?).unwrap();
+        let is_sent = |index: usize| {
+            active
+                .iter()
+                .any(|it| it["labels"]["index"].as_str() == Some(&index.to_string()))
+        };
+        let mut all = INHIBITIONS.iter().enumerate();
+        let wrong = all.find(|(index, (_, expected))| is_sent(*index) != *expected);
+        check(wrong.is_none(), || format!("{wrong:?}"))
+    });
 }
 
 #[test]
@@ -156,9 +241,10 @@ fn every_panel_shows_data_and_nothing_fires() {
         check(used.len() == 1, || format!("{used:?}"))
     });
     until("each node is scraped once", seconds(20), || {
-        let up = values(&prometheus.ask("up"));
+        let up = values(&prometheus.ask(r#"up{instance!="anchor"}"#));
         check(up == [1.0; 8], || format!("{up:?}"))
     });
+    assert_eq!(values(&prometheus.ask(r#"up{instance="anchor"}"#)), [1.0]);
     let fired = "count by (alertname) (count_over_time(ALERTS{alertstate=\"firing\"}[10m]))";
     assert_eq!(names(&prometheus.ask(fired)), Vec::<String>::new());
     until("no alert is pending", seconds(30), || {
@@ -166,7 +252,7 @@ fn every_panel_shows_data_and_nothing_fires() {
         check(names.is_empty(), || format!("these are: {names:?}"))
     });
     a_broken_service_raises_one_alert(&cluster, &prometheus);
-    prometheus.end();
+    drop(prometheus);
     cluster.end();
 }
 
@@ -238,7 +324,7 @@ fn names(answer: &Value) -> Vec<String> {
 
 /// A Prometheus that scrapes a cluster every second and evaluates the rules.
 struct Prometheus {
-    child: Child,
+    _server: Server,
     address: String,
     log: std::path::PathBuf,
 }
@@ -249,6 +335,7 @@ impl Prometheus {
         let path = files.join("prometheus/prometheus.yml");
         let config = fs::read_to_string(&path).expect("the configuration is there");
         let config = config.replace("_interval: 15s", "_interval: 1s");
+        let config = config.replace("\"127.0.0.1:9093\"", "");
         fs::write(&path, config).expect("a configuration can be written");
         let log = cluster.scratch("prometheus.log");
         let child = Command::new("prometheus")
@@ -265,7 +352,7 @@ impl Prometheus {
             .spawn()
             .expect("prometheus can be run");
         let prometheus = Prometheus {
-            child,
+            _server: Server(child),
             address,
             log,
         };
@@ -294,19 +381,14 @@ impl Prometheus {
             .iter()
             .any(|value| value.is_finite())
     }
-
-    fn end(mut self) {
-        self.stop();
-    }
-
-    fn stop(&mut self) {
-        let (_, _) = (self.child.kill(), self.child.wait());
-    }
 }
 
-impl Drop for Prometheus {
+/// A process that is killed when this is dropped.
+struct Server(Child);
+
+impl Drop for Server {
     fn drop(&mut self) {
-        self.stop();
+        let (_, _) = (self.0.kill(), self.0.wait());
     }
 }
 

@@ -3,7 +3,6 @@
 //! A crate of its own, so that both who counts (`node`) and who draws (`dashboards`) name a metric by
 //! its constant. What deliberately does not live here: any counting.
 
-pub mod conditions;
 /// A node certificate with fewer days left is about to expire.
 pub const CERTIFICATE_DAYS: i64 = 30;
 /// The same for the CA.

@@ -23,35 +23,26 @@ pub fn alerts() -> Vec<Alert> {
 }
 
 fn unreachable() -> Alert {
-    let agents = select(&catalogue::LEDGER_AGENTS, &[("status", "unreachable")]);
-    Alert::warning(
-        "ShoalAgentsUnreachable",
-        "1m",
-        format!("max by (job) ({agents}) > 0"),
-    )
-    .says(
-        "agents are unreachable",
-        "Their tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start \
-         on them. Tasks that still run are recovered when the agent returns.",
-    )
-    .steps(
-        &[
-            "`shoal agents`: which ones?",
-            "`shoal members`: are their nodes alive in the gossip?",
-        ],
-        &["Repair or start these machines."],
-    )
-    .fires(
-        &[(
-            r#"shoal_ledger_agents{job="shoal",instance="a",status="unreachable"}"#,
-            "2x160",
-        )],
-        &[("job", "shoal")],
-    )
-    .quiet(&[(
-        r#"shoal_ledger_agents{job="shoal",instance="a",status="unreachable"}"#,
-        "2x80 0x80",
-    )])
+    let agents = select(&catalogue::PROBLEM, &[("condition", "agent_disconnected")]);
+    let expression = format!("max by (job, condition, object) ({agents})");
+    Alert::warning("ShoalAgentsUnreachable", "3m", expression)
+        .says(
+            "the agent {{ $labels.object }} is unreachable",
+            "Its tasks are UNREACHABLE (LOST for frameworks that are not partition-aware), and no new tasks start \
+             on it. Tasks that still run are recovered when the agent returns.",
+        )
+        .steps(
+            &[
+                "`shoal status` lists the services that it affects.",
+                "`shoal members`: is its node alive in the gossip?",
+            ],
+            &["Repair or start the machine. If it will not return, run `shoal gone AGENT`."],
+        )
+        .fires(
+            &[(r#"shoal_problem{job="shoal",condition="agent_disconnected",object="a1",cause="agent_disconnected"}"#, "1x160")],
+            &[("job", "shoal"), ("condition", "agent_disconnected"), ("object", "a1")],
+        )
+        .quiet(&[(r#"shoal_problem{job="shoal",condition="agent_disconnected",object="a1",cause="agent_disconnected"}"#, "1x80 stale")])
 }
 
 fn removal_paused() -> Alert {
@@ -87,7 +78,7 @@ fn disconnected() -> Alert {
     let connected = select(&catalogue::AGENT_CONNECTED, &[]);
     Alert::warning(
         "ShoalAgentDisconnected",
-        "1m",
+        "2m",
         of_agents(&format!("{connected} == 0")),
     )
     .says(

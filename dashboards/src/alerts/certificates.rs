@@ -1,7 +1,7 @@
 //! Alerts about certificates and trust bundles. Nodes without TLS report 0, which never fires.
 
 use shoal_catalogue as catalogue;
-use shoal_catalogue::conditions::{CA_DAYS, CERTIFICATE_DAYS};
+use shoal_catalogue::{CA_DAYS, CERTIFICATE_DAYS};
 
 use crate::alert::Alert;
 use crate::query::select;

@@ -49,11 +49,14 @@ fn failed() -> Alert {
 fn late() -> Alert {
     let lateness = each(&catalogue::JOB_LATENESS, &[]);
     let started = each(&catalogue::JOB_LAST_START, &[]);
-    let expression = format!("{lateness} > 60 and time() - {started} < 3600");
+    let outage = crate::causes::outage_within("1h");
+    let expression =
+        format!("{lateness} > 60 and time() - {started} < 3600\nunless on (job) {outage}");
     Alert::warning("ShoalJobLate", "0m", expression)
         .says(
             "Job {{ $labels.job_name }} started more than a minute late",
-            "The alert ends after an hour, or when a scheduled run starts on time.",
+            "The alert ends after an hour, or when a scheduled run starts on time. It is off for an hour after the \
+             cluster had no leader.",
         )
         .steps(
             &[

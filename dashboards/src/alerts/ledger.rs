@@ -233,7 +233,7 @@ fn commit_slow() -> Alert {
 
 fn disk_full() -> Alert {
     let full = select(&catalogue::DISK_FULL, &[]);
-    Alert::critical("ShoalDiskFull", "0m", format!("{full} == 1"))
+    Alert::critical("ShoalDiskFull", "30s", format!("{full} == 1"))
         .says(
             "the log disk of {{ $labels.instance }} is full",
             "This master keeps its committed data but accepts no new entries. If a majority of the masters is \

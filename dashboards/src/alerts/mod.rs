@@ -6,6 +6,7 @@ mod edge;
 mod gossip;
 mod jobs;
 mod ledger;
+mod machine;
 mod nodes;
 mod problems;
 mod quorum;
@@ -34,6 +35,7 @@ pub fn all() -> Vec<Group> {
         group("shoal-agents", agents::alerts()),
         group("shoal-gossip", gossip::alerts()),
         group("shoal-nodes", nodes::alerts()),
+        group("shoal-machine", machine::alerts()),
         group("shoal-certificates", certificates::alerts()),
         group("shoal-edge", edge::alerts()),
         group("shoal-services", services::alerts()),

@@ -4,6 +4,7 @@ use shoal_catalogue as catalogue;
 
 use crate::alert::Alert;
 use crate::query::select;
+use crate::scrape::ANCHOR;
 
 /// All of them.
 pub fn alerts() -> Vec<Alert> {
@@ -21,11 +22,8 @@ pub fn alerts() -> Vec<Alert> {
 }
 
 fn down() -> Alert {
-    Alert::warning(
-        "ShoalNodeDown",
-        "1m",
-        "up{job=~\".*shoal.*\"} == 0".to_owned(),
-    )
+    let expression = format!("up{{job=~\".*shoal.*\",instance!=\"{ANCHOR}\"}} == 0");
+    Alert::warning("ShoalNodeDown", "3m", expression)
     .says(
         "{{ $labels.instance }} cannot be scraped",
         "The node is down, or Prometheus cannot reach it. The master and agent alerts show the impact on the \
@@ -33,7 +31,10 @@ fn down() -> Alert {
     )
     .steps(
         &["`shoal members`: do the other nodes see this node?"],
-        &["Restart the node, or repair the network between Prometheus and its HTTP address."],
+        &[
+            "Restart the node, or repair the network between Prometheus and its HTTP address.",
+            "If the machine will not return, run `shoal gone` for an agent, or `shoal force-leave` for a member.",
+        ],
     )
     .fires(
         &[(r#"up{job="shoal",instance="a"}"#, "0x160")],
@@ -41,6 +42,7 @@ fn down() -> Alert {
     )
     .quiet(&[
         (r#"up{job="shoal",instance="a"}"#, "1x160"),
+        (r#"up{job="shoal",instance="anchor"}"#, "0x160"),
         (r#"up{job="other",instance="b"}"#, "0x160"),
     ])
 }

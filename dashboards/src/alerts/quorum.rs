@@ -4,11 +4,14 @@ use shoal_catalogue as catalogue;
 
 use super::of_masters;
 use crate::alert::Alert;
+use crate::causes::{CLUSTER_DOWN, firing};
 use crate::query::select;
+use crate::scrape::ANCHOR;
 
 /// All of them.
 pub fn alerts() -> Vec<Alert> {
     vec![
+        cluster_down(),
         no_leader(),
         several_leaders(),
         unstable(),
@@ -28,13 +31,57 @@ fn voters(status: &str) -> String {
     format!("sum by (job) ({voters} and on (job, instance) ({leading} == 1))")
 }
 
+fn masters() -> String {
+    select(&catalogue::NODE_INFO, &[("roles", "~.*master.*")])
+}
+
+fn cluster_down() -> Alert {
+    let (masters, build) = (masters(), select(&catalogue::BUILD_INFO, &[]));
+    // A job is a cluster if it has the anchor, or had a master: one that scrapes services may also be called `shoal`.
+    let jobs = "job=~\".*shoal.*\"";
+    let clusters = format!(
+        "up{{{jobs},instance=\"{ANCHOR}\"}} or (up and on (job) last_over_time({masters}[15m]))"
+    );
+    let expression = format!(
+        "(group by (job) ({clusters}) unless on (job) {masters})\nor absent(up{{{jobs}}} or {build})"
+    );
+    Alert::critical(CLUSTER_DOWN, "1m", expression)
+        .says(
+            "no master of the cluster can be scraped",
+            "All masters are down, or Prometheus cannot reach them. Services may be down too, and no other alert can \
+             report that. The alert lasts until the cluster has a leader again.",
+        )
+        .steps(
+            &[
+                "`shoal status`: does any master answer?",
+                "If one does, Prometheus' page of targets has the error, such as an expired token.",
+            ],
+            &[
+                "Restore the power or the network of the masters, and start them with their existing data directories.",
+                "If all their disks are lost, restore a backup.",
+            ],
+        )
+        .fires(
+            &[
+                (r#"up{job="shoal-b",instance="anchor"}"#, "0x160"),
+                (r#"up{job="shoal-a",instance="anchor"}"#, "0x160"),
+                (r#"shoal_node_info{job="shoal-a",instance="m2",roles="master"}"#, "1x160"),
+            ],
+            &[("job", "shoal-b")],
+        )
+        .quiet(&[
+            (r#"up{job="shoal",instance="m1"}"#, "1x160"),
+            (r#"shoal_node_info{job="shoal",instance="m1",roles="master,agent"}"#, "1x160"),
+            (r#"up{job="shoal-services",instance="web"}"#, "0x160"),
+        ])
+}
+
 fn no_leader() -> Alert {
-    let leading = select(&catalogue::RAFT_LEADING, &[]);
-    Alert::critical(
-        "ShoalNoLeader",
-        "15s",
-        format!("max by (job) ({leading}) == 0"),
-    )
+    let (leading, masters) = (select(&catalogue::RAFT_LEADING, &[]), masters());
+    let down = firing(CLUSTER_DOWN);
+    let expression =
+        format!("max by (job) ({leading}) == 0 and on (job) {masters}\nunless on (job) {down}");
+    Alert::critical("ShoalNoLeader", "30s", expression)
     .says(
         "the cluster has no leader",
         "Nothing can be launched, killed or changed. Running tasks continue. The cluster recovers automatically \
@@ -55,12 +102,14 @@ fn no_leader() -> Alert {
     )
     .fires(
         &[
+            (r#"shoal_node_info{job="shoal",instance="a",roles="master"}"#, "1x160"),
             (r#"shoal_raft_leading{job="shoal",instance="a"}"#, "0x160"),
             (r#"shoal_raft_leading{job="shoal",instance="b"}"#, "0x160"),
         ],
         &[("job", "shoal")],
     )
     .quiet(&[
+        (r#"shoal_node_info{job="shoal",instance="a",roles="master"}"#, "1x160"),
         (r#"shoal_raft_leading{job="shoal",instance="a"}"#, "1x160"),
         (r#"shoal_raft_leading{job="shoal",instance="b"}"#, "0x160"),
     ])
@@ -133,13 +182,14 @@ fn unstable() -> Alert {
     )])
 }
 
-fn at_risk() -> Alert {
+/// The clusters that lack a voter, and whose quorum needs every other one.
+pub(super) fn no_margin() -> String {
     let (alive, all) = (voters("alive"), voters(""));
-    Alert::critical(
-        "ShoalQuorumAtRisk",
-        "2m",
-        format!("({alive} <= floor({all} / 2) + 1) and ({alive} < {all})"),
-    )
+    format!("({alive} <= floor({all} / 2) + 1) and ({alive} < {all})")
+}
+
+fn at_risk() -> Alert {
+    Alert::critical("ShoalQuorumAtRisk", "2m", no_margin())
     .says(
         "the loss of one more master stops all writes",
         "The cluster works, but only the minimum number of voters for a quorum is alive.",

@@ -20,6 +20,7 @@ pub fn board() -> Board {
             clients(),
             followers(),
             audit(),
+            notifications(),
             peers(),
         ],
     }
@@ -278,6 +279,17 @@ fn audit() -> Row {
             ),
         ],
     )
+}
+
+fn notifications() -> Row {
+    let sends = rate(&catalogue::CHANNEL_SENDS, &[]);
+    let panel = lines(
+        "Notifications and heartbeats sent",
+        Unit::PerSecond,
+        "{{kind}} {{result}}",
+        format!("sum by (kind, result) ({sends}) or on () vector(0)"),
+    );
+    row("Notifications", vec![panel])
 }
 
 fn followers() -> Row {

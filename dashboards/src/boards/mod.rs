@@ -4,6 +4,7 @@ mod agents;
 mod edge;
 mod gossip;
 mod jobs;
+mod machine;
 mod masters;
 mod overview;
 mod services;
@@ -19,6 +20,7 @@ pub fn all() -> Vec<Board> {
         masters::board(),
         gossip::board(),
         agents::board(),
+        machine::board(),
         edge::board(),
     ]
 }

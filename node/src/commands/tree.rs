@@ -296,7 +296,7 @@ pub enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Write Grafana dashboards, a prometheus.yml, alert rules and runbooks.
+    /// Write Grafana dashboards, alert rules, runbooks, a prometheus.yml and an alertmanager.yml.
     Dashboards(DashboardsFlags),
     /// Diagnose this node; takes the flags of `shoal node`.
     Doctor(Box<NodeFlags>),

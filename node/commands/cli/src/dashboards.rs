@@ -1,10 +1,11 @@
-//! `shoal dashboards`: the files that an operator imports into Grafana and Prometheus.
+//! `shoal dashboards`: the files that an operator imports into Grafana, Prometheus and Alertmanager.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use shoal_client::client::Client;
+use shoal_dashboards::alertmanager;
 use shoal_dashboards::scrape::{self, CA_FILE, Masters, TOKEN_FILE};
 use shoal_host::failure::{Exit, Failure};
 
@@ -26,11 +27,22 @@ pub fn write(client: &Client, flags: &DashboardsFlags) -> Result<(), Failure> {
         true => Masters::Secure(addresses.collect()),
         false => Masters::Plain(addresses.collect()),
     };
-    let (mut path, text) = (
+    offer(
         directory.join("prometheus.yml"),
-        scrape::configuration(&masters),
-    );
-    // Operators edit this file, and the directory may be Prometheus' own.
+        &scrape::configuration(&masters),
+    )?;
+    offer(
+        flags.dir.join("alertmanager/alertmanager.yml"),
+        &alertmanager::configuration(),
+    )?;
+    match client.uses_tls() {
+        true => complete_access(client, &directory),
+        false => Ok(()),
+    }
+}
+
+/// Saves a file that operators edit. If it exists and differs, the text goes beside it.
+fn offer(mut path: PathBuf, text: &str) -> Result<(), Failure> {
     if path.exists() && fs::read(&path).ok().as_deref() != Some(text.as_bytes()) {
         say(format_args!(
             "{} exists and differs, so it was kept",
@@ -38,11 +50,7 @@ pub fn write(client: &Client, flags: &DashboardsFlags) -> Result<(), Failure> {
         ));
         path.set_extension("yml.new");
     }
-    save(&path, &text)?;
-    match client.uses_tls() {
-        true => complete_access(client, &directory),
-        false => Ok(()),
-    }
+    save(&path, text)
 }
 
 /// Writes the CA if it is known, and prints the commands for the files that are still missing.

@@ -9,7 +9,7 @@ use shoal_client::secrets::SecretName;
 /// `shoal dashboards`.
 #[derive(Args, Clone, Debug)]
 pub struct DashboardsFlags {
-    /// The output directory. It is created if missing, and existing files other than prometheus.yml are replaced.
+    /// The output directory. It is created if missing, and existing files other than prometheus.yml and alertmanager.yml are replaced.
     #[arg(long, value_name = "DIR")]
     pub dir: PathBuf,
     /// The URL of the runbooks that alerts link to. Every node serves that page.
