@@ -294,7 +294,7 @@ impl Node {
         let is_master = peer.is_some();
         let mut master_ended = !is_master;
         let (local, data) = (self.local.clone(), self.config.data.clone());
-        let agent_directory = self.data.agent();
+        let (agent_directory, api) = (self.data.agent(), Arc::clone(&self.api));
         let master = async {
             match peer {
                 Some(peer) => self.live_as_master(peer, changes, master_stop).await,
@@ -321,6 +321,7 @@ impl Node {
         };
         let evicted = security::leave_if_evicted(local.as_ref(), &data, &mut agent, &mut stop);
         let outcome = evicted.await.map_or(outcome, Err);
+        shoal_serve_core::usage::close(&api).await;
         // The agent first, so that the master here still hears that it will be back.
         if let Some((agent, stopper)) = &mut agent {
             stopper.stop();
@@ -509,6 +510,7 @@ impl Node {
         );
         let agent = AgentRuntime::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
+        shoal_serve_core::usage::start(&self.api, &agent.window);
         shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
         shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
         shoal_serve_edge::sites::control::takeover::start(&self.api, &agent.window);

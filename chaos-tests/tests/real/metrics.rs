@@ -24,6 +24,8 @@ fn promtool_accepts_the_metrics_of_every_node() {
             "{}: {text}",
             node.name
         );
+        let has_host = text.contains("\nshoal_host_memory_bytes{kind=\"total\"} ");
+        assert_eq!(has_host, node.name.starts_with("agent"), "{}", node.name);
         let mut promtool = Command::new("promtool")
             .args(["check", "metrics"])
             .stdin(Stdio::piped())

@@ -64,6 +64,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("volumes", "client images"),
     ("gossip-shell", "peer"),
     ("telemetry", "http"),
+    ("usage", "v1"),
     ("seccomp", ""),
     ("ingress", "keeper"),
     ("netlink", ""),
@@ -86,7 +87,7 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("consequences", "certificates security v1"),
     (
         "serve-core",
-        "chaos consequences edge-shell routes security",
+        "chaos consequences edge-shell routes security usage",
     ),
     ("serve-chaos", "serve-core v1"),
     ("serve-kv", "serve-core v1"),

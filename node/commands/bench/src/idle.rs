@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 use shoal_host::failure::Failure;
 
 use crate::Measured;
-use crate::cluster::{Cluster, Node, Plan};
+use crate::cluster::{Cluster, Node, Plan, make_around};
 use crate::figure::Figure;
 use crate::flags::IdleFlags;
 use crate::framework::{Framework, offers};
 use crate::processes::{Usage, family};
+use crate::tls::failed;
+use crate::usage::{self, DailyCost};
 
 /// How long a cluster may come to rest.
 const REST: Duration = Duration::from_secs(10);
@@ -34,6 +36,10 @@ struct Watched {
 /// # Errors
 /// What kept it from being made.
 pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
+    let directory = make_around().map_err(failed)?;
+    let history = usage::replay_day(&directory, || Ok(()));
+    std::fs::remove_dir_all(&directory).map_err(failed)?;
+    let history = history?;
     let many = watch(flags, 3, 3).await?;
     let one = watch(flags, 1, 1).await?;
     let most = |nodes: &[Watched], role: fn(&Node) -> bool, what: fn(&Watched) -> f64| {
@@ -43,7 +49,7 @@ pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
     let agent: fn(&Node) -> bool = |node| node.agent && !node.master;
     let master: fn(&Node) -> bool = |node| node.master;
     let any: fn(&Node) -> bool = |_| true;
-    let figures = vec![
+    let mut figures = vec![
         Figure::new("idle.agent", most(&many, agent, |w| w.pss), "MiB"),
         Figure::new("idle.master", most(&many, master, |w| w.pss), "MiB"),
         Figure::new("idle.master_and_agent", most(&one, any, |w| w.pss), "MiB"),
@@ -64,12 +70,17 @@ pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
             "MB/day",
         ),
     ];
+    figures.extend(history_figures(&history));
     let mut setup = vec![format!(
         "3 masters and 3 agents, then one process with both roles, on loopback; one framework declines every offer \
          with the default 5 s filter; each cluster is measured for {} s; figures are the maximum over the nodes, \
          including their keepers; memory is PSS",
         flags.duration.as_secs()
     )];
+    setup.push(format!(
+        "history: a day of this host and {} services, replayed without pauses; bytes exclude the journal",
+        usage::SERVICES
+    ));
     setup.extend(many.iter().chain(&one).map(|watched| {
         format!(
             "{}: {:.1} MiB PSS ({:.1} MiB RSS), {} threads, {:.2} % of a core, {:.1} MB/day",
@@ -82,6 +93,18 @@ pub(super) async fn run(flags: &IdleFlags) -> Result<Measured, Failure> {
         )
     }));
     Ok(Measured { figures, setup })
+}
+
+fn history_figures(day: &DailyCost) -> [Figure; 3] {
+    [
+        Figure::new("idle.history_cpu", day.cpu_seconds / DAY * 1e3, "ms/s"),
+        Figure::new("idle.history_memory", day.memory_bytes as f64 / MIB, "MiB"),
+        Figure::new(
+            "idle.history_written",
+            day.written_bytes as f64 / 1e6,
+            "MB/day",
+        ),
+    ]
 }
 
 async fn watch(flags: &IdleFlags, masters: u8, agents: u8) -> Result<Vec<Watched>, Failure> {

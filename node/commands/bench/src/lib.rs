@@ -47,6 +47,7 @@ mod streams;
 mod takeovers;
 mod tasks;
 mod tls;
+mod usage;
 mod wire;
 mod zookeeper;
 

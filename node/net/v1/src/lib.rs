@@ -56,6 +56,7 @@ pub mod traefik;
 pub mod traffic;
 pub mod upgrade;
 pub mod upgrade_rollout;
+pub mod usage_history;
 pub mod volumes;
 pub mod why;
 

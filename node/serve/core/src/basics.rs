@@ -98,6 +98,9 @@ pub async fn scrape(
             of_tasks().show(&seen.view.tasks, &runtime::measure(&seen.pids));
         }
         let mut samples = samples.unwrap_or_default();
+        if let Some(usage) = for_writer.usage.get() {
+            usage.export(&mut samples);
+        }
         let site = for_writer.agent.get().and_then(|it| it.info.site());
         traffic::export(&traffic::latest(), site.as_deref(), &mut samples);
         render_with(registry(), samples, form)

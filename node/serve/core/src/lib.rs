@@ -43,6 +43,7 @@ pub mod route;
 pub mod state;
 pub mod streams;
 pub mod teams;
+pub mod usage;
 
 pub use shoal_consequences::visibility;
 pub mod websocket;

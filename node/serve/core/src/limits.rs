@@ -87,3 +87,7 @@ pub const COPY_PACED_BYTES: usize = 8 * 1024;
 pub const COPY_BURST: Duration = Duration::from_millis(50);
 /// The wait for agents to say whether they would start a service. The analysis of a change ignores later answers.
 pub const QUESTION_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(2);
+/// How long a reading or a request waits for the agent's usage history. Longer: it is skipped, or gets 503. Ours.
+pub const USAGE_WAIT: Duration = Duration::from_secs(8);
+/// How long a stopping agent waits for its usage history to be written. Longer: the last minutes may be lost. Ours.
+pub const USAGE_CLOSE: Duration = Duration::from_secs(2);

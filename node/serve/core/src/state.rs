@@ -79,6 +79,8 @@ pub struct Api {
     /// Streams of frameworks that this node writes, by what ends each.
     pub ends: streams::Ends,
     pub cluster: OnceLock<Cluster>,
+    /// The usage history of this node's agent. It is set before `agent`.
+    pub usage: OnceLock<crate::usage::Recorder>,
     /// The ways to agents.
     pub tunnels: Tunnels,
     /// The images that agents wait for before they have a task.
@@ -161,6 +163,7 @@ impl Api {
             limiter: OnceLock::new(),
             ends: streams::Ends::default(),
             cluster: OnceLock::new(),
+            usage: OnceLock::new(),
             tunnels,
             image_requests: crate::images::Requests::default(),
             findings: std::sync::Mutex::default(),

@@ -95,6 +95,8 @@ pub const TOKEN_NAME_BYTES: usize = 64;
 pub const TOKEN_CLOSE: Duration = Duration::from_secs(1);
 /// Agents that `/shoal/v1/usage` contacts for a filter. More: only counted. Ours: the console polls it.
 pub const USAGE_AGENTS: usize = 64;
+/// How long an agent may take to send its usage history. Longer: it counts as unreachable. Ours.
+pub const USAGE_HISTORY_READ: Duration = Duration::from_secs(10);
 /// Bytes of a refusal that a terminal forwards to its client. More: only its status.
 pub const TERMINAL_REFUSAL_BYTES: usize = 16 * 1024;
 /// How long a terminal's client may take to receive the last message and to close. Longer: it is disconnected.

@@ -16,6 +16,7 @@ use crate::figure::{Figure, median};
 use crate::flags::FootprintFlags;
 use crate::starts::{archive, image};
 use crate::tls::failed;
+use crate::usage;
 use site::{Disk, Site};
 use trace::{Activity, Trace};
 
@@ -117,8 +118,26 @@ async fn measure(site: &mut Site, image: &[u8], duration: Duration) -> io::Resul
         Figure::new("footprint.site_start_cpu", in_site.cpu_ms, "ms"),
         Figure::new("footprint.site_start_syncs", in_site.syncs, "syncs"),
         Figure::new("footprint.site_start_flushes", in_site.flushes, "flushes"),
+        history_written(meter.site)?,
     ]);
     Ok(figures)
+}
+
+/// Replays a day of the usage history on the disk of the last box. In real time, metadata is written back between batches.
+fn history_written(site: &Site) -> io::Result<Figure> {
+    let disk = site.path(&format!("disk{BOXES}"));
+    let root = fs::File::open(&disk)?;
+    let write_back = || Ok(rustix::fs::syncfs(&root)?);
+    write_back()?;
+    let before = site.disks()?[SITE_BOXES].written;
+    usage::replay_day(&disk.join("history"), write_back)
+        .map_err(|it| io::Error::other(it.error))?;
+    let written = site.disks()?[SITE_BOXES].written - before;
+    Ok(Figure::new(
+        "footprint.history_written",
+        written / 1e6,
+        "MB a day",
+    ))
 }
 
 /// A further service without a check.

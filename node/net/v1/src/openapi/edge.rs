@@ -5,9 +5,11 @@ use shoal_spec::read::Kind;
 use shoal_spec::site_rollouts::{AppliedSites, ApplySites, SiteRollout, SiteRollouts};
 
 use super::Operation;
+use super::tasks::usage_history;
 use crate::local::{LocalAction, LocalRestore, LocalRun, LocalVolumes, RestoreLocally};
 use crate::responses::SlowResult;
 use crate::sites::{SiteSettings, SiteStatus, Sites};
+use crate::usage_history::{AgentHistory, ServiceHistory};
 
 pub(super) fn operations() -> Vec<Operation> {
     let mut operations = vec![
@@ -125,6 +127,14 @@ fn of_local_control() -> impl Iterator<Item = Operation> {
             )
             .query::<String>("volumes", "Positions in the snapshot, such as `0,1`.")
             .responds_raw(200, "application/octet-stream"),
+            usage_history("site/usage-history", "Get the past usage of a site's host")
+                .query::<String>("agent", "The name of a member. Default: this agent.")
+                .returns::<AgentHistory>(),
+            usage_history(
+                "site/services/{service}/usage-history",
+                "Get the past usage of a site's service",
+            )
+            .returns::<ServiceHistory>(),
             Operation::get("site/audit", "Read the audit log of this agent")
                 .returns::<shoal_auth::audit::query::Report>(),
         ])

@@ -10,6 +10,7 @@ use crate::responses::Empty;
 use crate::tasks::{
     KillTask, LogTimes, SandboxListing, TaskList, TerminalControl, TerminalEnd, UsageList,
 };
+use crate::usage_history::{AgentHistory, ServiceHistory};
 
 const BYTES: &str = "application/octet-stream";
 const NAME: &str = "A service, `SERVICE:INDEX`, a job, a task id or a prefix of one.";
@@ -23,6 +24,23 @@ const PATH: &str = "A path relative to the sandbox.";
 enum TerminalMessage {
     Control(TerminalControl),
     End(TerminalEnd),
+}
+
+/// An operation that reads the history that agents keep.
+pub(super) fn usage_history(path: &'static str, summary: &'static str) -> Operation {
+    Operation::get(path, summary)
+        .query::<u32>(
+            "since",
+            "The period in seconds, at most a week. Default: a day.",
+        )
+        .query::<u32>(
+            "points",
+            "About the most steps to return, up to 1440. Default: 300.",
+        )
+        .query::<u64>(
+            "now",
+            "The present, in seconds since 1970. Default: the node's clock.",
+        )
 }
 
 /// Adds the parameter that selects among tasks with the same id.
@@ -47,6 +65,16 @@ pub(super) fn operations() -> Vec<Operation> {
             .query::<String>("name", NAME)
             .query::<String>("agent", AGENT)
             .returns::<UsageList>(),
+        usage_history(
+            "agents/{agent}/usage-history",
+            "Get the past usage of an agent's host",
+        )
+        .returns::<AgentHistory>(),
+        usage_history(
+            "services/{service}/usage-history",
+            "Get the past usage of a service",
+        )
+        .returns::<ServiceHistory>(),
         Operation::get("resolve", "Find the service, job or task with a name")
             .requires::<String>("name", NAME)
             .returns::<Resolved>(),

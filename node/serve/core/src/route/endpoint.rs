@@ -262,6 +262,10 @@ pub enum Ours {
     TaskUsage(String),
     /// What all tasks use.
     Usage,
+    /// The past usage of an agent's host.
+    AgentHistory(String),
+    /// The past usage of a service.
+    ServiceHistory(String),
     /// Run a command in a task.
     TaskExec(String),
     /// Run a command in a task, over a WebSocket.

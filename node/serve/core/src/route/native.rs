@@ -141,6 +141,12 @@ pub(super) const NATIVE: &[Route] = routes! {
     Endpoint::Ours => {
         GET "services/{service}/access-log" VIEW some(AccessSandboxes) Method Writes Node All "logs" id => Ours::AccessLog(id);
     }
+    identity => {
+        GET "agents/{agent}/usage-history"          VIEW_ALL some(ViewContainers) Method Writes Node All  "usage" id => Endpoint::Ours(Ours::AgentHistory(id));
+        GET "services/{service}/usage-history"      VIEW     some(ViewContainers) Method Writes Node All  "usage" id => Endpoint::Ours(Ours::ServiceHistory(id));
+        GET "site/usage-history"                    VIEW_ALL some(ViewContainers) Method Writes Both Cors "usage" => Endpoint::Local(LocalRoute::AgentHistory);
+        GET "site/services/{service}/usage-history" VIEW     some(ViewContainers) Method Writes Both Cors "usage" id => Endpoint::Local(LocalRoute::ServiceHistory(id));
+    }
     Endpoint::Ours => {
         POST "runs"                DEPLOY some(RunTasks) Method Writes Node All "runs" => Ours::Runs;
         GET  "runs/{run}"          VIEW   READ           Method Writes Node All "runs" id => Ours::Run(id);

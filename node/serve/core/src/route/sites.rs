@@ -32,6 +32,10 @@ pub enum LocalRoute {
     SnapshotData(String),
     /// Returns volumes to a snapshot.
     Restore,
+    /// The past usage of a member's host.
+    AgentHistory,
+    /// The past usage of a service.
+    ServiceHistory(String),
     /// This node's audit log.
     Audit,
 }

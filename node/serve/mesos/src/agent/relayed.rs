@@ -97,6 +97,10 @@ impl Relayed {
             "/files" => self.list(file).await,
             "/file" => self.file(file).await,
             "/usage" => self.usage().await,
+            shoal_serve_core::usage::TUNNEL_PATH => {
+                let recorder = self.api.usage.get().expect("an agent has a history");
+                recorder.serve_tunnel(asked).await.unwrap_or_else(|it| *it)
+            }
             "/metrics" => basics::node_metrics(&self.api, request.headers()).await,
             "/pull" => self.pull(query(asked, "secret"), request).await,
             shoal_serve_core::blobs::PATH => {

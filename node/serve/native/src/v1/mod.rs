@@ -47,6 +47,7 @@ mod updates;
 mod upgrade;
 mod upgrade_rollout;
 mod usage;
+mod usage_history;
 mod volume_data;
 mod volumes;
 mod why;
@@ -192,6 +193,8 @@ impl Call<'_> {
             Ours::TaskFiles(task) => self.task_files(&task).await,
             Ours::TaskFile(task) => self.task_file(&task).await,
             Ours::Usage => self.usage(None).await,
+            Ours::AgentHistory(agent) => self.agent_history(&agent).await,
+            Ours::ServiceHistory(name) => self.service_history(&name).await,
             Ours::TaskUsage(task) => self.usage(Some(&task)).await,
             // Answered above.
             Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => unreachable!(),

@@ -7,6 +7,7 @@ pub mod report;
 mod restore;
 pub(super) mod services;
 pub mod takeover;
+mod usage;
 mod volumes;
 
 use std::sync::Arc;
@@ -113,6 +114,8 @@ impl Control {
             LocalRoute::Volumes => self.list_volumes().await,
             LocalRoute::SnapshotData(id) => self.send_snapshot(id).await,
             LocalRoute::Restore => self.restore().await,
+            LocalRoute::AgentHistory => self.agent_history().await,
+            LocalRoute::ServiceHistory(name) => self.service_history(&name).await,
             LocalRoute::Audit => {
                 Ok(shoal_serve_core::audit::serve_own(self.parts.uri.query()).await)
             }
