@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from testbed import check
 
 # A start flushes for its launch, RUNNING and health records, twice for its root, and twice in a later journal commit.
-MOST = {"idle_programs": 0, "start_flushes": 7, "crash_uplink": 30, "other_written": 200}
+MOST = {"idle_programs": 0, "start_flushes": 7, "crash_uplink": 30, "other_written": 200, "history_written": 10}
 # A build that skips work must not pass. The nominal counts are 17,280 and 4,320 a day.
 LEAST = {"idle_checks": 15_000, "crash_restarts": 2_800}
 # One more idle connection on each box adds a tenth to the uplink.

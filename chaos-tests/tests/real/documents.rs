@@ -84,6 +84,7 @@ documents! {
     secrets: "docs/how-to/secrets.md",
     services: "docs/how-to/services.md",
     updates: "docs/how-to/updates.md",
+    usage_history: "docs/how-to/usage-history.md",
     volumes: "docs/how-to/volumes.md",
     watch: "docs/how-to/watch.md",
     tutorial: "docs/tutorial.md",

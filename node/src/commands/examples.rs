@@ -303,7 +303,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["shoal fs get TASK logs", "shoal fs get TASK core /tmp/core"],
     ),
     (&["stats"], &["shoal stats web:1"]),
-    (&["top"], &["shoal top", "shoal top --sort mem --once"]),
+    (
+        &["top"],
+        &[
+            "shoal top",
+            "shoal top --sort mem --once",
+            "shoal top --history 7d --agent a1",
+            "shoal top --history 2h --service web",
+        ],
+    ),
     (
         &["kill"],
         &["shoal kill --grace 30 TASK", "shoal kill FRAMEWORK/TASK"],

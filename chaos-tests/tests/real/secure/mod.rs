@@ -16,6 +16,7 @@ mod secrets;
 mod shutdown;
 mod tokens;
 mod upgrade;
+mod usage_history;
 mod volumes;
 
 pub use shoal_fixture::secure::{FIRST, SecureCluster};

@@ -135,6 +135,28 @@ pub struct TopFlags {
     /// The refresh interval.
     #[arg(long, value_name = "SECONDS", default_value = "2", value_parser = seconds)]
     pub every: Duration,
+    /// Print the past usage of a machine or a service, for a period of up to 7d. Without a period: 1d.
+    #[arg(long, value_name = "PERIOD", num_args = 0..=1, default_missing_value = "1d", value_parser = history_period)]
+    pub history: Option<Duration>,
+    /// The agent whose machine --history shows. On a machine of a site, the default is that machine.
+    #[arg(long, value_name = "NAME", requires = "history")]
+    pub agent: Option<String>,
+    /// The service that --history shows, summed over its agents.
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "history",
+        conflicts_with = "agent"
+    )]
+    pub service: Option<String>,
+    /// About the most rows of --history. A row covers at least a minute.
+    #[arg(long, value_name = "N", default_value = "30", requires = "history", value_parser = clap::value_parser!(u32).range(1..=1440))]
+    pub points: u32,
+}
+
+fn history_period(text: &str) -> Result<Duration, String> {
+    let period = Some(seconds(text)?).filter(|it| (60..=7 * 86_400).contains(&it.as_secs()));
+    period.ok_or_else(|| "must be from 1m to 7d".to_owned())
 }
 
 /// The sort order of `shoal top`.

@@ -84,6 +84,7 @@ pub mod tasks;
 pub mod teams;
 pub mod tokens;
 pub mod top;
+mod top_history;
 pub mod trash;
 
 pub mod upgrade;

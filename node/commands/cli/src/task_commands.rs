@@ -32,7 +32,7 @@ pub enum TaskCommand {
     },
     /// Show the CPU and memory usage of a task.
     Stats(StatsFlags),
-    /// Watch the tasks that use the most CPU or memory.
+    /// Watch the tasks that use the most CPU or memory, or show past usage.
     Top(TopFlags),
     /// Kill a task.
     Kill(KillFlags),
