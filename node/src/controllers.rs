@@ -76,6 +76,7 @@ fn shell(
         )),
         Kind::Outputs => Box::pin(shoal_master_shell::outputs::run(driver)),
         Kind::Prefetches => Box::pin(rollouts::prefetch::run(driver, api)),
+        Kind::Problems => Box::pin(v1::watch::run_problems(driver, api)),
         Kind::Projects => Box::pin(shoal_serve_edge::projects::leader::run(driver, api)),
         Kind::Promotions if !config.auto_promote => return None,
         Kind::Promotions => Box::pin(auto_promote::run(driver)),

@@ -71,6 +71,7 @@ pub fn of(config: &NodeConfig, isolation: &Isolation) -> Facts {
         data: config.data.clone(),
         upgrade_keys: config.upgrade_keys.clone(),
         hosts: hosts(config),
+        channels: config.notify.clone(),
         kv_quota: config.kv.quota,
         chaos_max_percent: config.chaos.max_percent,
         libprocess: config.libprocess,

@@ -34,6 +34,7 @@ kinds! {
     Notifications = "notifications",
     Outputs = "outputs",
     Prefetches = "prefetches",
+    Problems = "problems",
     Projects = "projects",
     Promotions = "promotions",
     Restarts = "restarts",

@@ -2,6 +2,7 @@
 
 mod audit;
 mod certificates;
+mod channels;
 mod clock;
 mod context;
 mod damage;

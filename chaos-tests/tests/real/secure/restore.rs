@@ -6,6 +6,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use shoal_pki::ClusterKey;
 
+use super::channels::{Admin, CANARY};
 use super::{FIRST, SecureCluster};
 use crate::cluster::said;
 use crate::nodes::SOON;
@@ -69,7 +70,8 @@ fn copy_scheduled_backup(cluster: &mut SecureCluster) -> String {
         let file = listing["backups"][1]["file"].as_str();
         fs::copy(file.ok_or(listing.to_string())?, &copy).map_err(|error| error.to_string())
     });
-    assert!(!String::from_utf8_lossy(&fs::read(&copy).unwrap()).contains(SECRET));
+    let text = String::from_utf8_lossy(&fs::read(&copy).unwrap()).into_owned();
+    assert!(!text.contains(SECRET) && !text.contains(CANARY));
     copy.to_str().unwrap().to_owned()
 }
 
@@ -86,10 +88,16 @@ fn assert_refused(cluster: &mut SecureCluster, backup: &str, key: &str, reason: 
 
 #[test]
 fn a_backup_and_the_recovery_key_replace_all_masters() {
+    if !shoal_testkit::require_tool("curl") {
+        return;
+    }
     let mut cluster = SecureCluster::start(3, 0);
     let agents = cluster.agent_token.clone();
     cluster.set_up("a1", &["join", &agents]);
     let task = deploy(&cluster);
+    let admin = Admin::of(&cluster);
+    let channel = json!({ "name": "ops", "webhook": admin.url("ops") });
+    admin.call(&cluster, "/create", Some(channel));
     let backup = copy_scheduled_backup(&mut cluster);
     let processes = || process::in_folder(&cluster.path("a1/data"));
     let sleeper = processes()
@@ -113,7 +121,10 @@ fn a_backup_and_the_recovery_key_replace_all_masters() {
     assert!(output.status.success(), "{}", said(&output));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!(report["trusted_nodes"].as_array().unwrap().len(), 4);
-    assert_eq!(report["trusted_tokens"][0]["name"], "admin");
+    let tokens = report["trusted_tokens"].as_array().unwrap().iter();
+    let mut names = Vec::from_iter(tokens.filter_map(|it| it["name"].as_str()));
+    names.sort_unstable();
+    assert_eq!(names, ["admin", "channels"]);
     cluster.restart(FIRST);
 
     until("the agent returns", seconds(90), || {
@@ -123,6 +134,8 @@ fn a_backup_and_the_recovery_key_replace_all_masters() {
         check(is_back, || listing.to_string())
     });
     assert_eq!(cluster.run(&["secret", "get", "/db"]).trim(), SECRET);
+    let tested = admin.call(&cluster, "/ops/test", Some(json!({})));
+    assert_eq!(tested["delivered"], true, "{tested}");
     assert!(running_task(&cluster) == task && sleeper.lives());
     let voided = cluster.agent_token.clone();
     let output = cluster.setup_command("a2", &["join", &voided]).output();

@@ -148,6 +148,7 @@ impl Watched<'_> {
             desired,
             deployment: deployment.map(|(id, _)| id.to_string()),
             delivered: Vec::new(),
+            problem: None,
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Delivers the queued notifications about jobs and services to the channels, at least once.
+//! Delivers the queued notifications to the channels, at least once, and calls the heartbeats.
 //!
 //! Deliveries are recorded in the ledger, so the next leader repeats only those that were in progress. All timers use
 //! the monotonic clock and start again with each leader, so a wrong clock expires no notification.
@@ -6,54 +6,92 @@
 mod channel;
 mod queue;
 mod record;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shoal_api::{Instant, Timestamp};
+use shoal_api::{Feature, Instant, Timestamp};
+use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, View};
 
 use crate::limits::{NOTIFY_AT_ONCE, NOTIFY_KEEP, NOTIFY_OUTPUT, NOTIFY_PAUSE};
 use crate::{Controller, Inputs, Round};
-pub use channel::Channel;
+use channel::Channel;
 pub use queue::{Content, Key, Notification, Queued, queued};
-pub use record::{ServiceNotification, enqueue};
+pub use record::{Audience, Consequence, Object, ProblemNotice, ServiceNotification, enqueue};
+pub use stored::{ChannelRecord, FailureRecord};
 
 /// What the shell does.
 #[derive(Debug)]
 pub enum Effect {
-    /// Send these in order to the channel at this position, and report [`Sent`]. Stop at a failure, or earlier.
-    Send(usize, Vec<Notification>),
+    /// Send these in order to the channel, and report [`Sent`]. Stop at a failure, or earlier.
+    Send(ChannelRecord, Vec<Notification>),
+    /// Call the URL of this heartbeat, and report [`Sent`]. The quorum has just confirmed the leader.
+    Beat(ChannelRecord),
     /// Log that a notification is dropped although the named channel has not received it.
     Expired(Queued, String),
 }
 
-/// The result of [`Effect::Send`].
+/// The result of [`Effect::Send`] or [`Effect::Beat`].
 #[derive(Debug, Default)]
 pub struct Sent {
-    /// The position of the channel.
-    pub channel: usize,
+    /// The channel of the effect.
+    pub channel: ChannelRecord,
     /// What it has received.
     pub delivered: Vec<Key>,
     /// The notification that it failed to receive.
     pub failed: Option<Key>,
+    /// Why that notification or the heartbeat failed.
+    pub error: Option<String>,
 }
 
 /// The controller. No channel waits for another.
 #[derive(Debug)]
 pub struct Notifications {
+    of_file: Vec<ChannelRecord>,
+    /// The channels in use at the latest round.
     channels: Vec<Channel>,
     /// When this leader first saw each queued notification, and the channels to which it has delivered it.
     known: BTreeMap<Key, (Instant, BTreeSet<String>)>,
 }
 
 impl Notifications {
-    /// A controller for the channels of this master.
-    pub fn new(channels: Vec<Channel>) -> Notifications {
+    /// A controller for the channels in this master's file, and the stored ones.
+    pub fn new(of_file: Vec<ChannelRecord>) -> Notifications {
         Notifications {
-            channels,
+            of_file,
+            channels: Vec::new(),
             known: BTreeMap::new(),
         }
+    }
+
+    /// An unchanged channel keeps its rate limit and its backoff.
+    fn update_channels(&mut self, records: &Records) {
+        let mut earlier = std::mem::take(&mut self.channels);
+        for record in ChannelRecord::in_use(&self.of_file, records) {
+            let same = earlier.extract_if(.., |it| it.record == record).next();
+            self.channels
+                .push(same.unwrap_or_else(|| Channel::new(record)));
+        }
+    }
+
+    /// The writes that keep the records of failing channels true.
+    fn update_failures(&mut self, view: &View, calendar: Timestamp) -> Transaction {
+        let records = &view.state.records;
+        let mut writes = Transaction::new(records);
+        if !view.state.level().supports(Feature::StoredChannels) {
+            return writes;
+        }
+        for channel in &mut self.channels {
+            channel.record_failure(records, calendar, &mut writes);
+        }
+        for (name, _) in records.list::<FailureRecord>() {
+            if self.channels.iter().all(|it| it.record.name != name) {
+                writes.delete::<FailureRecord>(name);
+            }
+        }
+        writes
     }
 
     /// Stores deliveries and removes what is finished. Returns the notifications that are ready to be sent.
@@ -67,7 +105,11 @@ impl Notifications {
             let is_stored = delivered.is_subset(&row.delivered);
             row.delivered.extend(delivered.iter().cloned());
             self.known.insert(row.key, (since, delivered));
-            let open = self.channels.iter().find(|it| it.awaits(&row));
+            let open = self
+                .channels
+                .iter()
+                .map(|it| &it.record)
+                .find(|it| it.awaits(&row));
             let is_over = open.is_none() || since + NOTIFY_KEEP <= round.now;
             if (is_over || !is_stored)
                 && changed.len() < NOTIFY_AT_ONCE * self.channels.len().max(1)
@@ -86,9 +128,9 @@ impl Notifications {
                 ready.push(row);
             }
         }
-        round
-            .requests
-            .extend(queue::store(&round.view.state, changed).map(|it| (it, ())));
+        let writes = self.update_failures(&round.view, round.calendar);
+        let requests = queue::store(&round.view.state, writes, changed);
+        round.requests.extend(requests.map(|it| (it, ())));
         ready
     }
 }
@@ -101,7 +143,9 @@ impl Controller for Notifications {
 
     /// An empty queue causes no reset, which would refill the rate limits.
     fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
-        let inputs = Inputs::default().records::<ServiceNotification>(&view.state.records);
+        let inputs = Inputs::default()
+            .records::<ServiceNotification>(&view.state.records)
+            .records::<ChannelRecord>(&view.state.records);
         let jobs = &view.state.jobs;
         Some(
             jobs.letters()
@@ -111,13 +155,19 @@ impl Controller for Notifications {
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
+        self.update_channels(&round.view.state.records);
         let ready = self.update_queue(round);
-        for (position, channel) in self.channels.iter_mut().enumerate() {
+        for channel in &mut self.channels {
+            if channel.begins_heartbeat(round.now, &mut round.wake) {
+                round.effects.push(Effect::Beat(channel.record.clone()));
+            }
             if let Some(keys) = channel.next_batch(&ready, round.now, &mut round.wake) {
                 let batch = keys
                     .into_iter()
                     .filter_map(|key| queue::read(&round.view.state, key));
-                round.effects.push(Effect::Send(position, batch.collect()));
+                round
+                    .effects
+                    .push(Effect::Send(channel.record.clone(), batch.collect()));
             }
         }
     }
@@ -125,20 +175,24 @@ impl Controller for Notifications {
     fn answered(&mut self, _: &mut Round<Self>, (): (), _: Answer) {}
 
     fn reported(&mut self, sent: Sent) {
-        let channel = &mut self.channels[sent.channel];
-        channel.finish(sent.delivered.len(), sent.failed);
+        // The channel may have been removed or replaced meanwhile.
+        if let Some(channel) = self
+            .channels
+            .iter_mut()
+            .find(|it| it.record == sent.channel)
+        {
+            channel.finish(&sent);
+        }
         for key in sent.delivered {
             if let Some((_, delivered)) = self.known.get_mut(&key) {
-                delivered.insert(channel.name.clone());
+                delivered.insert(sent.channel.name.clone());
             }
         }
     }
 
     fn reset(&mut self) -> Vec<Effect> {
         self.known.clear();
-        for channel in &mut self.channels {
-            channel.pace = channel::Pace::default();
-        }
+        self.channels.clear();
         Vec::new()
     }
 }

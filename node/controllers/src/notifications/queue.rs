@@ -1,4 +1,4 @@
-//! The notifications about jobs and about services as one queue.
+//! The notifications about jobs, services and problems as one queue.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use shoal_builtin::jobs::{LetterDelivery, LetterRow, OutputRow};
 use shoal_ledger::records::Transaction;
 use shoal_master::{Request, State};
 
-use super::record::{self, ServiceNotification};
+use super::record::{self, Audience, ServiceNotification};
 
 /// A position in the queue. Services come first, so that an outage does not wait behind a backlog of jobs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -25,10 +25,12 @@ pub enum Key {
 pub struct Queued {
     /// Its position.
     pub key: Key,
-    /// The name of the job, or the id of the service.
+    /// The name of the job, or the id of the service or the problem.
     pub object: String,
     /// The name of its event.
     pub event: String,
+    /// Who receives it, if it is about a problem.
+    pub audience: Option<Audience>,
     /// The names of the channels that have received it.
     pub delivered: BTreeSet<String>,
     /// Whether the output of its run is still being fetched.
@@ -49,7 +51,7 @@ pub struct Notification {
 /// What a notification says.
 #[derive(Debug)]
 pub enum Content {
-    /// An event of a service.
+    /// An event of a service or a problem.
     Service(Box<ServiceNotification>),
     /// An event of a job, with the output of its run.
     Job(Box<LetterRow>, Option<OutputRow>),
@@ -61,6 +63,7 @@ pub fn queued(state: &State) -> Vec<Queued> {
         key: Key::Service(number),
         object: record.service,
         event: record.event,
+        audience: record.problem.map(|it| it.audience),
         delivered: record.delivered.into_iter().collect(),
         lacks_output: false,
     });
@@ -68,6 +71,7 @@ pub fn queued(state: &State) -> Vec<Queued> {
         key: Key::Job(number),
         object: row.job.to_string(),
         event: row.news.as_str().to_owned(),
+        audience: None,
         delivered: row.delivered.iter().map(ToString::to_string).collect(),
         lacks_output: row
             .run
@@ -102,9 +106,13 @@ pub(super) fn read(state: &State, key: Key) -> Option<Notification> {
     Some(Notification { key, id, content })
 }
 
-/// The requests that store deliveries. Each notification comes with whether it leaves the queue.
-pub(super) fn store(state: &State, changed: Vec<(Queued, bool)>) -> impl Iterator<Item = Request> {
-    let (mut letters, mut writes) = (Vec::new(), Transaction::new(&state.records));
+/// The requests that store deliveries, along with `writes`. Each notification comes with whether it leaves the queue.
+pub(super) fn store(
+    state: &State,
+    mut writes: Transaction,
+    changed: Vec<(Queued, bool)>,
+) -> impl Iterator<Item = Request> {
+    let mut letters = Vec::new();
     for (row, is_over) in changed {
         let channels = row.delivered.into_iter();
         match row.key {

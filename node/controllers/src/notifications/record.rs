@@ -1,4 +1,4 @@
-//! The queue of notifications about services, in the ledger's record store.
+//! The queue of notifications about services and problems, in the ledger's record store.
 
 use prost::Message;
 use shoal_ledger::records::{Record, Records, Transaction};
@@ -8,10 +8,10 @@ use crate::limits::NOTIFY_SERVICE_QUEUE;
 /// A notification that has not reached all of its channels.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ServiceNotification {
-    /// The id of the service.
+    /// The id of the service or the problem.
     #[prost(string, tag = "1")]
     pub service: String,
-    /// The name of a [`shoal_workload::model::ServiceEvent`].
+    /// The name of a [`shoal_workload::model::ServiceEvent`], `problem` or `resolved`.
     #[prost(string, tag = "2")]
     pub event: String,
     /// When it happened, in nanoseconds since 1970.
@@ -41,6 +41,72 @@ pub struct ServiceNotification {
     /// The names of the channels that have received it.
     #[prost(string, repeated, tag = "11")]
     pub delivered: Vec<String>,
+    /// Set if it is about a problem of `shoal status`.
+    #[prost(message, optional, tag = "12")]
+    pub problem: Option<ProblemNotice>,
+}
+
+/// The beginning or the end of a problem.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct ProblemNotice {
+    /// Who receives it.
+    #[prost(message, required, tag = "1")]
+    pub audience: Audience,
+    /// The name of the condition.
+    #[prost(string, tag = "2")]
+    pub condition: String,
+    /// The objects for which the problem began or ended.
+    #[prost(message, repeated, tag = "3")]
+    pub objects: Vec<Object>,
+    /// The problems that it causes.
+    #[prost(message, repeated, tag = "4")]
+    pub effects: Vec<Consequence>,
+    /// The command to run next.
+    #[prost(string, tag = "5")]
+    pub next: String,
+}
+
+/// The channels that receive a notification about a problem.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Audience {
+    /// Those that subscribe to errors.
+    #[prost(bool, tag = "1")]
+    pub errors: bool,
+    /// Those that subscribe to warnings.
+    #[prost(bool, tag = "2")]
+    pub warnings: bool,
+    /// Whether the problem was reported as a warning before. The channels that received that are left out.
+    #[prost(bool, tag = "3")]
+    pub is_escalation: bool,
+}
+
+impl Audience {
+    /// The name of the highest severity.
+    pub fn severity(self) -> &'static str {
+        if self.errors { "error" } else { "warning" }
+    }
+}
+
+/// What a problem concerns.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Message)]
+pub struct Object {
+    /// Such as `agent` or `service`.
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub name: String,
+}
+
+/// A problem that another one causes.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Consequence {
+    /// Its id in `shoal status`.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// Its message.
+    #[prost(string, tag = "2")]
+    pub message: String,
 }
 
 impl Record for ServiceNotification {

@@ -16,8 +16,12 @@ pub const TUNNEL_WAIT: Duration = Duration::from_secs(6);
 /// How often the request for a tunnel is resent to the agent.
 pub const TUNNEL_AGAIN: Duration = Duration::from_secs(1);
 
-/// Channels for notifications on one master. More: refused. Ours.
+/// Channels for notifications in a master's file, and again in the ledger. More: refused. Ours.
 pub const NOTIFY_CHANNELS: usize = 32;
+/// Bytes in the definition of a stored channel. More: refused. Ours.
+pub const NOTIFY_DEFINITION_BYTES: usize = 16 * 1024;
+/// The longest interval of a heartbeat. Longer: refused. Ours.
+pub const HEARTBEAT_EVERY_MOST: Duration = Duration::from_secs(24 * 3600);
 /// How long the delivery of one notification may take. Longer: it is retried. Ours.
 pub const NOTIFY_TRY: Duration = Duration::from_secs(10);
 /// How long the emails to all owners of a job may take together. Ours: shorter than [`NOTIFY_TRY`], so that a slow

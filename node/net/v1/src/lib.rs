@@ -5,6 +5,7 @@
 pub mod access_log;
 pub mod agents;
 pub mod backups;
+pub mod channels;
 pub mod chaos;
 pub mod consequences;
 pub mod deployments;

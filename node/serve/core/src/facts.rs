@@ -15,6 +15,8 @@ pub struct Facts {
     pub domain: Option<FaultDomain>,
     /// The host names under which browsers may call the node, in lower case; see the key `http_hosts`.
     pub hosts: Vec<String>,
+    /// The notification channels in its file.
+    pub channels: shoal_master_shell::notify::Channels,
     /// The blast-radius limit of faults, unless it is a third.
     pub chaos_max_percent: Option<u32>,
     /// Whether the node serves the v0 drivers of Mesos.

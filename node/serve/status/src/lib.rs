@@ -11,6 +11,7 @@ mod compat;
 pub mod conditions;
 pub mod floating;
 pub mod image_volumes;
+mod incidents;
 pub mod ingress;
 mod inspector;
 pub mod jobs;

@@ -1,4 +1,4 @@
-//! Where people are told: a file of a master, since it holds secrets.
+//! The definitions of channels, which hold credentials: in a master's file, or encrypted in the ledger.
 
 use std::path::Path;
 
@@ -7,33 +7,49 @@ use serde::Deserialize;
 use serde_json::Value;
 use shoal_api::job::News;
 use shoal_auth::credentials;
+use shoal_controllers::notifications::ChannelRecord;
 use shoal_marathon::ServiceEvent;
+use shoal_pki::ClusterKey;
 
 use super::chat::Chat;
 use super::form::Words;
 use super::template::{Shape, Template};
-use crate::limits::NOTIFY_CHANNELS;
+use crate::limits::{HEARTBEAT_EVERY_MOST, NOTIFY_CHANNELS, NOTIFY_DEFINITION_BYTES};
 
-/// All channels of a master.
+/// The keys that name a destination.
+pub const KINDS: [&str; 6] = [
+    "webhook",
+    "slack",
+    "mattermost",
+    "mail",
+    "command",
+    "heartbeat",
+];
+const DEFAULT_PER_MINUTE: u32 = 30;
+const DEFAULT_EVERY_SECONDS: u32 = 60;
+
+/// The channels in a master's file.
 #[derive(Clone, Debug, Default)]
 pub struct Channels {
     /// In the order of the file.
     pub list: Vec<Channel>,
 }
 
-/// One of them.
-#[derive(Clone, Debug)]
+/// A channel with its credentials.
+#[derive(Clone)]
 pub struct Channel {
-    /// By which the ledger remembers what was delivered.
-    pub name: String,
-    /// The names of the events that it receives; all if absent.
-    pub events: Option<Vec<&'static str>>,
-    /// Messages a minute at most.
-    pub per_minute: u32,
+    /// Its name, and what it receives.
+    pub record: ChannelRecord,
     /// How it is reached.
     pub way: Way,
     /// How it is put.
     pub words: Words,
+}
+
+impl std::fmt::Debug for Channel {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.record.name)
+    }
 }
 
 /// How a channel is reached.
@@ -50,6 +66,8 @@ pub enum Way {
     Mail(MailWay),
     /// By a program of this machine.
     Command(String),
+    /// By a GET request without content.
+    Heartbeat(Uri),
 }
 
 /// What is posted.
@@ -86,8 +104,14 @@ struct Entry {
     name: String,
     #[serde(default)]
     events: Option<Vec<String>>,
-    #[serde(default = "usual_rate")]
-    per_minute: u32,
+    #[serde(default)]
+    problems: Vec<String>,
+    #[serde(default)]
+    per_minute: Option<u32>,
+    #[serde(default)]
+    heartbeat: Option<String>,
+    #[serde(default)]
+    every_seconds: Option<u32>,
     #[serde(default)]
     webhook: Option<String>,
     #[serde(default)]
@@ -108,11 +132,28 @@ struct Entry {
     body: Option<Value>,
 }
 
-fn usual_rate() -> u32 {
-    30
-}
-
 impl Channels {
+    /// What the controllers need to know of them.
+    pub fn records(&self) -> Vec<ChannelRecord> {
+        self.list.iter().map(|it| it.record.clone()).collect()
+    }
+
+    /// The definition of a channel of this file or of the ledger.
+    ///
+    /// # Errors
+    /// The key does not decrypt it.
+    pub fn open(
+        &self,
+        record: &ChannelRecord,
+        key: Option<&ClusterKey>,
+    ) -> Result<Channel, String> {
+        if let Some(own) = self.list.iter().find(|it| it.record == *record) {
+            return Ok(own.clone());
+        }
+        let json = key.and_then(|key| key.open(&context(&record.name), &record.encrypted).ok());
+        stored(&json.ok_or("this master has no cluster key that decrypts the channel")?)
+    }
+
     /// Reads the file.
     ///
     /// # Errors
@@ -134,13 +175,59 @@ impl Channels {
         for entry in document.channels {
             let name = entry.name.clone();
             let channel = channel(entry).map_err(|why| format!("channel '{name}': {why}"))?;
-            if list.iter().any(|other| other.name == name) {
+            if list.iter().any(|other| other.record.name == name) {
                 return Err(format!("duplicate channel '{name}'"));
             }
             list.push(channel);
         }
         Ok(Channels { list })
     }
+}
+
+/// Validates a definition in JSON, and returns its record without a revision.
+///
+/// # Errors
+/// What is wrong with it. The message contains no credentials.
+pub fn encrypt(json: &[u8], key: &ClusterKey) -> Result<ChannelRecord, String> {
+    if json.len() > NOTIFY_DEFINITION_BYTES {
+        return Err(format!(
+            "the definition has more than {NOTIFY_DEFINITION_BYTES} bytes"
+        ));
+    }
+    let mut record = stored(json)?.record;
+    record.encrypted = key.seal(&context(&record.name), json);
+    Ok(record)
+}
+
+/// The associated data, which binds a ciphertext to its name.
+fn context(name: &str) -> String {
+    format!("channel {name}")
+}
+
+/// Reads a channel of the ledger. The rules also hold after decryption, so the ledger can make no master run a command.
+fn stored(json: &[u8]) -> Result<Channel, String> {
+    let entry: Entry = serde_json::from_slice(json).map_err(|error| {
+        format!(
+            "the definition is invalid at {}",
+            credentials::place(&error)
+        )
+    })?;
+    if entry.command.is_some() {
+        return Err(
+            "a channel that runs a command belongs in the `notify` file of each master".to_owned(),
+        );
+    }
+    if entry.secret.is_some() && entry.webhook.is_none() {
+        return Err("secret is not allowed here: only webhook supports it".to_owned());
+    }
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    if !entry.name.starts_with(char::is_alphanumeric) || !entry.name.chars().all(is_plain) {
+        return Err(
+            "the name must start with a letter or a digit, and contain only those and -_."
+                .to_owned(),
+        );
+    }
+    channel(entry)
 }
 
 /// Its templates, as far as its way has something to put in words.
@@ -179,42 +266,86 @@ fn words(entry: &Entry) -> Result<Words, String> {
 }
 
 fn channel(entry: Entry) -> Result<Channel, String> {
-    let words = words(&entry)?;
-    let text = |url: &str, chat: Chat| {
-        let form = PostForm::Chat(chat);
-        address(url).map(|url| Way::Post { url, form })
-    };
-    let ways = [
-        entry.webhook.map(|url| {
-            let form = PostForm::Webhook(entry.secret.clone());
-            address(&url).map(|url| Way::Post { url, form })
-        }),
-        entry.slack.map(|url| text(&url, Chat::Slack)),
-        entry.mattermost.map(|url| text(&url, Chat::Mattermost)),
-        entry
-            .mail
-            .map(|mail| super::mail::check(&mail).map(|()| Way::Mail(mail))),
-        entry.command.map(|command| Ok(Way::Command(command))),
+    let (words, mut record) = (words(&entry)?, record(&entry)?);
+    let post = |url: String, form: PostForm| address(&url).map(|url| Way::Post { url, form });
+    let mail = |mail| super::mail::check(&mail).map(|()| Way::Mail(mail));
+    let (slack, mattermost) = (
+        PostForm::Chat(Chat::Slack),
+        PostForm::Chat(Chat::Mattermost),
+    );
+    let webhook = PostForm::Webhook(entry.secret);
+    let ways: [_; KINDS.len()] = [
+        entry.webhook.map(|url| post(url, webhook)),
+        entry.slack.map(|url| post(url, slack)),
+        entry.mattermost.map(|url| post(url, mattermost)),
+        entry.mail.map(mail),
+        entry.command.map(|line| Ok(Way::Command(line))),
+        entry.heartbeat.map(|url| address(&url).map(Way::Heartbeat)),
     ];
-    let mut ways = ways.into_iter().flatten();
-    let (Some(way), None) = (ways.next(), ways.next()) else {
-        return Err("set exactly one of webhook, slack, mattermost, mail and command".to_owned());
+    let mut ways = std::iter::zip(KINDS, ways).filter_map(|(kind, way)| Some((kind, way?)));
+    let (Some((kind, way)), None) = (ways.next(), ways.next()) else {
+        return Err(format!("set exactly one of {}", KINDS.join(", ")));
     };
-    let events = entry
-        .events
-        .map(|words| words.iter().map(|word| event(word)).collect());
-    if entry.name.is_empty() || entry.name.len() > 64 {
-        return Err("the name must have 1 to 64 bytes".to_owned());
-    }
-    if entry.per_minute == 0 {
-        return Err("per_minute must be at least 1".to_owned());
-    }
+    kind.clone_into(&mut record.kind);
     Ok(Channel {
-        name: entry.name,
-        events: events.transpose()?,
-        per_minute: entry.per_minute,
+        record,
         way: way?,
         words,
+    })
+}
+
+/// What the channel receives, and when.
+fn record(entry: &Entry) -> Result<ChannelRecord, String> {
+    let (is_heartbeat, has_problems) = (entry.heartbeat.is_some(), !entry.problems.is_empty());
+    let names = entry.events.iter().flatten();
+    let events = names.map(|name| event(name).map(str::to_owned));
+    let events: Vec<String> = events.collect::<Result<_, _>>()?;
+    let has_messages =
+        has_problems || !events.is_empty() || entry.per_minute.is_some() || entry.body.is_some();
+    let every = entry.every_seconds.unwrap_or(DEFAULT_EVERY_SECONDS);
+    let longest = HEARTBEAT_EVERY_MOST.as_secs();
+    let mistakes = [
+        (
+            entry.name.is_empty() || entry.name.len() > 64,
+            "the name must have 1 to 64 bytes",
+        ),
+        (entry.per_minute == Some(0), "per_minute must be at least 1"),
+        (
+            entry
+                .problems
+                .iter()
+                .any(|it| it != "error" && it != "warning"),
+            "problems may contain only error and warning",
+        ),
+        (
+            has_problems && entry.mail.as_ref().is_some_and(|it| it.to.is_empty()),
+            "problems have no owner, so mail needs an address in `to`",
+        ),
+        (
+            is_heartbeat && has_messages,
+            "a heartbeat receives no messages; remove events, problems, per_minute and body",
+        ),
+        (
+            !is_heartbeat && entry.every_seconds.is_some(),
+            "every_seconds is not allowed here: only heartbeat supports it",
+        ),
+        (
+            !(1..=longest).contains(&every.into()),
+            &format!("every_seconds must be between 1 and {longest}"),
+        ),
+    ];
+    if let Some((_, why)) = mistakes.iter().find(|(is_wrong, _)| *is_wrong) {
+        return Err((*why).to_owned());
+    }
+    Ok(ChannelRecord {
+        name: entry.name.clone(),
+        all_events: entry.events.is_none() && !is_heartbeat,
+        events,
+        errors: entry.problems.iter().any(|it| it == "error"),
+        warnings: entry.problems.iter().any(|it| it == "warning"),
+        per_minute: entry.per_minute.unwrap_or(DEFAULT_PER_MINUTE),
+        every_seconds: is_heartbeat.then_some(every),
+        ..ChannelRecord::default()
     })
 }
 
@@ -239,6 +370,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_stored_channel_opens_only_under_its_name_and_key() {
+        let (key, file) = (ClusterKey::generate(), Channels::default());
+        let json = br#"{"name": "pulse", "heartbeat": "http://x/hunter2"}"#;
+        let mut record = encrypt(json, &key).unwrap();
+        assert!(!record.encrypted.windows(7).any(|it| it == b"hunter2"));
+        assert_eq!((record.every_seconds, record.all_events), (Some(60), false));
+        let opened = file.open(&record, Some(&key)).unwrap();
+        assert!(!format!("{opened:?}").contains("hunter2"));
+        assert!(matches!(opened.way, Way::Heartbeat(url) if url.path() == "/hunter2"));
+        assert!(file.open(&record, Some(&ClusterKey::generate())).is_err());
+        record.name = "other".to_owned();
+        assert!(file.open(&record, Some(&key)).is_err());
+    }
+
+    #[test]
+    fn a_stored_channel_runs_no_command_and_has_a_plain_name() {
+        for bad in [
+            r#"{"name": "a", "command": "true"}"#,
+            r#"{"name": "a/b", "slack": "http://x"}"#,
+            r#"{"name": "..", "slack": "http://x"}"#,
+        ] {
+            let file = format!(r#"{{"channels": [{bad}]}}"#);
+            assert!(Channels::parse(&file).is_ok(), "{bad}");
+            assert!(encrypt(bad.as_bytes(), &ClusterKey::generate()).is_err());
+        }
+    }
+
+    #[test]
     fn channels_have_one_way_each() {
         let good = r#"{"channels": [
             {"name": "a", "webhook": "https://example.org/x", "secret": "s", "events": ["failure", "down"]},
@@ -249,10 +408,16 @@ mod tests {
         ]}"#;
         let channels = Channels::parse(good).unwrap().list;
         assert_eq!(channels.len(), 5);
-        assert_eq!(channels[0].events, Some(vec!["failure", "down"]));
-        assert_eq!(channels[1].events, None);
+        let [a, b] = [0, 1].map(|it| &channels[it].record);
+        assert_eq!(a.events, ["failure", "down"]);
+        assert!(!a.all_events && b.all_events && !b.errors && !b.warnings);
         for bad in [
             r#"{"channels": [{"name": "a"}]}"#,
+            r#"{"channels": [{"name": "a", "slack": "http://x", "problems": ["all"]}]}"#,
+            r#"{"channels": [{"name": "a", "slack": "http://x", "every_seconds": 5}]}"#,
+            r#"{"channels": [{"name": "a", "heartbeat": "http://x", "every_seconds": 0}]}"#,
+            r#"{"channels": [{"name": "a", "heartbeat": "http://x", "problems": ["error"]}]}"#,
+            r#"{"channels": [{"name": "a", "mail": {"server": "smtp://x", "from": "a@b.c"}, "problems": ["error"]}]}"#,
             r#"{"channels": [{"name": "a", "slack": "ftp://x"}]}"#,
             r#"{"channels": [{"name": "a", "slack": "http://x", "command": "y"}]}"#,
             r#"{"channels": [{"name": "a", "command": "y", "events": ["rain"]}]}"#,

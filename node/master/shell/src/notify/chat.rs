@@ -25,6 +25,9 @@ impl Chat {
             .into_iter()
             .flat_map(|all| all.values_mut())
         {
+            if value.is_array() {
+                *value = value.to_string().into();
+            }
             if let Value::String(text) = value {
                 *text = self.escape(text);
             }

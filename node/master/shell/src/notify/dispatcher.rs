@@ -1,28 +1,44 @@
-//! Sends the batches of the controller [`Notifications`].
+//! Sends the batches and the heartbeats of the controller [`Notifications`].
 
 use std::process::Stdio;
+use std::sync::Arc;
 
 use ring::hmac;
 use serde_json::Value;
-use shoal_controllers::notifications::{self, Content, Effect, Notification, Notifications, Sent};
+use shoal_controllers::notifications::{
+    ChannelRecord, Content, Effect, Notification, Notifications, Sent, ServiceNotification,
+};
+use shoal_host::clock;
 use shoal_host::scripts::{self, Group};
+use shoal_host::telemetry::metrics::{catalogue, counter};
+use shoal_pki::ClusterKey;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, timeout};
 
-use super::channels::{Channel, Channels, PostForm, Way};
+use super::channels::{Channel, Channels, KINDS, PostForm, Way};
 use super::{form, mail, post, services};
 use crate::controllers::Driver;
 use crate::limits::NOTIFY_TRY;
+use crate::status_cache::Board;
 
-/// Runs the controller.
-pub async fn run(driver: Driver, channels: Channels) {
-    let policy = |it: &Channel| {
-        notifications::Channel::new(it.name.clone(), it.events.clone(), it.per_minute)
-    };
-    let new = || Notifications::new(channels.list.iter().map(policy).collect());
+/// Runs the controller. `key` decrypts the stored channels.
+pub async fn run(driver: Driver, of_file: Channels, key: Option<ClusterKey>) {
+    let new = || Notifications::new(of_file.records());
     let running = driver.run(new, |effect, tasks| match effect {
-        Effect::Send(position, batch) => {
-            tasks.spawn(send_batch(position, channels.list[position].clone(), batch));
+        Effect::Send(record, batch) => {
+            let (channel, board) = (of_file.open(&record, key.as_ref()), driver.board.clone());
+            tasks.spawn(send_batch(board, record, channel, batch));
+        }
+        Effect::Beat(record) => {
+            let channel = of_file.open(&record, key.as_ref());
+            tasks.spawn(async move {
+                let error = attempt(&record, &channel, &Value::Null).await.err();
+                Sent {
+                    channel: record,
+                    error,
+                    ..Sent::default()
+                }
+            });
         }
         Effect::Expired(row, channel) => {
             let (name, event) = (row.object, row.event);
@@ -37,11 +53,39 @@ pub async fn run(driver: Driver, channels: Channels) {
     running.await;
 }
 
-/// Stops early on a slow channel, so that the ledger records the deliveries soon.
-async fn send_batch(position: usize, channel: Channel, batch: Vec<Notification>) -> Sent {
-    let began = Instant::now();
+/// Sends a test message to a channel, or calls its heartbeat URL.
+///
+/// # Errors
+/// Why it failed. The message contains no credentials.
+pub async fn test(channel: &Channel) -> Result<(), String> {
+    if matches!(&channel.way, Way::Mail(way) if way.to.is_empty()) {
+        return Err("a test has no owner, so mail needs an address in `to`".to_owned());
+    }
+    let (name, time) = (&channel.record.name, clock::calendar().as_nanos());
+    let record = ServiceNotification {
+        event: "test".to_owned(),
+        time,
+        subject: format!("test of channel {name}"),
+        message: format!("channel {name} works"),
+        ..ServiceNotification::default()
+    };
+    send(
+        channel,
+        &services::document(&format!("test-{time}"), &record),
+    )
+    .await
+}
+
+/// Stops early on a slow channel, so that the ledger records the deliveries soon, and when the channel is removed.
+async fn send_batch(
+    board: Arc<Board>,
+    record: ChannelRecord,
+    channel: Result<Channel, String>,
+    batch: Vec<Notification>,
+) -> Sent {
+    let (began, applied) = (Instant::now(), board.watch_records());
     let mut sent = Sent {
-        channel: position,
+        channel: record.clone(),
         ..Sent::default()
     };
     for Notification { key, id, content } in batch {
@@ -49,24 +93,55 @@ async fn send_batch(position: usize, channel: Channel, batch: Vec<Notification>)
             Content::Service(record) => services::document(&id, &record),
             Content::Job(row, output) => form::document(&id, &row, output.as_ref()),
         };
-        let result = timeout(NOTIFY_TRY, send(&channel, &document)).await;
-        if let Err(why) = result.unwrap_or_else(|_| Err("timed out".to_owned())) {
-            let (channel, name) = (&channel.name, document["name"].as_str());
-            tracing::warn!(channel, name, why, "cannot send a notification; retrying");
-            sent.failed = Some(key);
+        if let Err(why) = attempt(&record, &channel, &document).await {
+            (sent.failed, sent.error) = (Some(key), Some(why));
             break;
         }
         sent.delivered.push(key);
-        if began.elapsed() >= NOTIFY_TRY {
+        let current: Option<ChannelRecord> = applied.borrow().records.get(&record.name);
+        if began.elapsed() >= NOTIFY_TRY
+            || (record.is_stored() && current.as_ref() != Some(&record))
+        {
             break;
         }
     }
     sent
 }
 
+/// Sends one notification or heartbeat, and counts the result.
+async fn attempt(
+    record: &ChannelRecord,
+    channel: &Result<Channel, String>,
+    document: &Value,
+) -> Result<(), String> {
+    let result = match channel {
+        Ok(channel) => send(channel, document).await,
+        Err(why) => Err(why.clone()),
+    };
+    let kind = KINDS.into_iter().find(|it| *it == record.kind);
+    for (label, happened) in [("ok", result.is_ok()), ("failed", result.is_err())] {
+        let labels = [kind.unwrap_or("unknown"), label];
+        counter(&catalogue::CHANNEL_SENDS, &labels).increment(happened.into());
+    }
+    if let Err(why) = &result {
+        let (channel, name) = (&record.name, document["name"].as_str());
+        match record.every_seconds {
+            Some(_) => tracing::warn!(channel, why, "cannot send a heartbeat; retrying"),
+            None => tracing::warn!(channel, name, why, "cannot send a notification; retrying"),
+        }
+    }
+    result
+}
+
 async fn send(channel: &Channel, known: &Value) -> Result<(), String> {
+    let result = timeout(NOTIFY_TRY, deliver(channel, known)).await;
+    result.unwrap_or_else(|_| Err("timed out".to_owned()))
+}
+
+async fn deliver(channel: &Channel, known: &Value) -> Result<(), String> {
     let words = &channel.words;
     match &channel.way {
+        Way::Heartbeat(url) => post::get(url).await,
         Way::Mail(way) => {
             let (subject, text) = (words.subject(known), words.text(known));
             mail::send(way, known, &subject, &text).await

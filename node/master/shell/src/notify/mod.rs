@@ -1,4 +1,4 @@
-//! Sends the notifications about jobs and services.
+//! Sends the notifications about jobs, services and problems, and the heartbeats.
 //!
 //! [`channels`] are the destinations, `form` and `template` build the message, and `post` and `mail` send it.
 //! [`dispatcher`] runs the controller that decides what to send and when to retry.

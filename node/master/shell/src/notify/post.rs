@@ -1,22 +1,37 @@
-//! Sends a notification as an HTTP request.
+//! Sends a notification or a heartbeat as an HTTP request.
 
 use http::header::CONTENT_TYPE;
 use http::{Method, Uri};
-use shoal_http::client::{self, Client, Options};
+use shoal_http::client::{self, Client, Options, RequestBuilder, Url};
 
 /// Posts JSON; any status of success will do. A URL may hold a secret, so that no error repeats it.
 ///
 /// # Errors
 /// What went wrong, for people.
 pub async fn post(url: &Uri, headers: &[(&str, String)], body: Vec<u8>) -> Result<(), String> {
+    let request = |client: &Client, url| {
+        let request = client.request(Method::POST, url).body(body);
+        let request = request.header(CONTENT_TYPE, "application/json");
+        let headers = headers.iter();
+        headers.fold(request, |request, (name, value)| {
+            request.header(*name, value)
+        })
+    };
+    send(url, request).await
+}
+
+/// Like [`post`], for a request without content.
+///
+/// # Errors
+/// What went wrong, for people.
+pub async fn get(url: &Uri) -> Result<(), String> {
+    send(url, |client, url| client.request(Method::GET, url)).await
+}
+
+async fn send(url: &Uri, build: impl FnOnce(&Client, Url) -> RequestBuilder) -> Result<(), String> {
     let text = |error: client::Error| error.to_string();
     let client = Client::new(Options::default()).map_err(text)?;
-    let url = client::url(&url.to_string()).map_err(text)?;
-    let request = client.request(Method::POST, url).body(body);
-    let mut request = request.header(CONTENT_TYPE, "application/json");
-    for (name, value) in headers {
-        request = request.header(*name, value);
-    }
+    let request = build(&client, client::url(&url.to_string()).map_err(text)?);
     let answer = client.follow(request).await.map_err(text)?;
     match answer.status().is_success() {
         true => Ok(()),

@@ -29,6 +29,9 @@ pub const PLACES: [&str; 23] = [
     "deployment",
 ];
 
+/// The further keys in the document of a problem.
+pub const PROBLEM_PLACES: [&str; 5] = ["severity", "condition", "objects", "effects", "next"];
+
 /// A text with places.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Template(Vec<Part>);
@@ -64,12 +67,13 @@ impl Template {
                     "unmatched '{brace}'; write a placeholder such as {{job}}, or {brace}{brace} for a literal brace"
                 ));
             };
-            let place = PLACES.into_iter().find(|place| *place == name);
+            let all = [&PLACES[..], &PROBLEM_PLACES].concat();
+            let place = all.iter().copied().find(|place| *place == name);
             let place = place.ok_or_else(|| {
                 let name: String = name.chars().take(40).collect();
                 format!(
                     "unknown placeholder {{{name}}}; expected one of {}",
-                    PLACES.join(", ")
+                    all.join(", ")
                 )
             })?;
             parts.push(Part::Text(std::mem::take(&mut plain)));

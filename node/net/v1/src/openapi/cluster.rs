@@ -2,6 +2,7 @@
 
 use super::Operation;
 use crate::backups::ScheduledBackups;
+use crate::channels::{ChannelDefinition, ChannelList, ChannelSummary, ChannelTest};
 use crate::maintenance::{MaintenanceChanged, MaintenanceList, NewMaintenanceWindow};
 use crate::offsite::{NewOffsiteTarget, OffsiteRestore, OffsiteRestored, OffsiteStatus};
 use crate::quorum::{Leader, Quorum, QuorumChange, QuorumChanged};
@@ -57,7 +58,20 @@ pub(super) fn operations() -> Vec<Operation> {
     ]
     .into_iter()
     .chain(offsite())
+    .chain(channels())
     .collect()
+}
+
+fn channels() -> Vec<Operation> {
+    vec![
+        Operation::get("channels", "List the notification channels").returns::<ChannelList>(),
+        Operation::post("channels/create", "Store a notification channel")
+            .query::<bool>("replace", "Replace a stored channel of the same name.")
+            .takes::<ChannelDefinition>()
+            .returns::<ChannelSummary>(),
+        Operation::post("channels/{channel}/test", "Send a test message").returns::<ChannelTest>(),
+        Operation::post("channels/{channel}/remove", "Remove a stored channel").returns::<Empty>(),
+    ]
 }
 
 fn offsite() -> Vec<Operation> {

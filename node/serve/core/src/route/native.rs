@@ -27,8 +27,8 @@ use super::orders::{
 use super::rollouts::{RolloutRoute, RolloutVerb};
 use super::row::{Route, routes};
 use super::security::{
-    ClusterRoute, IngressRoute, JoinTokenRoute, OffsiteRoute, SecretRoute, SecurityRoute,
-    SignInRoute, SsoRoute, TeamRoute, TokenRoute,
+    ChannelRoute, ClusterRoute, IngressRoute, JoinTokenRoute, OffsiteRoute, SecretRoute,
+    SecurityRoute, SignInRoute, SsoRoute, TeamRoute, TokenRoute,
 };
 use super::services::{EditorRoute, ProjectRoute, ServiceVerb};
 use super::sites::{LocalRoute, SiteRoute};
@@ -352,6 +352,12 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "ingress/issuers/{issuer}/remove"     ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::RemoveIssuer(id);
         POST "ingress/wildcards/{wildcard}/set"    ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::SetWildcard(id);
         POST "ingress/wildcards/{wildcard}/remove" ADMIN admin("security") Method Writes Node All "ingress" id => IngressRoute::RemoveWildcard(id);
+    }
+    |it| security(SecurityRoute::Channels(it)) => {
+        GET  "channels"                  ADMIN admin("security") Method Writes Node All "cluster" => ChannelRoute::List;
+        POST "channels/create"           ADMIN admin("security") Method Writes Node All "cluster" => ChannelRoute::Create;
+        POST "channels/{channel}/test"   ADMIN admin("security") Method Writes Node All "cluster" id => ChannelRoute::Test(id);
+        POST "channels/{channel}/remove" ADMIN admin("security") Method Writes Node All "cluster" id => ChannelRoute::Remove(id);
     }
     |it| security(SecurityRoute::Offsite(it)) => {
         GET  "offsite"         ADMIN admin("security") Method Writes Node All "backup" => OffsiteRoute::Show;

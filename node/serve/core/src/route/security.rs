@@ -23,6 +23,21 @@ pub enum SecurityRoute {
     Offsite(OffsiteRoute),
     /// Single sign-on.
     Sso(SsoRoute),
+    /// Notification channels.
+    Channels(ChannelRoute),
+}
+
+/// The routes below `channels`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ChannelRoute {
+    /// All channels, without their credentials.
+    List,
+    /// Stores a channel.
+    Create,
+    /// Sends a test message to the channel with this name.
+    Test(String),
+    /// Removes the stored channel with this name.
+    Remove(String),
 }
 
 /// The routes below `sso`.

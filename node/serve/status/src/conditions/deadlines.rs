@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::conditions;
 use shoal_api::Timestamp;
 use shoal_controllers::limits::NOTIFY_KEEP;
-use shoal_controllers::notifications::ServiceNotification;
+use shoal_controllers::notifications::{FailureRecord, ServiceNotification};
 use shoal_master::is_built_in;
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::records::ApiTokenRecord;
@@ -69,6 +69,19 @@ pub(super) fn delayed_notifications(inspector: &Inspector<'_>) -> Option<Problem
     let of_jobs = state.jobs.letters().map(|(_, it)| it.at);
     let oldest = of_services.take(1).chain(of_jobs.take(1)).min()?;
     delayed(oldest, inspector.observed.now)
+}
+
+/// The outside service raises a false alarm when its timeout expires.
+pub(super) fn failing_heartbeats(inspector: &Inspector<'_>) -> Vec<Problem> {
+    let failures = inspector.view.state.records.list::<FailureRecord>();
+    let problems = failures
+        .filter(|(_, it)| it.is_heartbeat)
+        .map(|(name, it)| {
+            let message = format!("heartbeat {name} keeps failing: {}", it.error);
+            let (condition, next) = (conditions::HEARTBEAT_FAILING, "shoal quorum list");
+            problem(Severity::Warning, condition, message, next.to_owned())
+        });
+    problems.collect()
 }
 
 /// The names whose last valid token is in the final quarter of its lifetime, and has less than a day left.

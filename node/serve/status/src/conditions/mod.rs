@@ -140,6 +140,10 @@ table! {
         NOTIFICATIONS_DELAYED = "notifications_delayed", "masters",
             "A notification is undelivered after 15 minutes.";
     }
+    [deadlines::failing_heartbeats], Cluster, Operators {
+        HEARTBEAT_FAILING = "heartbeat_failing", "masters",
+            "The leader has failed five times in a row to call a heartbeat URL.";
+    }
     [upgrade::stopped], Cluster, Operators {
         UPGRADE_HALTED = "upgrade_halted", "upgrade",
             "A new binary failed on a node, which runs its previous one.";

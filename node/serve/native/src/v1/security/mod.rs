@@ -2,6 +2,7 @@
 
 mod audit;
 mod backups;
+mod channels;
 mod cluster;
 mod hostnames;
 mod ingress;
@@ -35,6 +36,7 @@ impl Call<'_> {
             SecurityRoute::Secrets(route) => self.secrets(route).await,
             SecurityRoute::Ingress(route) => self.ingress(route).await,
             SecurityRoute::Sso(route) => Box::pin(self.sso(route)).await,
+            SecurityRoute::Channels(route) => Box::pin(self.channels(route)).await,
             SecurityRoute::Audit => self.audit().await,
             SecurityRoute::Backups => self.backups().await,
             SecurityRoute::Offsite(route) => self.offsite(route).await,

@@ -1,17 +1,36 @@
-//! Runs the controller [`Alerts`] with the analysis of `shoal status`.
+//! Runs the controllers [`Alerts`] and [`Problems`] with the analysis of `shoal status`.
 
-use shoal_api::ServiceId;
+use std::sync::Arc;
+
+use shoal_api::{ServiceId, Timestamp};
 use shoal_auth::authorize::Sight;
 use shoal_builtin::services::ServiceRow;
 use shoal_controllers::alerts::{Alerts, Diagnosis, Diagnostics};
 use shoal_controllers::health::Deployment;
+use shoal_controllers::problems::{Problem, Problems, Source};
 use shoal_master::View;
 use shoal_master_shell::controllers::Driver;
-use shoal_status::{Examined, blocker};
+use shoal_serve_core::state::Api;
+use shoal_status::{Examined, Inspector, blocker};
 
-use super::of_ledger;
+use super::{observe, of_ledger};
 
-/// Runs the controller.
+/// Runs the controller [`Problems`].
+pub async fn run_problems(driver: Driver, api: Arc<Api>) {
+    let new = || Problems::new(Leader(Arc::clone(&api)), api.facts.channels.records());
+    driver.run(new, |effect, _| match effect {}).await;
+}
+
+#[derive(Debug)]
+struct Leader(Arc<Api>);
+
+impl Source for Leader {
+    fn problems(&self, view: &View, _: Timestamp) -> Vec<Problem> {
+        Inspector::new(view, &Sight::default(), observe(&self.0, view)).incidents()
+    }
+}
+
+/// Runs the controller [`Alerts`].
 pub async fn run(driver: Driver) {
     driver
         .run(
