@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shoal_controllers::notifications::{Key, queued};
+use shoal_controllers::notifications::{Key, Queued, queued};
 
 use super::{Fact, Invariant};
 use crate::cluster::whole::notifications::CHANNELS;
@@ -30,12 +30,16 @@ impl Invariant for NotificationsArrive {
             return Ok(());
         };
         let mut removed = std::mem::take(&mut self.received);
-        for row in queued(state) {
+        // The channels have heard of a problem that has become an error.
+        let is_news = |row: &Queued| row.audience.is_none_or(|it| !it.is_escalation);
+        for row in queued(state).into_iter().filter(is_news) {
             // A restored notification brings its earlier deliveries.
             self.received
                 .insert(row.key, removed.remove(&row.key).unwrap_or(row.delivered));
         }
-        if let Some((key, received)) = removed.iter().find(|(_, it)| it.len() < CHANNELS.len()) {
+        let is_missed =
+            |received: &BTreeSet<String>| CHANNELS.iter().any(|it| !received.contains(*it));
+        if let Some((key, received)) = removed.iter().find(|(_, it)| is_missed(it)) {
             return Err(format!(
                 "{key:?} was removed after reaching only {received:?}"
             ));

@@ -22,6 +22,8 @@ fn features_combine_and_every_table_survives_a_snapshot() {
         "secret restarts",
         "update probes",
         "upgrade turns",
+        "heartbeats",
+        "problem notifications",
     ];
     for seed in 1..=MOST_SEEDS {
         let report = World::Whole.run(seed, Duration::from_secs(60), None);

@@ -15,7 +15,7 @@ use super::effects::{AllAlive, Ports};
 use super::records::Store;
 use super::shell::{Running, drive};
 use crate::cluster::Cluster;
-use crate::cluster::whole::{evictions, images, networks, serversets};
+use crate::cluster::whole::{evictions, images, networks, notifications, serversets};
 use crate::network::Host;
 
 impl Cluster {
@@ -32,10 +32,11 @@ impl Cluster {
             Kind::Keys => drive(host, KeyRotation::new(Store(calendar))),
             Kind::Members => drive(host, crate::cluster::whole::members::controller(self, host)),
             Kind::Networks => drive(host, networks::controller()),
-            Kind::Notifications => drive(host, crate::cluster::whole::notifications::controller()),
+            Kind::Notifications => drive(host, notifications::controller(self)),
             Kind::Outputs => drive(host, shoal_controllers::outputs::Outputs::default()),
             Kind::Updates => drive(host, Updates::default()),
             Kind::Prefetches => drive(host, Prefetches::default()),
+            Kind::Problems => drive(host, notifications::problems(self)),
             Kind::Projects => drive(host, ProjectOperations::new(Ports(self.bug))),
             Kind::Promotions => drive(host, Promotions::new(AllAlive)),
             Kind::Restarts => drive(host, SecretRestarts::default()),

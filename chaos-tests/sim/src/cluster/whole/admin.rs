@@ -78,6 +78,7 @@ impl Cluster {
         requests.extend(self.operate_gates());
         requests.extend(self.operate_autoscaler());
         requests.extend(self.operate_alerts());
+        requests.extend(self.operate_channels());
         requests.extend(self.operate_certificates());
         requests.extend(self.operate_layers());
         requests.extend(self.operate_shards());
