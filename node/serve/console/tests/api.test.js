@@ -92,12 +92,14 @@ apiTest("the reads of healthy and failing workloads", plainCluster, async (clust
     ...["", "/timeline", "/logs", "/files", "/file?path=stdout", "/usage"].map((route) => `tasks/${task}${route}`),
     ...["tasks?all=true", `runs/${run}`, "deployments?ended=true", "published?unpublished=true", "resolve?name=sample-load"],
     ...["agents/agent1", "agents/site-1-a", "agents/agent1/metrics", "agents?gone=true&volumes=true"],
+    ...["agents/agent1/usage-history", "services/sample%2Fweb/usage-history?since=3600&points=10"],
     ...["sites/site-1", "site-rollouts/sample-menu", "loss/agent1", "loss/site-1"],
   ];
   for (const route of routes) await cluster.get(route);
   const { frameworks } = await cluster.get("frameworks");
   await cluster.get(`why/${frameworks[0].id}`);
-  for (const route of ["site", "site/volumes", "site/audit"]) await cluster.until(route, () => true, { base: cluster.nodes["site-1-a"] });
+  const local = ["site", "site/volumes", "site/audit", "site/usage-history?agent=site-1-b", "site/services/sample-menu/usage-history"];
+  for (const route of local) await cluster.until(route, () => true, { base: cluster.nodes["site-1-a"] });
   await cluster.until("members/rtt?to=agent1");
   for (const route of ["status/none", "tasks/none/logs", "resolve?name=sample", "tasks?limit=many"]) {
     assert((await cluster.request("GET", route)).status >= 400, route);

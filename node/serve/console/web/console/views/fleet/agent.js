@@ -4,6 +4,7 @@ import { bytes, mebibytes } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, link } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
 import { Action } from "../../ui/actions.js";
 import { Card, Loaded, Notice, Page } from "../../ui/layout.js";
 import { Table } from "../../ui/table.js";
@@ -13,6 +14,7 @@ import { UsagePlots } from "../tasks/usage.js";
 import { AgentActions } from "./agent-actions.js";
 import { AgentBadges, AgentTable } from "./agent-table.js";
 import { DrainProgress } from "./drain.js";
+import { AgentHistory } from "./history.js";
 import { PowerLoss } from "./loss.js";
 
 /** @type {Column<Api<"AgentVolume">>[]} */
@@ -88,6 +90,7 @@ function Details(detail) {
     </div>
     ${agent.status === "connected" && agent.tasks > 0 && html`<${UsagePlots} query=${{ agent: id }} />`}
     <${TaskTable} filters=${{ agent: id }} />
+    ${agent.status === "connected" && can("GET agents/{agent}/usage-history") && html`<${AgentHistory} id=${id} />`}
     ${agent.status === "connected" && html`<${PowerLoss} key=${agent.state} subject="agent" selector=${id} />`}
     ${volumes.length > 0 && html`<${Card} title="Volumes" flush><${Table} label="Volumes" columns=${VOLUMES} rows=${volumes} /><//>`}
     ${named.length > 0 && html`<${Card} title="Named volumes" flush><${Table} label="Named volumes" columns=${NAMED} rows=${named} /><//>`}

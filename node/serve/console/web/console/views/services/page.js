@@ -8,6 +8,7 @@ import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Notice, Page, Tabs } from "../../ui/layout.js";
 import { ProblemNotices } from "../../ui/problems.js";
 import { Badge } from "../../ui/values.js";
+import { ServiceHistory } from "../fleet/history.js";
 import { TaskTable } from "../tasks/table.js";
 import { UsagePlots } from "../tasks/usage.js";
 import { AccessLog } from "./access-log.js";
@@ -47,6 +48,7 @@ function Service({ service, problems }) {
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${InstanceLogs} service=${service} />` },
     /\bhostnames =/.test(spec.data?.toml ?? "") && can("GET services/{service}/access-log")
       && { id: "access", title: "Access log", content: () => html`<${AccessLog} id=${id} />` },
+    can("GET services/{service}/usage-history") && { id: "usage", title: "Usage", content: () => html`<${ServiceHistory} id=${id} />` },
     { id: "versions", title: "Versions", content: () => html`<${Versions} service=${service} />` },
     /\bvolumes( =|]])/.test(spec.data?.toml ?? "") && { id: "volumes", title: "Volumes", content: () => html`<${Volumes} name=${id} />` },
     { id: "tasks", title: "Tasks", content: () => html`<${TaskTable} filters=${{ name: id }} />` },

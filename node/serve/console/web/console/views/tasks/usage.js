@@ -1,4 +1,4 @@
-// Plots of CPU and memory usage. The cluster stores no history, so they begin when the page opens.
+// Live plots of CPU and memory usage. They begin when the page opens.
 import { queryString } from "../../lib/api.js";
 import { mebibytes, number, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
