@@ -104,17 +104,6 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
     );
 }
 
-pub(super) fn ingress(on: &str) -> Settings {
-    let mut settings = Settings {
-        is_enabled: true,
-        ..Settings::default()
-    };
-    (settings.setup.http_port, settings.setup.https_port) = (80, 443);
-    let words = ["hostname", "LIKE", on].map(str::to_owned).into();
-    settings.on.push(shoal_proxy::protocol::Selector { words });
-    settings
-}
-
 pub(super) fn with_ingress(settings: Settings) -> Change {
     Change {
         ingress: Some(settings),

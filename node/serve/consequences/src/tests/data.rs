@@ -1,7 +1,6 @@
 //! Writers, lost volumes, host directories and snapshot settings.
 
 use shoal_controllers::offsite::{ItemRecord, TargetRecord};
-use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
 
 use super::*;
 
@@ -9,24 +8,6 @@ fn db(keys: &str) -> String {
     format!(
         "[service.'shop/db']\ncommand = 'x'\nvolumes = [{{ path = 'data', source = 'data' }}]\n{keys}\n"
     )
-}
-
-impl Cluster {
-    pub(super) fn snapshot(&mut self, volume: &str, holder: &str, age: u64) {
-        let part = Part {
-            subject: volume.to_owned(),
-            origin: self.master.state().services.volumes.named.origin(volume),
-            ..Part::default()
-        };
-        let record = SnapshotRecord {
-            id: format!("{age:012}"),
-            holder: self.agent(holder).to_string(),
-            taken: 1_800_000_000 - age,
-            parts: vec![part],
-            ..SnapshotRecord::default()
-        };
-        self.put(&record.id.clone(), &record);
-    }
 }
 
 #[test]

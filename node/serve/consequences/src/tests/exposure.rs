@@ -1,6 +1,6 @@
 //! The ways around a protected route.
 
-use super::connections::{ingress, with_ingress};
+use super::connections::with_ingress;
 use super::*;
 
 fn web(ports: &str) -> String {
