@@ -3,7 +3,7 @@
 //! A rule names the *suspects* of a problem: conditions of particular objects that would explain it. The first suspect
 //! that is itself a problem is the cause. A problem that no rule explains is a root, so a wrong guess is never needed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::job::JobName;
 use shoal_api::{AgentId, ServiceId};
@@ -12,6 +12,7 @@ use shoal_builtin::services::{Moment, ServiceRow};
 use shoal_controllers::images::record::ImageRecord;
 use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_controllers::volumes::subjects;
+use shoal_master::State;
 use shoal_v1::status::{Object, ObjectKind, Problem};
 use shoal_workload::Decoded;
 
@@ -55,8 +56,9 @@ const RULES: &[(&[Condition], Rule)] = &[
         ],
         |_, it| same_object(it, &[SERVICE_DOWN]),
     ),
+    (&[SERVICE_DOWN, SERVICE_DEGRADED], lost_volumes),
     (&[SERVICE_DOWN, SERVICE_DEGRADED], |_, it| {
-        same_object(it, &[VOLUME_LOST, LEASE_WAITING])
+        same_object(it, &[LEASE_WAITING])
     }),
     (&[ROUTE_AUTH_UNAVAILABLE], authentication_services),
     (&[STANDBYS_MISSING, LEASE_WAITING], members_of_site),
@@ -83,22 +85,32 @@ pub(crate) fn assign(inspector: &Inspector<'_>, problems: &mut [Problem]) {
                 .or_insert(position);
         }
     }
-    // Each problem points to its cause. An edge that would close a cycle is left out.
-    let mut parents = Vec::from_iter(0..problems.len());
-    for (position, problem) in problems.iter().enumerate().filter(|_| problems.len() > 1) {
+    let roots = roots(problems.len(), |position| {
+        let (problem, present) = (&problems[position], &present);
         let rules = RULES
             .iter()
             .filter(|(all, _)| all.iter().any(|it| it.name == problem.condition));
-        let suspects = rules.flat_map(|(_, rule)| rule(inspector, problem));
-        let mut found = suspects.filter_map(|it| present.get(&it).copied());
-        let cause = found.find(|it| root(&parents, *it) != position);
-        parents[position] = cause.unwrap_or(position);
-    }
+        let suspects = rules.flat_map(move |(_, rule)| rule(inspector, problem));
+        suspects.filter_map(|it| present.get(&it).copied())
+    });
     let ids = Vec::from_iter(problems.iter().map(id));
     for (position, problem) in problems.iter_mut().enumerate() {
         problem.id.clone_from(&ids[position]);
-        problem.cause.clone_from(&ids[root(&parents, position)]);
+        problem.cause.clone_from(&ids[roots[position]]);
     }
+}
+
+/// The root of each of `count` problems. Each follows the first of its suspects that does not close a cycle.
+pub(crate) fn roots<I>(count: usize, suspects: impl Fn(usize) -> I) -> Vec<usize>
+where
+    I: Iterator<Item = usize>,
+{
+    let mut parents = Vec::from_iter(0..count);
+    for position in (0..count).filter(|_| count > 1) {
+        let cause = suspects(position).find(|it| root(&parents, *it) != position);
+        parents[position] = cause.unwrap_or(position);
+    }
+    (0..count).map(|it| root(&parents, it)).collect()
 }
 
 fn root(parents: &[usize], mut position: usize) -> usize {
@@ -160,16 +172,13 @@ fn of_agents(inspector: &Inspector<'_>, agents: impl IntoIterator<Item = AgentId
     all
 }
 
+fn service_id(problem: &Problem) -> Option<ServiceId> {
+    let object = problem.objects.first();
+    ServiceId::new(&object.filter(|it| it.kind == ObjectKind::Service)?.name).ok()
+}
+
 fn service_of<'a>(inspector: &Inspector<'a>, problem: &Problem) -> Option<&'a ServiceRow> {
-    let object = problem
-        .objects
-        .first()
-        .filter(|it| it.kind == ObjectKind::Service)?;
-    inspector
-        .view
-        .state
-        .services
-        .service(&ServiceId::new(&object.name).ok()?)
+    inspector.view.state.services.service(&service_id(problem)?)
 }
 
 fn is_blocked<T>(examined: Option<&Examined<T>>) -> bool {
@@ -207,27 +216,58 @@ fn missing_instances(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspec
     all
 }
 
+fn lost_volumes(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {
+    let all = problem.objects.iter();
+    let all = all.flat_map(|it| inspector.volumes_of(&it.name));
+    all.map(|it| (VOLUME_LOST.name, it)).collect()
+}
+
 fn dependencies(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {
-    let all = service_of(inspector, problem)
-        .into_iter()
-        .flat_map(|it| &it.spec.dependencies);
-    let suspects = all.flat_map(|id| {
+    let Some(id) = service_id(problem) else {
+        return Vec::new();
+    };
+    let all = inspector.view.state.services.definitions.upstream(&id);
+    let suspects = all.into_iter().flat_map(|id| {
         [SERVICE_DOWN, SERVICE_UNREACHABLE].map(|it| (it.name, Object::service(id)))
     });
     suspects.collect()
 }
 
 fn authentication_services(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {
-    let Some(row) = service_of(inspector, problem) else {
-        return Vec::new();
-    };
+    let all = service_of(inspector, problem).into_iter();
+    let all = all.flat_map(|row| authenticators(&inspector.view.state, row));
+    all.map(|id| (SERVICE_DOWN.name, Object::service(id)))
+        .collect()
+}
+
+/// The services that approve the requests to a service's routes.
+fn authenticators(state: &State, row: &ServiceRow) -> Vec<ServiceId> {
     let decoded = Decoded::of(&row.spec);
-    let suspects = decoded.exposures().iter().filter_map(|(port, _)| {
+    let all = decoded.exposures().iter().filter_map(|(port, _)| {
         let auth = &decoded.http(port)?.forward_auth.as_ref()?.0;
-        let (id, _) = inspector.view.state.auth_service(&row.spec, auth).ok()?;
-        Some((SERVICE_DOWN.name, Object::service(id)))
+        Some(state.auth_service(&row.spec, auth).ok()?.0)
     });
-    suspects.collect()
+    all.collect()
+}
+
+/// A service, and those whose problems can be causes of its own.
+pub(crate) fn related(state: &State, id: ServiceId) -> BTreeSet<ServiceId> {
+    let Some(row) = state.services.service(&id) else {
+        return BTreeSet::new();
+    };
+    let mut all = BTreeSet::new();
+    for id in authenticators(state, row).into_iter().chain([id]) {
+        all.extend(
+            state
+                .services
+                .definitions
+                .upstream(&id)
+                .into_iter()
+                .cloned(),
+        );
+        all.insert(id);
+    }
+    all
 }
 
 fn members_of_site(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {

@@ -49,7 +49,6 @@ pub struct Inspector<'a> {
 /// One name, as the id of a service and as the name of a job.
 #[derive(Debug)]
 pub(crate) struct Only {
-    pub service: String,
     /// The service and those that it depends on, whose problems can be causes.
     pub related: BTreeSet<ServiceId>,
     pub job: Option<JobName>,
@@ -142,6 +141,14 @@ impl<'a> Inspector<'a> {
             Some(_) => Object::service(name),
             None => Object::volume(name),
         }
+    }
+
+    /// The objects of the problems with a service's volumes.
+    pub(crate) fn volumes_of(&self, service: &str) -> Vec<Object> {
+        let state = &self.view.state;
+        let all = shoal_controllers::volumes::subjects(state, service).into_iter();
+        let names = all.filter_map(|it| crate::volumes::name_of(state, &it));
+        names.map(|(name, _)| self.volume(&name)).collect()
     }
 
     /// The capacity of the agents.

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use shoal_api::ServiceId;
-use shoal_controllers::volumes::subjects;
 use shoal_v1::status::{Detail, Object, Overview, Problem};
 
+use crate::causes;
 use crate::conditions::{self, NO_LEADER};
 use crate::floating::Reported;
 use crate::inspector::{Inspector, Only, job_name};
-use crate::{causes, volumes};
 
 impl Inspector<'_> {
     /// All problems that the caller may see, with their causes. Errors come first.
@@ -39,26 +38,9 @@ impl Inspector<'_> {
     /// sees neither.
     pub fn detail(mut self, name: &str) -> Option<Detail> {
         let service = format!("/{}", name.trim_matches('/'));
-        let (mut related, mut open) = (BTreeSet::new(), Vec::from_iter(ServiceId::new(&service)));
-        while let Some(id) = open.pop() {
-            if let Some(row) = self
-                .view
-                .state
-                .services
-                .service(&id)
-                .filter(|_| related.insert(id))
-            {
-                open.extend(
-                    row.spec
-                        .dependencies
-                        .iter()
-                        .flat_map(|it| ServiceId::new(it)),
-                );
-            }
-        }
+        let related = ServiceId::new(&service).map(|it| causes::related(&self.view.state, it));
         self.only = Some(Only {
-            service,
-            related,
+            related: related.unwrap_or_default(),
             job: job_name(name),
         });
         let (service, job) = (self.service(name), self.job(name));
@@ -85,13 +67,9 @@ impl Inspector<'_> {
 
     /// The workloads with a name, with the named volumes and the site of the service.
     fn own_objects(&self, name: &str) -> BTreeSet<Object> {
-        let state = &self.view.state;
         let mut all = BTreeSet::from_iter(self.jobs().map(|(name, _)| Object::job(name)));
         if let Some((id, row)) = self.find_service(name) {
-            let names = subjects(state, id.as_str())
-                .into_iter()
-                .filter_map(|it| volumes::name_of(state, &it));
-            all.extend(names.map(|(name, _)| self.volume(&name)));
+            all.extend(self.volumes_of(id.as_str()));
             all.extend(self.site_of(row).map(|(name, _)| Object::site(name)));
             all.insert(Object::service(id));
         }

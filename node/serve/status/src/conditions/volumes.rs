@@ -17,11 +17,11 @@ use shoal_controllers::snapshots::record::{FailureRecord, SnapshotRecord};
 use shoal_controllers::volumes::{agent_name, is_moving, known_agent, services_of, subjects};
 
 pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
-    let service = inspector.only.as_ref().map(|it| it.service.as_str());
+    let related = inspector.only.as_ref().map(|it| &it.related);
     let state = &inspector.view.state;
     let (transfers, own) = (
         &state.services.volumes.transfers,
-        service.map(|it| subjects(state, it)),
+        related.map(|all| Vec::from_iter(all.iter().flat_map(|it| subjects(state, it.as_str())))),
     );
     if own.as_ref().is_some_and(Vec::is_empty) {
         return Vec::new();
@@ -61,7 +61,8 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         all.extend(lost_writes(inspector, subject));
     }
     all.extend(diverged_data(inspector, |name| {
-        service == Some(name) || is_wanted(&Subject::Named(name.to_owned()))
+        related.is_some_and(|all| all.iter().any(|it| it.as_str() == name))
+            || is_wanted(&Subject::Named(name.to_owned()))
     }));
     all.retain(|it| {
         it.object
@@ -213,7 +214,7 @@ fn diverged_data(inspector: &Inspector<'_>, is_wanted: impl Fn(&str) -> bool) ->
                     message,
                     next,
                 )
-                .about(inspector.volume(&name)),
+                .about(inspector.volume(name)),
             );
         }
     }
@@ -237,7 +238,7 @@ fn stalled_move(inspector: &Inspector<'_>, transfer: &Transfer) -> Option<Proble
             message,
             next,
         )
-        .about(inspector.volume(&name)),
+        .about(inspector.volume(name)),
     )
 }
 
