@@ -20,6 +20,8 @@ mod observed;
 pub mod offsite;
 pub mod published;
 mod report;
+#[cfg(test)]
+mod tests;
 mod urls;
 pub mod volumes;
 
