@@ -29,6 +29,7 @@ mod documents;
 mod dry_runs;
 mod executors;
 mod experiments;
+mod failed_members;
 mod failpoints;
 mod faults;
 mod five_masters;

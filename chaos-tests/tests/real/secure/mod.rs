@@ -10,6 +10,7 @@ mod hosts;
 mod inside;
 mod join;
 mod lifecycle;
+mod member;
 mod migrate;
 mod moves;
 mod restore;
