@@ -1,19 +1,13 @@
 // The consequences in the dialogs, the refusal of a second writer, and the loss of an agent.
 import assert from "node:assert/strict";
 
-import { browserTest } from "./harness/browser.js";
+import { browserTest, button, submit } from "./harness/browser.js";
 import { until } from "./harness/wait.js";
 import { MARKUP } from "./harness/workloads.js";
 
 const SMALL = { command: "exec sleep 3600", cpus: 0.01, memory: "32MiB", update: { watch: "0s" } };
 const DATABASE = { ...SMALL, command: "echo 17 >data/PG_VERSION; exec sleep 3600", volumes: [{ path: "data", source: "data" }] };
 
-const button = (scope, name) => scope.getByRole("button", { name, exact: true });
-/** Presses a dialog's button and waits until the dialog has closed, because the page has buttons of the same name. */
-async function submit(dialog, name) {
-  await button(dialog, name).click();
-  await dialog.waitFor({ state: "hidden" });
-}
 const consequences = (page) => page.getByRole("region", { name: "Consequences" });
 
 async function settle(cluster, route, body) {

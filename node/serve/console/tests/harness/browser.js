@@ -69,6 +69,19 @@ export function browserTest(name, ...rest) {
   });
 }
 
+export const button = (scope, name) => scope.getByRole("button", { name, exact: true });
+
+/** Presses a dialog's button and waits until the dialog has closed, because the page has buttons of the same name. */
+export async function submit(dialog, name) {
+  await button(dialog, name).click();
+  await dialog.waitFor({ state: "hidden" });
+}
+
+export async function signIn(page, token) {
+  await page.getByLabel("API token").fill(token);
+  await page.getByRole("button", { name: "Sign in" }).click();
+}
+
 function fromTree(route) {
   const path = web + new URL(route.request().url()).pathname;
   return existsSync(path) ? route.fulfill({ path }) : route.fallback();
