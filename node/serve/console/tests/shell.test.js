@@ -54,6 +54,13 @@ browserTest("the overview links a problem to its cause", async ({ page, open }) 
   await page.getByRole("heading", { level: 1, name: "sample/broken" }).waitFor();
 });
 
+browserTest("problems without a listed cause stay apart, as those of an older master do", async ({ page, open }) => {
+  const problems = [{ id: "effect", cause: "root" }, {}, {}, { id: "a", cause: "hidden" }, { id: "b", cause: "hidden" }, { id: "root", cause: "root" }];
+  await open("#/");
+  const groups = await page.evaluate(async (all) => (await import("/console/ui/problems.js")).byCause(all), problems);
+  assert.deepEqual(groups.map((group) => group.map(({ id }) => id).join()), ["root,effect", "", "", "a", "b"]);
+});
+
 browserTest("a node that is not a master links to one that is", async ({ page, cluster, open, checkViews }) => {
   await open("#/jobs", cluster.nodes.agent1);
   await page.getByRole("alert").getByText("not a master").waitFor();

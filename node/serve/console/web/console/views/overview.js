@@ -6,7 +6,7 @@ import { href, link, setQuery, useQuery } from "../lib/router.js";
 import { can } from "../lib/session.js";
 import { Icon } from "../ui/icon.js";
 import { Card, Empty, Loaded, Notice, Page } from "../ui/layout.js";
-import { ProblemList } from "../ui/problems.js";
+import { byCause, ProblemList } from "../ui/problems.js";
 import { Table } from "../ui/table.js";
 import { Badge, Bar, Meter, Time, toneOf } from "../ui/values.js";
 import { ActiveFaults } from "./chaos/faults.js";
@@ -53,15 +53,18 @@ export function Overview() {
 }
 
 /** @param {Api<"ClusterSummary">} summary */
-function Problems({ problems, problem_count: count }) {
+function Problems({ problems, problem_count: total, cause_count: causes }) {
   const showsAll = useQuery().problems === "all";
-  if (count === 0) return html`<${Notice} tone="good" title="No problems" />`;
-  const shown = showsAll ? problems : problems.slice(0, FIRST_PROBLEMS);
+  if (total === 0) return html`<${Notice} tone="good" title="No problems" />`;
+  const groups = byCause(problems);
+  const isLong = groups.length > FIRST_PROBLEMS;
   const toggle = html`<button class="small" onClick=${() => setQuery({ problems: showsAll ? null : "all" })}>Show ${showsAll ? "fewer" : "more"}</button>`;
   return html`
-    <${Card} title=${plural(count, "problem")} actions=${count > FIRST_PROBLEMS && toggle} flush>
-      <${ProblemList} problems=${shown} />
-      ${showsAll && count > shown.length && html`<p class="pager muted"><code>shoal status</code> lists the other ${number(count - shown.length)}.</p>`}
+    <${Card} title=${plural(causes || total, "problem")} actions=${isLong && toggle} flush>
+      <${ProblemList} groups=${showsAll ? groups : groups.slice(0, FIRST_PROBLEMS)} />
+      ${(showsAll || !isLong) && total > problems.length && html`
+        <p class="pager muted"><code>shoal status</code> lists ${number(total - problems.length)} more causes and effects.</p>
+      `}
     <//>
   `;
 }

@@ -4,7 +4,7 @@ import { useResource } from "../../lib/live.js";
 import { href, link } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Page, Tabs } from "../../ui/layout.js";
-import { ProblemList } from "../../ui/problems.js";
+import { byCause, ProblemList } from "../../ui/problems.js";
 import { Table } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
 import { MergedLogs } from "../tasks/merged-logs.js";
@@ -52,7 +52,8 @@ function Project({ name, status }) {
   const contains = (/** @type {string} */ id) => id.startsWith(`/${name}/`) || id.startsWith(`${name.replaceAll("/", "_")}_`);
   const services = status.services.filter(({ service }) => contains(service));
   const jobs = status.jobs.filter(({ job }) => contains(job));
-  const problems = status.problems.filter(({ object }) => contains(object ?? ""));
+  const own = status.problems.filter(({ object }) => contains(object ?? ""));
+  const groups = byCause(status.problems.filter((it) => own.includes(it) || (it.id && own.some(({ cause }) => cause === it.id))));
   const names = [...services.map(({ service }) => service), ...jobs.map(({ job }) => `job:${job}`)];
   if (names.length === 0) return html`<${Card}><${Empty} title="No project has this name"><a href=${PARENT.href}>Show all services</a><//><//>`;
   const overview = () => html`
@@ -65,7 +66,7 @@ function Project({ name, status }) {
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${MergedLogs} names=${names} />` },
   ];
   return html`
-    ${problems.length > 0 && html`<${Card} title="Problems" flush><${ProblemList} problems=${problems} /><//>`}
+    ${groups.length > 0 && html`<${Card} title="Problems" flush><${ProblemList} groups=${groups} /><//>`}
     <${Tabs} tabs=${tabs} />
   `;
 }
