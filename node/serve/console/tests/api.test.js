@@ -287,6 +287,8 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
   const { id } = await cluster.post("cluster/join-tokens/create");
   await cluster.post("secrets/api/set", { value: btoa("password") });
   await cluster.get("secrets/api");
+  assert.deepEqual(await cluster.get("secrets/api/users", { token }), { users: [], total: 0, hidden: 0 });
+  assert.equal((await cluster.request("GET", "secrets/elsewhere/users", { token })).status, 403);
   await cluster.post("teams/api/set", { roles: ["api"], kv_quota_bytes: 4096 });
   await cluster.get("hostnames");
   assert.deepEqual(await cluster.post("hostnames/release", { hostnames: [] }), { hostnames: [] });
@@ -316,6 +318,16 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
     await cluster.post("agents/agent1/reactivate");
   }
   await cluster.get("events?from=oldest&follow=false");
+});
+
+apiTest("notification channels", secureCluster, async (cluster) => {
+  const server = createServer((_, response) => response.end());
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  await cluster.post("channels/create", { name: "api", webhook: `http://127.0.0.1:${server.address().port}/hush`, secret: "hush", events: [] });
+  assert.deepEqual(await cluster.post("channels/api/test"), { delivered: true, error: null });
+  assert.doesNotMatch(JSON.stringify(await cluster.get("channels")), /hush/);
+  await cluster.post("channels/api/remove");
+  server.close();
 });
 
 apiTest("single sign-on", secureCluster, async (cluster) => {

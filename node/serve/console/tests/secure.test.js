@@ -1,29 +1,33 @@
 // The console on a cluster with TLS and tokens: signing in, permissions, and the loss of masters.
 import assert from "node:assert/strict";
 
-import { browserTest } from "./harness/browser.js";
+import { browserTest, signIn } from "./harness/browser.js";
+import { until } from "./harness/wait.js";
 
 const SECURE = { secure: true };
 const SERVICE = { command: "sleep 3600", instances: 0 };
-const ACTIONS = /^(Deploy|Edit|Scale|Restart|Stop|Suspend|Remove|Roll back|Run now|Disable|Pause|Cordon|Drain)/;
+const ACTIONS = /^(Deploy|Edit|Scale|Restart|Stop|Suspend|Remove|Roll back|Run now|Disable|Pause|Cordon|Drain|Add|Set|Create|Revoke)/;
 
 const heading = (page, name) => page.getByRole("heading", { level: 1, name });
 const actions = (page) => page.locator("main :is(button, a.button)").filter({ hasText: ACTIONS });
 
-async function signIn(page, token) {
-  await page.getByLabel("API token").fill(token);
-  await page.getByRole("button", { name: "Sign in" }).click();
-}
-
 browserTest("a viewer signs in and is offered no action", SECURE, async ({ page, cluster, open, checkViews }) => {
   await cluster.post("apply", { service: { viewed: SERVICE }, job: { watched: { command: "true" } } });
+  await cluster.post("secrets/viewed/set", { value: btoa("hidden") });
   const { token } = await cluster.post("tokens/create", { name: "reader", role: "viewer" });
   await open("#/services/viewed");
   await signIn(page, "wrong");
   await page.getByRole("alert").waitFor();
   await checkViews();
 
-  const views = { "#/services/viewed": "viewed", "#/jobs/watched": "watched", "#/agents/agent1": "agent1", "#/": "Overview" };
+  const views = {
+    "#/services/viewed": "viewed",
+    "#/jobs/watched": "watched",
+    "#/agents/agent1": "agent1",
+    "#/secrets": "Secrets",
+    "#/secrets/viewed": "/viewed",
+    "#/": "Overview",
+  };
   for (const [secret, mayAct] of [[cluster.token, true], [token, false]]) {
     await signIn(page, secret);
     await page.getByRole("button", { name: "Sign out" }).waitFor();
@@ -39,6 +43,12 @@ browserTest("a viewer signs in and is offered no action", SECURE, async ({ page,
 
   await signIn(page, token);
   await heading(page, "Overview").waitFor();
+  for (const url of ["#/tokens", "#/join", "#/notifications"]) {
+    await open(url);
+    await heading(page, "Not permitted").waitFor();
+    assert.equal(await page.locator(`a[href="${url}"]`).count(), 0);
+  }
+  await open("#/");
   await cluster.post("tokens/reader/revoke");
   await heading(page, "Sign in").waitFor();
 });
@@ -68,7 +78,7 @@ browserTest("a token with a prefix sees and changes only its own services", SECU
   const links = await page.getByRole("navigation", { name: "Main" }).locator('a[href^="#"]').all();
   const offered = await Promise.all(links.map((link) => link.getAttribute("href")));
   assert(!offered.includes("#/agents"), offered.join());
-  for (const url of offered) await open(url);
+  for (const url of [...offered, "#/secrets/viewed"]) await open(url);
 
   await open("#/services");
   await page.getByRole("link", { name: "shop/cart" }).waitFor();
@@ -103,4 +113,26 @@ browserTest("the page outlives the leader, and says when there is no quorum", SE
 
   await Promise.all([leader, next].map((name) => cluster.dev("start", name)));
   await notice.waitFor({ state: "detached" });
+});
+
+browserTest("a dead agent is one problem, which lists its services", SECURE, async ({ page, cluster, open, checkViews }) => {
+  const victim = { ...SERVICE, instances: 1, cpus: 0.01, memory: "32MiB" };
+  await cluster.post("apply", { service: { "outage/db": victim, "outage/web": victim } });
+  for (const name of ["db", "web"]) await cluster.until(`status/outage%2F${name}`, ({ service }) => service.state === "healthy");
+  await open("#/?problems=all");
+  await signIn(page, cluster.token);
+  await cluster.dev("kill", "agent1");
+
+  const items = page.locator(".problems > li");
+  const item = items.filter({ has: page.locator('> a[href="#/agents/agent1"]') });
+  for (const name of ["db", "web"]) await item.locator(`.effects a[href="#/services/outage%2F${name}"]`).first().waitFor();
+  await until("the title counts the causes", async () => page.getByRole("heading", { name: new RegExp(`^${await items.count()} problems?$`) }).count());
+  await checkViews();
+  for (const url of ["#/projects/outage", "#/services/outage%2Fweb"]) {
+    await open(url);
+    await page.locator(':is(.problems, .notice) a[href="#/agents/agent1"]').waitFor();
+  }
+  await checkViews();
+  await cluster.dev("start", "agent1");
+  await page.locator('.notice a[href="#/agents/agent1"]').waitFor({ state: "detached" });
 });

@@ -21,6 +21,7 @@ browserTest("every view is accessible", async ({ page, cluster, checkViews }) =>
     tasks: task,
     agents: "agent1",
     sites: "site-1",
+    secrets: "missing",
     "site-rollouts": "sample-menu",
     chaos: (await cluster.post("chaos/reports", REPORT)).id,
   };

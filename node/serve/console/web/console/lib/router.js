@@ -30,6 +30,8 @@ export const link = {
   agent: (nameOrId, query) => href(path`agents/${nameOrId}`, query),
   /** @type {(name: string, query?: Query) => string} */
   site: (name, query) => href(path`sites/${name}`, query),
+  /** @type {(name: string) => string} */
+  secret: (name) => href(path`secrets/${name.slice(1)}`),
 };
 
 /** @param {string} url */

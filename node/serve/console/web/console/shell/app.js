@@ -9,6 +9,7 @@ import { Toast } from "../ui/actions.js";
 import { Empty, Notice, Page } from "../ui/layout.js";
 import { Time } from "../ui/values.js";
 import { useEffect, useErrorBoundary, useRef, useState } from "../vendor/preact.js";
+import { routes as admin } from "../views/admin/routes.js";
 import { routes as chaos } from "../views/chaos/routes.js";
 import { routes as cluster } from "../views/cluster/routes.js";
 import { routes as fleet } from "../views/fleet/routes.js";
@@ -22,7 +23,7 @@ import { Sidebar, TopBar } from "./navigation.js";
 
 const RETRY_MS = 3000;
 /** @type {Route[]} */
-const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ...fleet, ...cluster, ...kv, ...chaos];
+const ROUTES = [{ path: "", view: Overview }, ...services, ...jobs, ...tasks, ...fleet, ...cluster, ...kv, ...chaos, ...admin];
 
 export function App() {
   const [error, setError] = useState(/** @type {ApiError | null} */ (null));

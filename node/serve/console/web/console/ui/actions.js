@@ -5,26 +5,30 @@ import { refresh } from "../lib/live.js";
 import { can } from "../lib/session.js";
 import { Store, useStore } from "../lib/store.js";
 import { useId, useLayoutEffect, useRef, useState } from "../vendor/preact.js";
-import { Consequences } from "./consequences.js";
+import { Consequences, Findings } from "./consequences.js";
 import { Icon } from "./icon.js";
 import { ErrorNotice, Notice } from "./layout.js";
 
 const TOAST_MS = 5000;
 
-const toast = new Store(/** @type {{result: string | ApiError} | null} */ (null));
+const toast = new Store(/** @type {{result: string | ApiError, findings: Api<"Finding">[]} | null} */ (null));
 
-/** @param {string | ApiError} result A success disappears after a few seconds. An error stays. */
-export function report(result) {
-  const shown = { result };
+/**
+ * A success disappears after a few seconds. An error, or a success with findings, stays.
+ * @param {string | ApiError} result
+ * @param {Api<"Finding">[]} [findings]
+ */
+export function report(result, findings = []) {
+  const shown = { result, findings };
   toast.set(shown);
-  if (typeof result === "string") setTimeout(() => toast.value === shown && toast.set(null), TOAST_MS);
+  if (typeof result === "string" && findings.length === 0) setTimeout(() => toast.value === shown && toast.set(null), TOAST_MS);
 }
 
 export function Toast() {
-  const result = useStore(toast)?.result;
+  const { result, findings = [] } = useStore(toast) ?? {};
   return html`
     <div class="toast" role="status">
-      ${typeof result === "string" && html`<${Notice} tone="good" title=${result} />`}
+      ${typeof result === "string" && html`<${Notice} tone="good" title=${result}><${Findings} findings=${findings} /><//>`}
       ${result instanceof ApiError && html`<${ErrorNotice} error=${result} />`}
       ${result && html`<button class="plain" aria-label="Dismiss" onClick=${() => toast.set(null)}><${Icon} name="close" /></button>`}
     </div>

@@ -3,6 +3,7 @@ import { plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useResource } from "../../lib/live.js";
 import { href, useQuery } from "../../lib/router.js";
+import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
 import { AgentTable } from "./agent-table.js";
 import { LoadedImages } from "./images.js";
@@ -19,7 +20,8 @@ export function Agents() {
     <${Card}><${Empty} title="No agents"><p>Add a machine with <code>shoal cluster join</code>.</p><//><//>
   `;
   return html`
-    <${Page} title="Agents" summary=${map.data && html`<${Counts} ...${map.data} />`}>
+    <${Page} title="Agents" summary=${map.data && html`<${Counts} ...${map.data} />`}
+      actions=${can("POST cluster/join-tokens/create") && html`<a class="button" href=${href("join")}>Add a machine</a>`}>
       <${Loaded} resource=${map}>${(/** @type {Api<"AgentMap">} */ { sites }) => (
         sites.length > 0 ? html`<${FleetMap} sites=${sites} />` : none
       )}<//>
