@@ -321,7 +321,7 @@ impl Node {
         };
         let evicted = security::leave_if_evicted(local.as_ref(), &data, &mut agent, &mut stop);
         let outcome = evicted.await.map_or(outcome, Err);
-        shoal_serve_core::usage::close(&api).await;
+        shoal_serve_core::usage::close(&api.usage).await;
         // The agent first, so that the master here still hears that it will be back.
         if let Some((agent, stopper)) = &mut agent {
             stopper.stop();
@@ -510,7 +510,7 @@ impl Node {
         );
         let agent = AgentRuntime::start(config, self.masters.addresses.clone(), stopped.clone());
         let mut agent = agent.map_err(|error| refused(&error))?;
-        shoal_serve_core::usage::start(&self.api, &agent.window);
+        shoal_serve_core::usage::start(&self.api.usage, &agent.window);
         shoal_serve_edge::sites::sharing::start(&self.api, &agent.window);
         shoal_serve_edge::sites::snapshots::start(&self.api, &agent.window);
         shoal_serve_edge::sites::control::takeover::start(&self.api, &agent.window);

@@ -11,7 +11,7 @@ use crate::inside_flags::{
     CopyFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
 };
 use crate::output::OutputForm;
-use crate::{copy, exec, explain, fs, logs, port_forward, tasks, top};
+use crate::{copy, exec, explain, fs, logs, port_forward, tasks, top, top_history};
 
 /// A command for tasks.
 #[derive(Clone, Debug, Subcommand)]
@@ -53,7 +53,10 @@ impl TaskCommand {
             TaskCommand::PortForward(flags) => port_forward::run(client, flags),
             TaskCommand::Fs { command } => fs::run(client, form, command),
             TaskCommand::Stats(flags) => top::stats(client, form, flags),
-            TaskCommand::Top(flags) => top::top(client, form, flags),
+            TaskCommand::Top(flags) => match flags.history {
+                Some(period) => top_history::run(client, form, flags, period),
+                None => top::top(client, form, flags),
+            },
             TaskCommand::Kill(flags) => tasks::kill(client, form, flags),
             TaskCommand::Explain(flags) => explain::explain(client, form, flags),
         }?;

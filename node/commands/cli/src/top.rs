@@ -85,9 +85,6 @@ pub fn stats(client: &Client, form: OutputForm, flags: &StatsFlags) -> Result<()
 /// # Errors
 /// The first request fails. A later failure is printed, and the request is repeated.
 pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Failure> {
-    if let Some(period) = flags.history {
-        return crate::top_history::run(client, form, flags, period);
-    }
     let live = io::stdout().is_terminal() && !flags.once && form == OutputForm::Table;
     let document = client.get("/shoal/v1/usage")?;
     if form == OutputForm::Json {

@@ -7,7 +7,9 @@ use shoal_client::client::Client;
 use shoal_host::failure::{ErrorCode, Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::sites::OWN_PATH;
-use shoal_v1::usage_history::{AgentHistory, HistoryGap, Series, ServiceHistory};
+use shoal_v1::usage_history::{
+    AgentHistory, FilesystemHistory, HistoryGap, Series, ServiceHistory,
+};
 use shoal_v1::warning::Code;
 
 use crate::inside_flags::{SortBy, TopFlags};
@@ -72,8 +74,9 @@ fn fetch(client: &Client, flags: &TopFlags, period: Duration) -> Result<Value, F
     };
     local::either(client, at_master, at_agent).map_err(|failure| match failure.code {
         ErrorCode::NoRoute => {
-            let why = "the node runs a release that has no usage history";
-            Failure::new(Exit::Failed, why, "upgrade it").with_code(ErrorCode::TooOld)
+            let why = "the node does not serve the usage history: its release is too old, or it is neither a master nor an agent of a site";
+            let hint = "upgrade it, or select a master with --addr or --context";
+            Failure::new(Exit::Failed, why, hint).with_code(failure.code)
         }
         _ => failure,
     })
@@ -148,6 +151,19 @@ fn of_agent(mut history: AgentHistory, by: SortBy) -> String {
         ]
     });
     page.table(headings, rows);
+    add_filesystems(&mut page, disks);
+    if by == SortBy::Cpu {
+        (history.services).sort_by(|one, other| other.cpus.total_cmp(&one.cpus));
+    }
+    let rows = history.services.iter().map(|it| {
+        let memory = size(Some(it.memory_bytes as f64));
+        [it.service.clone(), decimal(Some(it.cpus), 2), memory]
+    });
+    page.table(["SERVICE", "MEAN CPUS", "PEAK MEM"], rows);
+    page.finish()
+}
+
+fn add_filesystems(page: &mut Page, disks: &[FilesystemHistory]) {
     let values = |series: &Series| Vec::from_iter(series.iter().flatten().copied());
     let peak = |series: &Series| percent(values(series).into_iter().reduce(f64::max));
     let rows = disks.iter().map(|it| {
@@ -172,15 +188,6 @@ fn of_agent(mut history: AgentHistory, by: SortBy) -> String {
         ],
         rows,
     );
-    if by == SortBy::Cpu {
-        (history.services).sort_by(|one, other| other.cpus.total_cmp(&one.cpus));
-    }
-    let rows = history.services.iter().map(|it| {
-        let memory = size(Some(it.memory_bytes as f64));
-        [it.service.clone(), decimal(Some(it.cpus), 2), memory]
-    });
-    page.table(["SERVICE", "MEAN CPUS", "PEAK MEM"], rows);
-    page.finish()
 }
 
 fn of_service(history: &ServiceHistory) -> String {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use http::StatusCode;
 use shoal_agent_shell::runtime::{self, AgentHandle, AgentSnapshot};
@@ -20,15 +20,14 @@ use tokio::time::timeout;
 pub use shoal_usage::{Window, add_agent};
 
 use crate::limits;
-use crate::state::Api;
 
 /// The path at which an agent serves its history to masters.
 pub const TUNNEL_PATH: &str = "/usage-history";
 
-/// Records a sample every minute until the agent stops.
-pub fn start(api: &Api, agent: &AgentHandle) {
+/// Puts a recorder into `slot`, which takes a sample every minute until the agent stops.
+pub fn start(slot: &OnceLock<Recorder>, agent: &AgentHandle) {
     let directory = agent.files.root().join("usage");
-    let recorder = api.usage.get_or_init(|| Recorder {
+    let recorder = slot.get_or_init(|| Recorder {
         agent: agent.clone(),
         history: Arc::new(Mutex::new(History::new(directory.clone()))),
         directory,
@@ -45,8 +44,8 @@ pub fn start(api: &Api, agent: &AgentHandle) {
 }
 
 /// Writes the samples that are only in memory, before the node stops.
-pub async fn close(api: &Api) {
-    if let Some(recorder) = api.usage.get() {
+pub async fn close(slot: &OnceLock<Recorder>) {
+    if let Some(recorder) = slot.get() {
         drop(timeout(limits::USAGE_CLOSE, recorder.with_current(History::flush)).await);
     }
 }

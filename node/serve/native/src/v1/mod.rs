@@ -169,6 +169,7 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
+    /// [`answer`] has already handled the requests whose body or connection is a stream.
     async fn serve(&self, ours: Ours) -> Outcome {
         match ours {
             Ours::Session => Ok(self.session()),
@@ -196,7 +197,6 @@ impl Call<'_> {
             Ours::AgentHistory(agent) => self.agent_history(&agent).await,
             Ours::ServiceHistory(name) => self.service_history(&name).await,
             Ours::TaskUsage(task) => self.usage(Some(&task)).await,
-            // Answered above.
             Ours::TaskExec(_) | Ours::TaskTerminal(_) | Ours::TaskPortForward(_) => unreachable!(),
             Ours::Resolve => self.resolve_name().await,
             Ours::Names => self.list_names().await,
