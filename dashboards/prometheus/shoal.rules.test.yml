@@ -484,6 +484,12 @@ tests:
         values: "0x160"
       - series: "shoal_backup_interval_seconds{job=\"shoal\",instance=\"a\"}"
         values: "0x160"
+      - series: "shoal_backup_last_success_timestamp_seconds{job=\"shoal\",instance=\"new\"}"
+        values: "0x160"
+      - series: "shoal_backup_interval_seconds{job=\"shoal\",instance=\"new\"}"
+        values: "600x160"
+      - series: "process_start_time_seconds{job=\"shoal\",instance=\"new\"}"
+        values: "_x80 1200x80"
     alert_rule_test:
       - eval_time: 40m
         alertname: ShoalBackupOld
@@ -1176,6 +1182,8 @@ tests:
       - series: "shoal_http_requests_total{job=\"shoal\",instance=\"a\",endpoint=\"state\",code=\"5xx\"}"
         values: "0+1x160"
       - series: "shoal_http_requests_total{job=\"shoal\",instance=\"a\",endpoint=\"state\",code=\"2xx\"}"
+        values: "0+99x160"
+      - series: "shoal_http_requests_total{job=\"shoal\",instance=\"a\",endpoint=\"metrics\",code=\"5xx\"}"
         values: "0+99x160"
     alert_rule_test:
       - eval_time: 40m

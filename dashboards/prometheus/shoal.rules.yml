@@ -322,7 +322,7 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupFailing"
       - alert: ShoalBackupOld
         expr: |-
-          (time() - shoal_backup_last_success_timestamp_seconds > 2 * (shoal_backup_interval_seconds > 0))
+          (time() - (shoal_backup_last_success_timestamp_seconds > 0 or process_start_time_seconds) > 2 * (shoal_backup_interval_seconds > 0))
           unless on (job, instance) (
             (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalBackupFailing",effect=""})
             and on (job, cause) ALERTS{effect=""}
@@ -341,7 +341,7 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalBackupOld"
       - alert: ShoalBackupOld
         expr: |-
-          (time() - shoal_backup_last_success_timestamp_seconds > 2 * (shoal_backup_interval_seconds > 0))
+          (time() - (shoal_backup_last_success_timestamp_seconds > 0 or process_start_time_seconds) > 2 * (shoal_backup_interval_seconds > 0))
           * on (job, instance) group_left (cause) topk by (job, instance) (1, (
             (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalBackupFailing",effect=""})
             and on (job, cause) ALERTS{effect="",alertstate="firing"}
@@ -806,7 +806,7 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalFilesLow"
       - alert: ShoalHttpErrors
         expr: |-
-          (sum by (job, instance) (rate(shoal_http_requests_total{code="5xx"}[5m])) / sum by (job, instance) (rate(shoal_http_requests_total[5m])) > 0.05)
+          (sum by (job, instance) (rate(shoal_http_requests_total{code="5xx",endpoint!="metrics"}[5m])) / sum by (job, instance) (rate(shoal_http_requests_total[5m])) > 0.05)
           unless on (job) shoal:outage
           or (max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalHttpErrors",alertstate="firing",effect=""}) and on (job, instance) shoal:unobserved)
         for: 5m

@@ -24,10 +24,12 @@ pub fn alerts() -> Vec<Alert> {
 fn backup_old() -> Alert {
     let taken = select(&catalogue::BACKUP_TAKEN, &[]);
     let interval = select(&catalogue::BACKUP_INTERVAL, &[]);
+    // A master without a backup counts from its start.
+    let started = select(&catalogue::PROCESS_START, &[]);
     Alert::warning(
         "ShoalBackupOld",
         "15m",
-        format!("time() - {taken} > 2 * ({interval} > 0)"),
+        format!("time() - ({taken} > 0 or {started}) > 2 * ({interval} > 0)"),
     )
     .says(
         "The newest backup on {{ $labels.instance }} is older than two backup intervals",
@@ -69,6 +71,18 @@ fn backup_old() -> Alert {
         (
             r#"shoal_backup_interval_seconds{job="shoal",instance="a"}"#,
             "0x160",
+        ),
+        (
+            r#"shoal_backup_last_success_timestamp_seconds{job="shoal",instance="new"}"#,
+            "0x160",
+        ),
+        (
+            r#"shoal_backup_interval_seconds{job="shoal",instance="new"}"#,
+            "600x160",
+        ),
+        (
+            r#"process_start_time_seconds{job="shoal",instance="new"}"#,
+            "_x80 1200x80",
         ),
     ])
 }

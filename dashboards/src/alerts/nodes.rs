@@ -207,7 +207,11 @@ fn files_low() -> Alert {
 }
 
 fn http_errors() -> Alert {
-    let failed = select(&catalogue::HTTP_REQUESTS, &[("code", "5xx")]);
+    // A master answers 502 to each scrape of a disconnected agent that it relays.
+    let failed = select(
+        &catalogue::HTTP_REQUESTS,
+        &[("code", "5xx"), ("endpoint", "!metrics")],
+    );
     let all = select(&catalogue::HTTP_REQUESTS, &[]);
     let by = |of: &str| format!("sum by (job, instance) (rate({of}[5m]))");
     Alert::warning(
@@ -245,6 +249,7 @@ fn http_errors() -> Alert {
             r#"shoal_http_requests_total{job="shoal",instance="a",endpoint="state",code="2xx"}"#,
             "0+99x160",
         ),
+        (r#"shoal_http_requests_total{job="shoal",instance="a",endpoint="metrics",code="5xx"}"#, "0+99x160"),
     ])
 }
 
