@@ -13,12 +13,13 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from hosts import Cluster, Host, Lan, isolate, run
 from images import Image, save
 from observers import RECEIVER, Inbox, Monitor
 from sites import Site
-from testbed import CheckError, request, step, until, workspace
+from testbed import CheckError, check, request, step, until, workspace
 
 # The server stays down while /tmp/broken exists, and the container keeps running.
 WEB = """#!/bin/sh
@@ -90,16 +91,14 @@ class Trial:
             until(f"the {status} messages", have_arrived, DETECTION_SECONDS + 15 * 60 * self.monitor.scale, 1)
 
     def settle(self) -> None:
-        until("status has no problem", lambda: not self.cluster.get("status")["problems"], 300, 1)
-        nodes = len(self.cluster.hosts) + len(self.site.boxes) + 1
-        until("every node is scraped", lambda: len(self.monitor.query("shoal_build_info")) == nodes, 300, 1)
-
-        def is_quiet() -> bool:
-            if active := self.monitor.active():
-                raise CheckError(str(active))
+        def is_empty(found: list[Any]) -> bool:
+            check(not found, str(found))
             return True
 
-        until("no alert is pending", is_quiet, 20 * 60 * self.monitor.scale, 1)
+        until("status has no problem", lambda: is_empty(self.cluster.get("status")["problems"]), 300, 1)
+        nodes = len(self.cluster.hosts) + len(self.site.boxes) + 1
+        until("every node is scraped", lambda: len(self.monitor.query("shoal_build_info")) == nodes, 300, 1)
+        until("no alert is pending", lambda: is_empty(self.monitor.active()), 20 * 60 * self.monitor.scale, 1)
 
     def fault(self, expected: Expected, begin: Callable[[], object], end: Callable[[], object]) -> None:
         start = time.monotonic()
@@ -239,10 +238,12 @@ def deploy(cluster: Cluster) -> None:
 def exercise(directory: Path, arguments: argparse.Namespace) -> list[str]:
     """Returns the mismatches."""
     with contextlib.ExitStack() as stack:
-        disk = directory / "host5"
-        disk.mkdir()
-        run("mount", "-t", "tmpfs", "-o", "size=256m,mode=755", "disk", disk)
-        stack.callback(run, "umount", "--lazy", disk)
+        # Each node has its own disk, so that the free space of this machine raises no alert. One is small enough to fill.
+        for name in [*(f"host{it}" for it in range(1, 7)), *(f"shop-1-{it}" for it in range(1, 4))]:
+            (directory / name).mkdir()
+            size = "256m" if name == "host5" else "8g"
+            run("mount", "-t", "tmpfs", "-o", f"size={size},mode=755", "disk", directory / name)
+            stack.callback(run, "umount", "--lazy", directory / name)
         cluster = stack.enter_context(Cluster(arguments.shoal, directory, masters=3, agents=2, master_roles="master"))
         site = stack.enter_context(Site(cluster, 1))
         site.join()
