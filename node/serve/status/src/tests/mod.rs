@@ -5,6 +5,7 @@ mod causes;
 mod documents;
 #[path = "../../../consequences/src/tests/harness.rs"]
 mod harness;
+mod incidents;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
