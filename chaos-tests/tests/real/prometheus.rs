@@ -12,8 +12,8 @@ use crate::turn::Turn;
 use crate::wait::{check, seconds, until};
 use crate::{http, machine};
 
-/// Alerts about how fast the machine under the test is, which is not what is tested.
-const OF_THE_MACHINE: [&str; 7] = [
+/// Alerts about how fast or full the machine under the test is, which is not what is tested.
+const OF_THE_MACHINE: [&str; 11] = [
     "ShoalDiskSlow",
     "ShoalHttpSlow",
     "ShoalMasterBusy",
@@ -21,6 +21,18 @@ const OF_THE_MACHINE: [&str; 7] = [
     "ShoalFalseSuspicions",
     "ShoalDataDiskFilling",
     "ShoalDataDiskAlmostFull",
+    "ShoalHostDiskFilling",
+    "ShoalHostDiskAlmostFull",
+    "ShoalHostInodesFilling",
+    "ShoalHostInodesAlmostFull",
+];
+
+/// Metrics that need hardware or a kernel feature. Their panels must be valid, and may be empty.
+const OF_THE_HARDWARE: [&str; 4] = [
+    "shoal_host_network_",
+    "shoal_host_disk_",
+    "shoal_host_temperature_",
+    "shoal_host_stalled_",
 ];
 
 /// Work that gives the panels of services, jobs, sites and lanes their data.
@@ -226,7 +238,9 @@ fn every_panel_shows_data_and_nothing_fires() {
         let lane = lane.expect("shoal can be run");
         check(lane.status.success(), || said(&lane))?;
         // Later rounds are short, so that the lane's task is still within the range of a rate.
-        queries.retain(|(_, query)| !prometheus.has_data(query));
+        queries.retain(|(_, query)| {
+            !prometheus.has_data(query) && !OF_THE_HARDWARE.iter().any(|it| query.contains(it))
+        });
         check(queries.is_empty(), || format!("these do not: {queries:#?}"))
     });
 
