@@ -6,6 +6,7 @@ use super::level::{FormatLevel, Protocol};
 ///
 /// Ask [`FormatLevel::supports`] for the ledger, [`AgentInfo::supports`](crate::AgentInfo::supports) for an agent, and
 /// [`Protocol::supports`](crate::Protocol::supports) for a connection. The level of a released feature never changes.
+/// The variants are ordered by level, so a new one goes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     // Level 2.
@@ -158,77 +159,12 @@ pub enum Feature {
 impl Feature {
     /// The first level that has this feature.
     pub const fn level(self) -> FormatLevel {
-        match self {
-            Self::Rules2
-            | Self::CoordinationStore
-            | Self::Drains
-            | Self::ExecutorPids
-            | Self::GuardedUpdates
-            | Self::IndexedUpdates
-            | Self::JobOptions
-            | Self::Notifications
-            | Self::PublishedPorts
-            | Self::Records
-            | Self::Regions
-            | Self::Secrets
-            | Self::Sites
-            | Self::TaskOptions
-            | Self::Trash => FormatLevel(2),
-            Self::Rules3
-            | Self::Batches
-            | Self::BinaryUpgrades
-            | Self::ClockRewind
-            | Self::Containers
-            | Self::DirectPlacement
-            | Self::Ingress
-            | Self::LoadedImages
-            | Self::Overrides
-            | Self::Prefetch
-            | Self::PrivateNetworks
-            | Self::PublishOptions
-            | Self::RestoreRecovery
-            | Self::SaslUsers
-            | Self::SecretFallback
-            | Self::ShutdownNotice
-            | Self::SiteSettings
-            | Self::Supervision
-            | Self::Teams
-            | Self::UpdateBatches
-            | Self::VolumeCopies
-            | Self::Workloads => FormatLevel(3),
-            Self::Rules4
-            | Self::Bundles
-            | Self::DependencyOrder
-            | Self::DockerRules
-            | Self::Feed
-            | Self::HostPorts
-            | Self::HostnameOwners
-            | Self::Issuers
-            | Self::NetworkRanges
-            | Self::Nfs
-            | Self::OffsiteBackups
-            | Self::PackageReports
-            | Self::ReleaseAuthors
-            | Self::RouteOptions
-            | Self::Shards
-            | Self::SingleSignOn
-            | Self::StableBackupFormat
-            | Self::UnsyncedRoutes
-            | Self::UpdateProbes
-            | Self::VolumeBaselines
-            | Self::VolumeGenerations => FormatLevel(4),
-            Self::DataSafeguards
-            | Self::DependentRetries
-            | Self::HostDirectories
-            | Self::HostHistory
-            | Self::HostPidPermissions
-            | Self::KnownMembers
-            | Self::NeighbourFailures
-            | Self::ProcessExitReasons
-            | Self::ProjectOperations
-            | Self::StartChecks
-            | Self::StoredChannels => FormatLevel(5),
-        }
+        FormatLevel(match self as u8 {
+            at if at < Self::Rules3 as u8 => 2,
+            at if at < Self::Rules4 as u8 => 3,
+            at if at < Self::ProcessExitReasons as u8 => 4,
+            _ => 5,
+        })
     }
 
     /// The newest level that lacks this feature.
