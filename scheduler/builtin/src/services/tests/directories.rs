@@ -8,6 +8,7 @@ use shoal_api::task::Demand;
 use super::*;
 use crate::limits::{BALANCE_WAIT, REMOVED_DIRECTORY_OWNERS};
 use crate::placement::{Obstacle, Target};
+use crate::services::counters::Counter;
 
 const COMPOSE: &str = r#""project":"shop""#;
 
@@ -315,4 +316,39 @@ fn a_companion_follows_a_tie_but_does_not_wait_for_it() {
     world.pass(2 * BALANCE_WAIT);
     world.place();
     assert_eq!(world.agents_of("/shop/hub"), [2]);
+}
+
+#[test]
+fn a_service_from_after_the_backup_stays_with_its_orphan() {
+    let (_, task) = running(database(1, COMPOSE));
+    let (mut world, mut out) = (three_agents(), Vec::new());
+    let (instance, agents) = (InstanceId::parse(&task).unwrap(), world.agents.list.clone());
+    let spec = shoal_api::TaskSpec {
+        id: shoal_api::TaskId::new(&task).unwrap(),
+        name: "db".into(),
+        resources: Resources::new(),
+        command: None,
+        environment: vec![(INDEX_VARIABLE.into(), "0".into())].into(),
+        user: None,
+        kill_grace: None,
+        unsupported: None,
+        raw: bytes::Bytes::new(),
+        demands: Default::default(),
+    };
+    let orphan = Orphan {
+        instance,
+        agent: agents[2].0,
+        host: &"10.0.0.2".into(),
+        tasks: &[Arc::new(spec)],
+        fate: Fate::Stays,
+    };
+    world
+        .services
+        .counters
+        .set(Counter::LastInstance, instance.number);
+    (world.services).adopt(&orphan, world.now.with(&world.agents), &mut out);
+    world.status(&task, TaskState::Running);
+    world.set(&[("/shop/db", database(1, COMPOSE))]).unwrap();
+    assert_eq!(world.place().len(), 1);
+    assert_eq!(world.agents_of("/shop/db"), [2]);
 }

@@ -314,6 +314,12 @@ impl Services {
         if old.is_none() && now.bugs.has(Bug::ForgetDirectories) {
             self.volumes.directories.retain_indexes(id, |_| false);
         }
+        if old.is_none() {
+            // After a restore, a new service takes over the running orphans of its id, and so their directories.
+            for instance in Vec::from_iter(self.instances_of(service).map(|(id, _)| id)) {
+                self.record_directories(instance, now);
+            }
+        }
         if has_changed {
             self.volumes.directories.clear_left(id);
             // No deployment step follows. The tick reconciles the service, and asks again for declined offers.
