@@ -70,6 +70,9 @@ struct Layout {
 impl Services {
     /// The least number of available instances, and the greatest number of instances, during an update.
     pub fn update_bounds(&self, row: &ServiceRow) -> (u32, u32) {
+        if self.hands_over_directories(row.number, &row.goal.spec) {
+            return (0, row.goal.instances);
+        }
         if row.goal.spec.kind != ServiceKind::Everywhere {
             return row.goal.bounds();
         }
