@@ -49,8 +49,8 @@ const EXEMPT: &[(&str, &str)] = &[
         "node/serve/mesos/src/libprocess/scheduler/driver.rs",
         FOREIGN,
     ),
-    ("node/serve/native/src/v1/status/checks.rs", FROZEN),
-    ("node/serve/native/src/v1/status/jobs.rs", FROZEN),
+    ("node/serve/status/src/conditions/checks.rs", FROZEN),
+    ("node/serve/status/src/conditions/jobs.rs", FROZEN),
     (
         "scheduler/builtin/src/services/instances/status.rs",
         DISPLAY,

@@ -25,6 +25,7 @@ mod projects;
 pub(super) mod serversets;
 mod shards;
 mod snapshots;
+mod status;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -260,6 +261,8 @@ impl Cluster {
             .or_else(|| self.unfinished_controllers())
             .or_else(|| self.unsettled_runs())
             .or_else(|| self.has_frameworks().then(|| self.unsettled_frameworks())?)
+            .or_else(|| self.unexplained_problem())
+            .or_else(|| self.unresolved_incident())
     }
 
     /// The first thing that is left after the removal.
@@ -379,10 +382,11 @@ impl Cluster {
         self.agents[own].info.http.host = new;
     }
 
-    /// Checks a snapshot of the newest ledger at some indexes.
+    /// Checks the status, and a snapshot of the newest ledger, at some indexes.
     pub(super) fn sample_snapshot(&mut self) {
         if (self.whole.as_mut()).is_some_and(|whole| whole.rng.chance(SNAPSHOTS)) {
             self.check_snapshot();
+            self.check_status();
         }
     }
 

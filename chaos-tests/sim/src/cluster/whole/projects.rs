@@ -45,7 +45,8 @@ impl Simulated for ProjectOperations<Ports> {
         if world.bug == Some(Bug::ProjectStagesOverlap)
             && operation.state() == operations::State::Running
             && let Some(request) = world
-                .view_of_leader()
+                .dated_view()
+                .map(|it| it.0)
                 .and_then(|view| next_stage(&view, *operation))
         {
             world.ask_leader(request);
@@ -69,7 +70,8 @@ impl Cluster {
             return None;
         }
         let view = self
-            .view_of_leader()
+            .dated_view()
+            .map(|it| it.0)
             .filter(|_| self.unfinished_operation().is_none())?;
         let (rng, services) = (&mut self.whole.as_mut()?.rng, &view.state.services);
         let ids = SERVICES.map(|it| ServiceId::new(it).expect("it is a path"));
@@ -99,13 +101,6 @@ impl Cluster {
         let running = Operation::all(&self.newest.1.records)
             .find(|it| it.state() == operations::State::Running)?;
         Some(format!("project operation {} is still running", running.id))
-    }
-
-    fn view_of_leader(&self) -> Option<View> {
-        let mut masters = self.masters.iter().filter_map(|it| it.machine.as_ref());
-        masters
-            .find(|it| it.leadership().leading)
-            .map(|it| it.view())
     }
 }
 

@@ -47,7 +47,7 @@ pub(in crate::cluster) fn resize(rng: &mut Prng, spec: &mut ServiceSpec) {
     for volume in volumes {
         volume.size = Amount(any(rng, [8_000, 16_000, 32_000]));
     }
-    spec.definition = WORKLOAD_PREFIX.into();
+    spec.definition = format!(r#"{WORKLOAD_PREFIX}{{"service":{{}}}}}}"#).into();
     spec.config += 1;
 }
 
