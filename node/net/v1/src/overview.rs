@@ -14,6 +14,9 @@ pub struct ClusterSummary {
     pub problems: Vec<Problem>,
     /// The number of all problems.
     pub problem_count: usize,
+    /// The number of their root causes. Masters up to release 0.4 send none.
+    #[serde(default)]
+    pub cause_count: usize,
     /// Null for a token with a prefix.
     pub nodes: Option<Nodes>,
     /// The number of services in each state.

@@ -28,9 +28,11 @@ type Rule = fn(&Inspector<'_>, &Problem) -> Vec<Suspect>;
 /// The conditions that can be effects, each with its rule.
 const RULES: &[(&[Condition], Rule)] = &[
     (&[NO_LEADER], lost_majority),
-    (&[MASTER_MISSING], |_, it| same_node(it, AGENT_DISCONNECTED)),
-    (&[MASTER_DISK_FULL, BACKUP_FAILING], |_, it| {
-        same_node(it, AGENT_DISK_FULL)
+    (&[MASTER_MISSING], |inspector, it| {
+        same_nodes(inspector, it, AGENT_DISCONNECTED)
+    }),
+    (&[MASTER_DISK_FULL, BACKUP_FAILING], |inspector, it| {
+        same_nodes(inspector, it, AGENT_DISK_FULL)
     }),
     (&[BACKUP_FAILING], |_, it| {
         same_object(it, &[MASTER_DISK_FULL])
@@ -135,11 +137,18 @@ fn same_object(problem: &Problem, conditions: &[Condition]) -> Vec<Suspect> {
     pairs.collect()
 }
 
-/// A single master that is also an agent.
-fn same_node(problem: &Problem, condition: Condition) -> Vec<Suspect> {
-    match &problem.objects[..] {
-        [master] => vec![(condition.name, Object::agent(&master.name))],
-        _ => Vec::new(),
+/// The agents on the nodes of masters, if each of those agents has the condition.
+fn same_nodes(inspector: &Inspector<'_>, problem: &Problem, condition: Condition) -> Vec<Suspect> {
+    let agents = inspector.view.state.offers.agents().map(|(id, _)| id);
+    let failing = of_agents(inspector, agents);
+    let own = problem
+        .objects
+        .iter()
+        .map(|it| (condition.name, Object::agent(&it.name)));
+    let own = Vec::from_iter(own);
+    match own.iter().all(|it| failing.contains(it)) {
+        true => own,
+        false => Vec::new(),
     }
 }
 

@@ -7,6 +7,7 @@ use shoal_api::Resources;
 use shoal_builtin::services::{ActionKind, Done};
 use shoal_master::State;
 use shoal_v1::overview::{Allocation, Capacity, ClusterSummary, RecentChange};
+use shoal_v1::status::by_cause;
 
 use super::{Call, Inspector, Outcome, observe};
 use crate::limits::{SUMMARY_CHANGES, SUMMARY_PROBLEMS};
@@ -19,10 +20,15 @@ impl Call<'_> {
             let inspector = Inspector::new(view, &sight, observe(&api, view));
             let mut all = inspector.overview();
             let problem_count = all.problems.len();
+            let cause_count = by_cause(&all.problems).len();
+            // The effects of one cause must not displace the other causes.
+            all.problems.sort_by_key(|it| it.id != it.cause);
             all.problems.truncate(SUMMARY_PROBLEMS);
+            all.problems.sort_by_key(|it| it.severity);
             ClusterSummary {
                 problems: all.problems,
                 problem_count,
+                cause_count,
                 nodes: all.nodes,
                 services: count(all.services.into_iter().map(|service| service.state)),
                 jobs: count(all.jobs.into_iter().map(|job| job.state)),
