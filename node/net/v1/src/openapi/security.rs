@@ -7,6 +7,7 @@ use super::Operation;
 use crate::ingress::{Ingress, IngressChange, IngressRenewal, IngressWildcard, IssuerDefinition};
 use crate::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 use crate::lifecycle::{ClusterStatus, ConfineImages, Enforce, NodeEntry, NodeList};
+use crate::secrets::SecretUsers;
 use crate::teams::{HostnameList, HostnameRelease, Team, TeamChange, TeamList};
 use crate::tokens::{CreatedToken, NewToken, RevokedToken, TokenExtension, TokenInfo, TokenList};
 
@@ -96,6 +97,9 @@ fn secrets() -> Vec<Operation> {
         Operation::get("secrets/{secret}", "Get the value of a secret")
             .query::<u64>("version", "The version. The latest by default.")
             .returns::<Revealed>(),
+        Operation::get("secrets/{secret}/users", "List what refers to a secret")
+            .paged()
+            .returns::<SecretUsers>(),
         Operation::post("secrets/{secret}/set", "Store a new version of a secret")
             .takes::<NewValue>()
             .returns::<Stored>(),
