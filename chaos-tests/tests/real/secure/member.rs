@@ -25,7 +25,7 @@ fn a_member_follows_rotations_and_is_nothing_else() {
     let refused = said(&join.output().unwrap());
     assert!(refused.contains("grants member, not agent"), "{refused}");
     let report = cluster.set_up("db", &["join", token.trim()]);
-    assert_eq!(report["roles"][0], "member");
+    assert_eq!(report["roles"], serde_json::json!([]));
     until("the member is recorded", SOON, || {
         let log = cluster.log(FIRST);
         let is_recorded = |it: &str| it.contains("recorded a live") && it.contains("db");

@@ -6,13 +6,20 @@ use serde::Serialize;
 use shoal_cli::list::confirm;
 use shoal_cli::output::OutputForm;
 use shoal_host::failure::Failure;
-use shoal_host::roles::NodeRole;
+use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_pki::TrustStore;
 use shoal_v1::join_tokens::{CreatedJoinToken, role_names};
 
 use crate::launch::Launch;
 use crate::plan::{Plan, Stage};
 use crate::token::{MEMBER_NOTICE, describe};
+
+/// The roles of a node in a report. A plain member has none.
+pub(crate) fn listed_roles(roles: NodeRoles) -> Vec<String> {
+    let mut names = role_names(roles);
+    names.retain(|it| it != NodeRole::Member.as_str());
+    names
+}
 
 /// The result of a command. `-o json` prints its fields and `launch`.
 #[derive(Debug, Serialize)]
@@ -47,7 +54,7 @@ impl Report {
         Report {
             name: plan.node.name.to_string(),
             node: identity.node.to_string(),
-            roles: role_names(plan.node.roles),
+            roles: listed_roles(plan.node.roles),
             site: identity.site,
             changed: !matches!(plan.stage, Stage::Enrolled(_)),
             config: plan.layout.config.clone(),
@@ -67,7 +74,10 @@ impl Report {
     }
 
     fn text(&self, launch: Launch) -> String {
-        let node = format!("{} ({})", self.name, self.roles.join(","));
+        let node = match self.roles.join(",").as_str() {
+            "" => format!("{} (member)", self.name),
+            roles => format!("{} ({roles})", self.name),
+        };
         let mut lines = vec![match (self.changed, &self.join_tokens) {
             (true, Some(_)) => format!("Initialized the cluster on node {node}."),
             (true, None) => format!("Node {node} has joined the cluster."),
@@ -89,7 +99,7 @@ impl Report {
                     .to_owned(),
             );
         }
-        if self.roles == [NodeRole::Member.as_str()] {
+        if self.roles.is_empty() {
             lines.push(format!("\n{MEMBER_NOTICE}"));
         }
         lines.push(format!("\n{}", self.status(launch)));

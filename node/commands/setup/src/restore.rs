@@ -21,7 +21,6 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
 use shoal_pki::{Authority, Bundle, ClusterKey, TrustStore};
-use shoal_v1::join_tokens::role_names;
 use shoal_v1::warning::Code;
 
 use crate::files::{self, cannot, pki_failure};
@@ -311,7 +310,13 @@ impl Restored {
         let tokens = tokens.map(|(id, it)| (id, it.name, vec![it.role]));
         let nodes = records.list::<NodeRecord>();
         let nodes = nodes.filter(|(_, it)| it.evicted.is_none());
-        let nodes = nodes.map(|(id, it)| (id, it.name, role_names(NodeRoles::from_bits(it.roles))));
+        let nodes = nodes.map(|(id, it)| {
+            (
+                id,
+                it.name,
+                crate::report::listed_roles(NodeRoles::from_bits(it.roles)),
+            )
+        });
         let trusted = |(id, name, roles): (&str, _, _)| Trusted {
             id: id.to_owned(),
             name,
