@@ -53,6 +53,8 @@ standby = 1
 """
 # Shoal's own timeouts, which no scale shortens: to notice a dead node, and to end a notification.
 DETECTION_SECONDS = 180
+# An agent reports an idle tunnel to a dead peer after three minutes, and the messages about that take longer.
+FAULT_SECONDS = 270
 # A change of leader may delay a heartbeat by less than this.
 HEARTBEAT_GAP_SECONDS = 30
 
@@ -106,6 +108,7 @@ class Trial:
         self.await_messages(expected, "firing", "problem")
         # Longer than the effects take to fire.
         self.wait(7)
+        time.sleep(max(0, start + FAULT_SECONDS - time.monotonic()))
         step(f"active: {sorted({(it['alertname'], it['cause'], it['alertstate'], it.get('effect', '')) for it in self.monitor.active()})}")
         self.expect("Alertmanager during the fault", [it["status"] for it in self.inbox.alerts], ["firing"])
         step("repairing")
