@@ -126,12 +126,13 @@ async fn measure(site: &mut Site, image: &[u8], duration: Duration) -> io::Resul
 /// Replays a day of the usage history on the disk of the last box. In real time, metadata is written back between batches.
 fn history_written(site: &Site) -> io::Result<Figure> {
     let disk = site.path(&format!("disk{BOXES}"));
+    let directory = disk.join("history");
+    fs::create_dir(&directory)?;
     let root = fs::File::open(&disk)?;
     let write_back = || Ok(rustix::fs::syncfs(&root)?);
     write_back()?;
     let before = site.disks()?[SITE_BOXES].written;
-    usage::replay_day(&disk.join("history"), write_back)
-        .map_err(|it| io::Error::other(it.error))?;
+    usage::replay_day(&directory, write_back).map_err(|it| io::Error::other(it.error))?;
     let written = site.disks()?[SITE_BOXES].written - before;
     Ok(Figure::new(
         "footprint.history_written",
