@@ -161,6 +161,9 @@ pub struct Report {
     /// The [`DEFAULT_RANGES`] that overlap its host's routes or Docker's pools. Empty while it has a table.
     #[prost(message, repeated, tag = "115")]
     pub occupied: Vec<Subnet>,
+    /// The names of the peers whose tunnels are down, if those are its only problems.
+    #[prost(string, repeated, tag = "116")]
+    pub silent_peers: Vec<String>,
 }
 
 impl Table {

@@ -14,3 +14,5 @@ pub const ROUTES_ARRIVALS: usize = 1024;
 pub const ROUTES_FAILURE_CHARS: usize = 300;
 /// Problems with private networks that a master keeps for one agent. It drops the others.
 pub const NETWORK_PROBLEMS: usize = 8;
+/// Peers that an agent may name as silent. More: its problem is reported whatever the state of those peers. Ours.
+pub const SILENT_PEERS: usize = 1_000;

@@ -25,6 +25,8 @@ pub struct Hub {
     pub tunnels: watch::Sender<BTreeMap<NodeId, Tunnel>>,
     /// The problems of each agent.
     pub problems: Reports<Vec<String>>,
+    /// The peers that each agent cannot reach, if it has no other problem.
+    pub silent_peers: Reports<Vec<String>>,
     /// The default ranges that each agent's host already uses.
     pub occupied: Reports<Vec<Subnet>>,
 }
@@ -71,6 +73,7 @@ impl Hub {
             tunnel,
             problems,
             occupied,
+            silent_peers,
         } = report.unwrap_or_default();
         let known = DEFAULT_RANGES
             .into_iter()
@@ -83,6 +86,9 @@ impl Hub {
             self.tunnels
                 .send_modify(|all| drop(all.insert(node, tunnel)));
         }
+        let is_listed = (1..=limits::SILENT_PEERS).contains(&silent_peers.len());
+        let names = is_listed.then(|| silent_peers.iter().map(|it| printable(it)).collect());
+        self.silent_peers.set(node, stamp, names);
         let kept = problems
             .iter()
             .take(limits::NETWORK_PROBLEMS)

@@ -30,3 +30,5 @@ pub const STATUS_HUNG_RUN: Duration = Duration::from_secs(3_600);
 pub const LOST_WRITES_WARNING: Duration = Duration::from_secs(24 * 3600);
 /// An API token with fewer days left is about to expire, if it was created for more than twice as long. Ours.
 pub const TOKEN_DAYS: i64 = 14;
+/// How long the tunnels to an agent may stay down after it has connected. Ours: a handshake and a probe.
+pub const TUNNEL_RECOVERY: Duration = Duration::from_secs(30);

@@ -97,6 +97,8 @@ pub struct AgentReports {
     pub site_faults: BTreeMap<NodeId, Vec<Fault>>,
     /// Its problems with private networks.
     pub networks: BTreeMap<NodeId, Arc<Vec<String>>>,
+    /// The peers that it cannot reach, if those are its only problems with private networks.
+    pub silent_peers: BTreeMap<NodeId, Arc<Vec<String>>>,
     /// Its problems with forwarding logs and metrics.
     pub forwarding: BTreeMap<NodeId, Arc<Forwarding>>,
     /// Its problem with an NFS server.
@@ -115,6 +117,7 @@ impl AgentReports {
             failures,
             broken_paths: hub.broken_paths.by_node(),
             networks: hub.networks.problems.by_node(),
+            silent_peers: hub.networks.silent_peers.by_node(),
             forwarding: hub.forwarding.by_node(),
             nfs: hub.nfs.by_node(),
             floating: Vec::from_iter(floating.into_iter().map(|(agent, it)| (agent.clone(), it))),

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex};
 use shoal_host::clock::next_tick;
 use shoal_host::stop::Stop;
 use shoal_site::network::{self, DEFAULT_RANGES};
+use shoal_wireguard::PeerStatus;
 use tokio::net::lookup_host;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -34,7 +35,7 @@ pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop)
     }
 }
 
-async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex<Option<String>>) {
+async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex<Vec<PeerStatus>>) {
     let mut table = channels.table.clone();
     let mut next_check = Instant::now();
     loop {
@@ -60,9 +61,9 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
         let is_idle = matches!(outcome, Ok(None));
         let routes = outcome.clone().ok().flatten().or_else(host_routes);
         let unrepaired = lock(&networks.leases.failure).clone();
-        let failure = outcome.err().or_else(|| lock(silent).clone());
-        let problems = unrepaired.into_iter().chain(failure).collect();
-        report(channels, &routes.unwrap_or_default(), problems);
+        let problems = unrepaired.into_iter().chain(outcome.err()).collect();
+        let silent = lock(silent).clone();
+        report(channels, &routes.unwrap_or_default(), problems, silent);
         tokio::select! {
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
@@ -72,8 +73,8 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
     }
 }
 
-/// Keeps the problem of a silent tunnel in `silent`. It sleeps while no counter changes.
-async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
+/// Keeps the peers of silent tunnels in `silent`. It sleeps while no counter changes.
+async fn watch_tunnels(channels: &Channels, silent: &Mutex<Vec<PeerStatus>>) {
     let (mut status, mut silence) = (channels.status.clone(), Silence::default());
     while status.changed().await.is_ok() {
         let tunnels = status
@@ -81,8 +82,8 @@ async fn watch_tunnels(channels: &Channels, silent: &Mutex<Option<String>>) {
             .as_ref()
             .and_then(|it| it.wireguard.clone());
         let found = silence.check(tunnels).await;
-        *lock(silent) = found;
-        if lock(silent).is_some() {
+        *lock(silent) = found.unwrap_or_default();
+        if !lock(silent).is_empty() {
             status.mark_changed();
         }
         sleep_until(next_tick(limits::ROUTER_CHECK)).await;
@@ -170,7 +171,12 @@ async fn resolve_hosts(networks: &Networks, channels: &Channels) {
     }
 }
 
-fn report(channels: &Channels, routes: &[Subnet], mut problems: Vec<String>) {
+fn report(
+    channels: &Channels,
+    routes: &[Subnet],
+    mut problems: Vec<String>,
+    mut down: Vec<PeerStatus>,
+) {
     let range = channels
         .table
         .borrow()
@@ -187,15 +193,24 @@ fn report(channels: &Channels, routes: &[Subnet], mut problems: Vec<String>) {
         problems.extend(clash(range, routes));
         if let Some(status) = &*channels.status.borrow() {
             problems.push(status.error.clone());
-            problems.extend(status.wireguard.iter().filter_map(tunnel_problem));
+            problems.extend(status.wireguard.iter().map(|it| it.error.clone()));
+            let expired = status.peers().iter().filter(|it| it.down);
+            down.retain(|it| expired.clone().all(|other| other.address != it.address));
+            down.extend(expired.cloned());
         }
     }
     problems.retain(|problem| !problem.is_empty());
+    let names = down.iter().filter(|_| problems.is_empty());
+    let silent_peers = Vec::from_iter(names.map(|it| it.name.clone()));
+    problems.extend(tunnel_problem(&down));
     channels.report.send_if_modified(|report| {
         for problem in problems.iter().filter(|it| !report.problems.contains(it)) {
             tracing::warn!(problem, "private networks are impaired");
         }
-        let has_changed = report.problems != problems || report.occupied != occupied;
+        let has_changed = report.problems != problems
+            || report.occupied != occupied
+            || report.silent_peers != silent_peers;
+        report.silent_peers = silent_peers;
         (report.problems, report.occupied) = (problems, occupied);
         has_changed
     });
@@ -224,13 +239,9 @@ fn clash(range: Subnet, routes: &[Subnet]) -> Option<String> {
     ))
 }
 
-fn tunnel_problem(status: &shoal_wireguard::Status) -> Option<String> {
-    if !status.error.is_empty() {
-        return Some(status.error.clone());
-    }
-    let mut down = status.peers.iter().filter(|peer| peer.down);
-    let first = down.next()?;
-    let more = match down.count() {
+fn tunnel_problem(down: &[PeerStatus]) -> Option<String> {
+    let (first, others) = down.split_first()?;
+    let more = match others.len() {
         0 => String::new(),
         count => format!(" (and {count} more)"),
     };

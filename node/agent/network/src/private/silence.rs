@@ -22,16 +22,18 @@ struct Traffic {
 }
 
 impl Silence {
-    /// Probes the peers that have not replied to traffic, and describes one that is silent. It takes up to 3 s.
-    pub async fn check(&mut self, status: Option<Status>) -> Option<String> {
+    /// Probes the peers that have not replied to traffic, and returns those that are silent. It takes up to 3 s.
+    pub async fn check(&mut self, status: Option<Status>) -> Option<Vec<PeerStatus>> {
         let mut status = status?;
         status.peers = Some(self.suspects(status.peers)).filter(|it| !it.is_empty())?;
         let probing = tokio::task::spawn_blocking(move || shoal_wireguard::probe(&status).ok());
-        let mut probes = probing.await.ok()??.into_iter();
-        let PeerStatus { name, endpoint, .. } = probes.find(|it| it.largest.is_none())?.peer;
-        Some(format!(
-            "the tunnel to {name} is down: allow UDP to {endpoint}"
-        ))
+        let probes = probing.await.ok()??.into_iter();
+        Some(
+            probes
+                .filter(|it| it.largest.is_none())
+                .map(|it| it.peer)
+                .collect(),
+        )
     }
 
     fn suspects(&mut self, mut peers: Vec<PeerStatus>) -> Vec<PeerStatus> {

@@ -150,6 +150,7 @@ fn unreported(own: &Report, networks: &Networks, me: NodeId, boot: u64) -> Repor
         tunnel: tunnel.filter(|own| peer.is_some_and(|it| it.tunnel.as_ref() != Some(own))),
         problems: own.problems.clone(),
         occupied: own.occupied.clone(),
+        silent_peers: own.silent_peers.clone(),
     }
 }
 

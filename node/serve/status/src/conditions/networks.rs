@@ -1,20 +1,32 @@
 //! The problems of private networks: what agents report, and exhausted ranges.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::conditions::PRIVATE_NETWORK_FAILING;
 use shoal_api::NodeId;
 use shoal_controllers::networks::Range;
 use shoal_master::State;
 use shoal_master::networks::{CLUSTER, Pool, address_of};
+use shoal_offers::Presence;
 use shoal_v1::status::{Problem, Severity};
 
 use super::{Inspector, problem};
+use crate::limits::TUNNEL_RECOVERY;
 
 pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
     let (state, reports) = (&inspector.view.state, &inspector.observed.agents.networks);
+    let (absent, silent) = (
+        absent_agents(inspector),
+        &inspector.observed.agents.silent_peers,
+    );
+    let is_explained = |node| {
+        silent
+            .get(node)
+            .is_some_and(|all| all.iter().all(|it| absent.contains(it.as_str())))
+    };
     let reports = reports
         .iter()
+        .filter(|(node, _)| !is_explained(node))
         .filter_map(|(node, all)| Some((*node, all.first()?.as_str())));
     let unregistered = unregistered(state).map(|node| {
         (
@@ -61,6 +73,20 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         ))
     });
     reported.into_iter().chain(full).collect()
+}
+
+/// The agents to which no tunnel is expected. Their absence is a problem of its own.
+fn absent_agents<'a>(inspector: &Inspector<'a>) -> BTreeSet<&'a str> {
+    let all = inspector.view.state.offers.agents().map(|(_, row)| row);
+    let absent = all.filter(|row| match row.presence {
+        Presence::Connected { since, .. }
+        | Presence::Full { since, .. }
+        | Presence::ReadOnly { since, .. } => inspector.observed.now < since + TUNNEL_RECOVERY,
+        Presence::Disconnected { .. }
+        | Presence::Unreachable { .. }
+        | Presence::ShuttingDown { .. } => true,
+    });
+    absent.map(|row| row.info.name.as_str()).collect()
 }
 
 /// The agents that have started tasks although the ledger lacks their key.

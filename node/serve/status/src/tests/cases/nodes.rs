@@ -149,6 +149,19 @@ pub(super) fn private_network_failing(case: &mut Case) {
     let report = Arc::new(vec!["its bridge is down".to_owned()]);
     case.observe(move |it| it.agents.networks = [(node("a"), Arc::clone(&report))].into());
     case.fires(Error, &[]);
+    case.add("b");
+    let peers = Arc::new(vec!["b".to_owned()]);
+    case.observe(move |it| {
+        let report = Arc::new(vec!["the tunnel to b is down".to_owned()]);
+        it.agents.networks = [(node("a"), report)].into();
+        it.agents.silent_peers = [(node("a"), Arc::clone(&peers))].into();
+        it.now = it.now + std::time::Duration::from_secs(3_600);
+    });
+    case.fires(Error, &[]);
+    case.kill("b");
+    case.is_quiet();
+    case.revive("b");
+    case.fires(Error, &[]);
     case.kill("a");
     case.is_quiet();
 }
