@@ -44,6 +44,8 @@ pub struct Problem {
     pub objects: Vec<Object>,
     /// The objects that cannot report while it lasts, so that the absence of their other problems proves nothing.
     pub silences: Vec<Object>,
+    /// The objects whose problems may be passing effects of it, so that they are reported only if they last.
+    pub disturbs: Vec<Object>,
     /// What is wrong.
     pub message: String,
     /// The command to run next.

@@ -261,3 +261,16 @@ fn without_a_subscriber_the_reported_problems_are_forgotten_silently() {
     assert_eq!(view.state.records.list::<Incident>().count(), 0);
     assert_eq!(queued(&view.state).len(), 1);
 }
+
+#[test]
+fn a_disturbed_agent_is_reported_only_if_it_stays_away() {
+    let mut master = warning("missing", "master", &["m1"]);
+    master.disturbs = dead(&["a1"]).objects;
+    let timeline = |back| vec![(100..3_600, master.clone()), (100..back, dead(&["a1"]))];
+    let missing = "115 warning: missing (master m1)";
+    assert_eq!(sent(timeline(145), &[]), [missing]);
+    assert_eq!(
+        sent(timeline(3_600), &[]),
+        [missing, "220 warning: dead (agent a1)"]
+    );
+}

@@ -169,6 +169,11 @@ impl Tracker {
 
     fn observe_effects(&mut self, now: Instant, problems: &[Problem]) {
         for problem in problems {
+            for object in &problem.disturbs {
+                let (as_effect, seen) = (now, now);
+                self.affected
+                    .insert(victim("", Some(object)), Affected { as_effect, seen });
+            }
             for (key, object) in incidents(problem) {
                 let victim = victim(&key, object);
                 if problem.cause != problem.id {

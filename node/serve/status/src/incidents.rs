@@ -34,12 +34,30 @@ impl Inspector<'_> {
             is_error: problem.severity == Severity::Error,
             objects: problem.objects.iter().map(named).collect(),
             silences: self.silenced_by(&problem).iter().map(named).collect(),
+            disturbs: self.disturbed_by(&problem).iter().map(named).collect(),
             id: problem.id,
             cause: problem.cause,
             condition: problem.condition,
             message: problem.message,
             next: problem.next,
         }
+    }
+
+    /// The agents of a site notice the loss of their master slowly, and are disconnected until then.
+    fn disturbed_by(&self, problem: &Problem) -> Vec<Object> {
+        if problem.condition != MASTER_MISSING.name {
+            return Vec::new();
+        }
+        let agents = self.view.state.offers.agents().map(|(_, it)| it);
+        let away = agents.filter(|it| !it.is_connected() && it.info.is_confined());
+        let objects = away.flat_map(|it| {
+            it.info
+                .site()
+                .map(Object::site)
+                .into_iter()
+                .chain([Object::agent(&it.info.name)])
+        });
+        objects.collect()
     }
 
     /// The objects whose state is unknown during a problem.
