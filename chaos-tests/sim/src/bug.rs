@@ -309,7 +309,10 @@ pub const INJECTIONS: &[Injection] = {
         injection(
             World::Controllers,
             ControllersIgnoreConflicts,
-            &[ROLLOUTS_KEEP_THEIR_WAVES],
+            &[
+                ROLLOUTS_KEEP_THEIR_WAVES,
+                crate::invariants::ROLLOUTS_REMOVE_ON_REQUEST,
+            ],
         ),
         injection(
             World::Controllers,
