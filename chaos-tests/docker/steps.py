@@ -58,6 +58,9 @@ class Trial:
         else:
             self.start_ticks[probe] = int(probe.ask("read /proc/self/stat").split()[21])
             self.found_db[probe] = probe.ask("resolve db") != "ENOENT"
+            if "expose" in self.project.keys and probe.service == self.project.app:
+                # A server opens its exposed port when it starts, and an update waits for that.
+                probe.ask("listen 0.0.0.0 7000")
             self.probes.append(probe)
             if probe.service == "setup":
                 time.sleep(STOP_SECONDS)
