@@ -100,7 +100,8 @@ class Upgrade:
         self.cluster.binary = self.new
         self.upgrade(self.cluster.hosts[0])
         self.cluster.until_caught_up()
-        self.cluster.shoal("upgrade", "finalize", cwd=self.cluster.directory)
+        # The master records its new version a moment after it has started.
+        until("the level rises", lambda: self.cluster.shoal("upgrade", "finalize", cwd=self.cluster.directory))
         self.until_served(1)
 
         step("the database's box is upgraded in the dark, and loses power")
