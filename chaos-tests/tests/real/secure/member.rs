@@ -7,7 +7,7 @@ use crate::cluster::said;
 use crate::nodes::SOON;
 use crate::wait::{check, until};
 
-/// Waits until `shoal status` prints a text, or until it does not.
+/// Waits until `shoal status` prints a string, or until it does not.
 fn until_status(cluster: &SecureCluster, text: &str, is_printed: bool) {
     until(&format!("status has {text}: {is_printed}"), SOON, || {
         let status = cluster.json(&["status"])?.to_string();

@@ -29,7 +29,7 @@ pub struct Queued {
     pub object: String,
     /// The name of its event.
     pub event: String,
-    /// Who receives it, if it is about a problem.
+    /// The channels that receive it, if it is about a problem.
     pub audience: Option<Audience>,
     /// The names of the channels that have received it.
     pub delivered: BTreeSet<String>,

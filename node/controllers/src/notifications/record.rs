@@ -49,7 +49,7 @@ pub struct ServiceNotification {
 /// The beginning or the end of a problem.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct ProblemNotice {
-    /// Who receives it.
+    /// The channels that receive it.
     #[prost(message, required, tag = "1")]
     pub audience: Audience,
     /// The name of the condition.

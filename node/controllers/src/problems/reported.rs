@@ -17,7 +17,7 @@ pub struct Incident {
     /// Absent for a problem that names no object.
     #[prost(message, optional, tag = "3")]
     pub object: Option<Object>,
-    /// Who was notified, and is notified of its end.
+    /// The channels that were notified of its beginning, and are notified of its end.
     #[prost(message, required, tag = "4")]
     pub audience: Audience,
     /// When it was first reported, in nanoseconds since 1970.

@@ -50,7 +50,7 @@ enum Scope {
     Workloads,
 }
 
-/// Who sees a row's problems.
+/// The callers that may see a row's problems.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Visibility {
     Everyone,
