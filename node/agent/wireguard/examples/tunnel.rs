@@ -30,6 +30,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         port: DEFAULT_PORT.into(),
         mtu: 0,
         namespace: String::new(),
+        endpoint: String::new(),
         address: address.parse::<Ipv4Addr>()?.into(),
         routes,
         peers: vec![peer],

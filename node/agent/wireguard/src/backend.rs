@@ -18,8 +18,8 @@ pub trait Backend: Send {
     /// Sets the private key and the port. A change may remove all peers.
     fn listen(&mut self, identity: Identity) -> io::Result<()>;
     fn peers(&self) -> io::Result<BTreeMap<Key, Observed>>;
-    /// Adds or updates a peer. A new peer starts a handshake. `None` keeps the current endpoint.
-    fn set(&self, key: &Key, endpoint: Option<SocketAddr>, allowed: &[Subnet]) -> io::Result<()>;
+    /// Adds or updates a peer. A new peer with keepalives starts a handshake.
+    fn set(&self, key: &Key, settings: Settings<'_>) -> io::Result<()>;
     /// Removes a peer with its sessions.
     fn remove(&self, key: &Key) -> io::Result<()>;
     fn dropped_packets(&self) -> u64;
@@ -31,6 +31,15 @@ pub trait Backend: Send {
     fn hand_over(&mut self) -> io::Result<(Option<Worker>, Descriptors)> {
         Ok((None, Descriptors::new()))
     }
+}
+
+/// What a backend is told about a peer.
+#[derive(Clone, Copy)]
+pub struct Settings<'a> {
+    /// `None` keeps the current one.
+    pub endpoint: Option<SocketAddr>,
+    pub allowed: &'a [Subnet],
+    pub has_keepalives: bool,
 }
 
 /// What a backend knows about a peer.

@@ -39,6 +39,9 @@ pub struct Config {
     /// in the caller's.
     #[prost(string, tag = "8")]
     pub namespace: String,
+    /// This host's [`Peer::endpoint`]. After a change, all tunnels get keepalives until their peers reach it again.
+    #[prost(string, tag = "9")]
+    pub endpoint: String,
 }
 
 /// The other end of a tunnel.

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant};
 
 use shoal_netlink::route::Netlink;
 
-use crate::backend::{Backend, Descriptors};
+use crate::backend::{Backend, Descriptors, Observed, Settings};
 use crate::config::{Desired, Peer};
+use crate::dial_back::DialBacks;
 use crate::kernel::Kernel;
 use crate::key::Key;
 use crate::limits;
@@ -38,13 +39,18 @@ struct Attached {
     link: Link,
     backend: Box<dyn Backend>,
     peers: BTreeMap<Key, Applied>,
+    dial_backs: DialBacks,
 }
 
 struct Applied {
     peer: Peer,
-    /// When this boot of the peer last had a session, or else was first configured.
+    /// When this boot of the peer last had a session or needed none, or else was first configured.
     alive: Instant,
     created: Instant,
+    /// Whether its keepalives are off.
+    on_demand: bool,
+    /// At the last reconciliation.
+    sent_bytes: u64,
 }
 
 impl Device {
@@ -131,6 +137,8 @@ impl Device {
         // All steps run, so that no failure keeps a removed peer connected.
         let listening = attached.backend.listen(*identity);
         let routed = attached.link.configure(&netlink, config, self.mtu);
+        attached.dial_backs.set_endpoint(&config.endpoint);
+        attached.dial_backs.collect(Instant::now());
         let peered = attached.update_peers(peers, Instant::now());
         let forwarding = attached.backend.forward();
         listening
@@ -138,13 +146,7 @@ impl Device {
             .and(peered)
             .and(forwarding)
             .map_err(explain)?;
-        if attached.responder.as_ref().map(|it| it.0) != Some(config.address) {
-            let responder = namespace
-                .enter(|| probe::respond(name, config.address.into()))
-                .map_err(|it| format!("cannot answer probes on UDP port {PROBE_PORT}: {it}"))?;
-            attached.responder = Some((config.address, responder));
-        }
-        Ok(())
+        attached.serve_peers(&self.desired)
     }
 
     pub fn status(&self) -> Status {
@@ -197,6 +199,7 @@ impl Attached {
             link,
             backend,
             peers: BTreeMap::new(),
+            dial_backs: DialBacks::default(),
         })
     }
 
@@ -205,33 +208,85 @@ impl Attached {
         for key in observed.keys().filter(|key| !desired.contains_key(*key)) {
             self.backend.remove(key)?;
         }
-        self.peers.retain(|key, _| desired.contains_key(key));
+        for (key, _) in (self.peers).extract_if(.., |key, _| !desired.contains_key(key)) {
+            self.dial_backs.forget(&key);
+        }
         for (key, peer) in desired {
-            let has_session = observed.get(key).is_some_and(|it| it.session_age.is_some());
-            if let Some(applied) = self.peers.get_mut(key).filter(|_| has_session) {
+            self.update_peer(key, peer, observed.get(key), now)?;
+        }
+        Ok(())
+    }
+
+    fn update_peer(
+        &mut self,
+        key: &Key,
+        peer: &Peer,
+        observed: Option<&Observed>,
+        now: Instant,
+    ) -> io::Result<()> {
+        let seen = observed.copied().unwrap_or_default();
+        let has_session = seen.session_age.is_some();
+        if let Some(applied) = self.peers.get_mut(key) {
+            if has_session || applied.on_demand {
                 applied.alive = now;
             }
-            let applied = self.peers.get(key);
-            let has_rebooted = applied.is_some_and(|it| it.peer.boot != peer.boot);
-            // Recreating a silent peer covers a reboot that no master reported, and an outdated
-            // learned endpoint.
-            let is_stuck = !has_session
-                && applied.is_none_or(|it| now - it.created.max(it.alive) >= limits::RECREATE);
-            let is_new = has_rebooted || is_stuck || !observed.contains_key(key);
-            if is_new {
-                self.backend.remove(key)?;
-            } else if applied.is_some_and(|it| it.peer == *peer) {
-                continue;
+            // Keepalives repeat a failed handshake until it succeeds or the peer is down.
+            let sent_before = std::mem::replace(&mut applied.sent_bytes, seen.sent_bytes);
+            if !has_session && seen.sent_bytes > sent_before {
+                self.dial_backs.forget(key);
             }
-            let has_moved = applied.is_some_and(|it| it.peer.endpoint != peer.endpoint);
-            let endpoint = peer.socket_address().filter(|_| is_new || has_moved);
-            self.backend.set(key, endpoint, &peer.allowed_ips)?;
-            let applied = Applied {
-                peer: peer.clone(),
-                alive: applied.filter(|_| !has_rebooted).map_or(now, |it| it.alive),
-                created: applied.filter(|_| !is_new).map_or(now, |it| it.created),
-            };
-            self.peers.insert(*key, applied);
+        }
+        let applied = self.peers.get(key);
+        let has_rebooted = applied.is_some_and(|it| it.peer.boot != peer.boot);
+        let has_moved = applied.is_some_and(|it| it.peer.endpoint != peer.endpoint);
+        // Recreating a silent peer covers a reboot that no master reported, and an outdated
+        // learned endpoint.
+        let is_stuck = !has_session
+            && applied.is_none_or(|it| now - it.created.max(it.alive) >= limits::RECREATE);
+        let is_new = has_rebooted || is_stuck || observed.is_none();
+        if is_new || has_moved {
+            self.dial_backs.forget(key);
+        }
+        let on_demand = self.dial_backs.has_arrived(key);
+        if is_new {
+            self.backend.remove(key)?;
+        } else if applied.is_some_and(|it| it.peer == *peer && it.on_demand == on_demand) {
+            return Ok(());
+        }
+        let settings = Settings {
+            endpoint: peer.socket_address().filter(|_| is_new || has_moved),
+            allowed: &peer.allowed_ips,
+            has_keepalives: !on_demand,
+        };
+        self.backend.set(key, settings)?;
+        let applied = Applied {
+            peer: peer.clone(),
+            alive: applied.filter(|_| !has_rebooted).map_or(now, |it| it.alive),
+            created: applied.filter(|_| !is_new).map_or(now, |it| it.created),
+            on_demand,
+            sent_bytes: if is_new { 0 } else { seen.sent_bytes },
+        };
+        self.peers.insert(*key, applied);
+        Ok(())
+    }
+
+    /// Answers probes and the peers' requests to dial back, and sends this host's own requests.
+    fn serve_peers(&mut self, desired: &Desired) -> Result<(), String> {
+        let Desired { config, peers, .. } = desired;
+        let (name, address) = (&config.interface, config.address.into());
+        if self.responder.as_ref().map(|it| it.0) != Some(config.address) {
+            let responder = (self.namespace)
+                .enter(|| probe::respond(name, address, self.dial_backs.requests.clone()))
+                .map_err(|it| format!("cannot answer probes on UDP port {PROBE_PORT}: {it}"))?;
+            self.responder = Some((config.address, responder));
+        }
+        let outcome = self.backend.peers().and_then(|observed| {
+            let open = || self.namespace.enter(|| probe::bind(name, address, 0));
+            self.dial_backs.answer(peers, &observed);
+            (self.dial_backs).request((peers, &observed), open, Instant::now())
+        });
+        if let Err(error) = outcome {
+            tracing::debug!(%error, "cannot test which tunnels need keepalives");
         }
         Ok(())
     }
@@ -247,7 +302,10 @@ impl Attached {
                 handshake_age_seconds: seen.session_age.map(|it| it.as_secs()),
                 received_bytes: seen.received_bytes,
                 sent_bytes: seen.sent_bytes,
-                down: seen.session_age.is_none() && now - applied.alive >= limits::DOWN,
+                down: seen.session_age.is_none()
+                    && !applied.on_demand
+                    && now - applied.alive >= limits::DOWN,
+                on_demand: applied.on_demand,
             }
         });
         let mut peers: Vec<_> = peers.collect();
@@ -258,26 +316,27 @@ impl Attached {
 
 #[cfg(test)]
 mod tests {
-    use std::cell::RefCell;
-    use std::net::SocketAddr;
+    use std::sync::{Arc, Mutex};
 
     use super::*;
-    use crate::backend::Observed;
-    use crate::config::{Identity, Subnet};
+    use crate::config::Identity;
+    use crate::worker::lock;
 
-    impl Backend for RefCell<BTreeMap<Key, Observed>> {
+    type Fake = Arc<Mutex<BTreeMap<Key, Observed>>>;
+
+    impl Backend for Fake {
         fn listen(&mut self, _: Identity) -> io::Result<()> {
             Ok(())
         }
         fn peers(&self) -> io::Result<BTreeMap<Key, Observed>> {
-            Ok(self.borrow().clone())
+            Ok(lock(self).clone())
         }
-        fn set(&self, key: &Key, endpoint: Option<SocketAddr>, _: &[Subnet]) -> io::Result<()> {
-            self.borrow_mut().entry(*key).or_default().endpoint = endpoint;
+        fn set(&self, key: &Key, settings: Settings<'_>) -> io::Result<()> {
+            lock(self).entry(*key).or_default().endpoint = settings.endpoint;
             Ok(())
         }
         fn remove(&self, key: &Key) -> io::Result<()> {
-            self.borrow_mut().remove(key);
+            lock(self).remove(key);
             Ok(())
         }
         fn dropped_packets(&self) -> u64 {
@@ -285,33 +344,60 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_silent_peer_is_reported_down_and_returns_to_its_configured_endpoint() {
-        let (configured, learned) = ("192.0.2.1:1", "192.0.2.2:2");
+    const KEY: Key = [1; 32];
+    const CONFIGURED: &str = "192.0.2.1:1";
+
+    /// A device with one peer that has no session, and the state of its backend.
+    fn attach(now: Instant) -> (Attached, BTreeMap<Key, Peer>, Fake) {
+        let backend = Fake::default();
         let mut attached = Attached {
             responder: None,
             namespace: Namespace::default(),
             link: Link::new(1, Kind::Tun),
-            backend: Box::new(RefCell::new(BTreeMap::new())),
+            backend: Box::new(backend.clone()),
             peers: BTreeMap::new(),
+            dial_backs: DialBacks::default(),
         };
         let peer = Peer {
-            endpoint: configured.into(),
+            endpoint: CONFIGURED.into(),
             ..Peer::default()
         };
-        let (desired, start) = (BTreeMap::from([([1; 32], peer)]), Instant::now());
-        attached.update_peers(&desired, start).unwrap();
-        attached
-            .backend
-            .set(&[1; 32], learned.parse().ok(), &[])
-            .unwrap();
+        let desired = BTreeMap::from([(KEY, peer)]);
+        attached.update_peers(&desired, now).unwrap();
+        (attached, desired, backend)
+    }
+
+    #[test]
+    fn a_silent_peer_is_reported_down_and_returns_to_its_configured_endpoint() {
+        let (learned, start) = ("192.0.2.2:2", Instant::now());
+        let (mut attached, desired, backend) = attach(start);
+        lock(&backend).get_mut(&KEY).unwrap().endpoint = learned.parse().ok();
         for (age, expected) in [
             (limits::RECREATE / 2, (false, learned)),
-            (limits::DOWN, (true, configured)),
+            (limits::DOWN, (true, CONFIGURED)),
         ] {
             attached.update_peers(&desired, start + age).unwrap();
             let status = attached.status(start + age).unwrap().remove(0);
             assert_eq!((status.down, &*status.endpoint), expected);
+        }
+    }
+
+    #[test]
+    fn a_tunnel_on_demand_is_down_only_after_its_traffic_has_got_no_session() {
+        let mut now = Instant::now();
+        let (mut attached, desired, backend) = attach(now);
+        attached.dial_backs.record(KEY, true, now);
+        for (pause, sent, expected) in [
+            (limits::RECONCILE, 0, (true, false)),
+            (limits::SESSION * 10, 0, (true, false)),
+            (limits::RECONCILE, 60, (false, false)),
+            (limits::DOWN, 0, (false, true)),
+        ] {
+            now += pause;
+            lock(&backend).get_mut(&KEY).unwrap().sent_bytes += sent;
+            attached.update_peers(&desired, now).unwrap();
+            let status = attached.status(now).unwrap().remove(0);
+            assert_eq!((status.on_demand, status.down), expected);
         }
     }
 }

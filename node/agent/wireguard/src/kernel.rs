@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use shoal_netlink::wireguard::{Device, Peer};
 
-use crate::backend::{Backend, Observed};
-use crate::config::{Identity, Subnet};
+use crate::backend::{Backend, Observed, Settings};
+use crate::config::Identity;
 use crate::key::Key;
 use crate::limits;
 use crate::namespace::Namespace;
@@ -36,12 +35,13 @@ impl Backend for Kernel {
             .collect())
     }
 
-    fn set(&self, key: &Key, endpoint: Option<SocketAddr>, allowed: &[Subnet]) -> io::Result<()> {
-        let allowed = allowed
+    fn set(&self, key: &Key, settings: Settings<'_>) -> io::Result<()> {
+        let keepalive = u16::from(settings.has_keepalives) * limits::KEEPALIVE_SECONDS;
+        let allowed = settings
+            .allowed
             .iter()
             .map(|it| (it.address.into(), it.prefix as u8));
-        self.0
-            .set_peer(key, endpoint, limits::KEEPALIVE_SECONDS, allowed)
+        self.0.set_peer(key, settings.endpoint, keepalive, allowed)
     }
 
     fn remove(&self, key: &Key) -> io::Result<()> {

@@ -4,11 +4,14 @@
 //! there is one, and otherwise boringtun on a persistent TUN device. Both kinds of device keep their
 //! address and routes when the process exits, and the next process adopts them.
 //!
+//! An idle tunnel sends nothing, unless this host needs keepalives to stay reachable.
+//!
 //! The tunnels carry IPv4, over IPv4 or IPv6. Forwarding and firewall rules are the caller's.
 
 mod backend;
 mod config;
 mod device;
+mod dial_back;
 mod kernel;
 mod key;
 pub mod limits;

@@ -11,6 +11,7 @@ use std::time::Instant;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Domain, Socket, Type};
 
+use crate::dial_back::Requests;
 use crate::limits;
 use crate::namespace::Namespace;
 use crate::status::{PeerStatus, Status};
@@ -19,7 +20,7 @@ use crate::worker::Worker;
 /// The UDP port that answers probes. It is reachable only through a tunnel.
 pub const PROBE_PORT: u16 = 7949;
 /// The first byte of a packet. Replies differ from requests, so that two responders cannot loop.
-const REQUEST: u8 = b'?';
+pub const REQUEST: u8 = b'?';
 const REPLY: u8 = b'!';
 /// The IPv4 and UDP headers.
 const HEADER_BYTES: u32 = 28;
@@ -83,7 +84,7 @@ fn collect(socket: &UdpSocket, largest: &mut BTreeMap<SocketAddr, Option<u32>>) 
 }
 
 /// Answers probes until the result is dropped.
-pub fn respond(interface: &str, address: Ipv4Addr) -> io::Result<Worker> {
+pub fn respond(interface: &str, address: Ipv4Addr, requests: Requests) -> io::Result<Worker> {
     let socket = bind(interface, address, PROBE_PORT)?;
     Worker::spawn("wg-probes", move |stop| {
         let mut packet = [0; limits::MTU_MAX as usize];
@@ -91,6 +92,7 @@ pub fn respond(interface: &str, address: Ipv4Addr) -> io::Result<Worker> {
             if let Ok((length @ 1.., source)) = socket.recv_from(&mut packet)
                 && packet[0] == REQUEST
             {
+                requests.note(source, &packet[1..length]);
                 packet[0] = REPLY;
                 let _lost = socket.send_to(&packet[..length], source);
             }
@@ -98,7 +100,8 @@ pub fn respond(interface: &str, address: Ipv4Addr) -> io::Result<Worker> {
     })
 }
 
-fn bind(interface: &str, address: Ipv4Addr, port: u16) -> io::Result<UdpSocket> {
+/// A nonblocking socket that sends through the device.
+pub fn bind(interface: &str, address: Ipv4Addr, port: u16) -> io::Result<UdpSocket> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), None)?;
     socket.bind_device(Some(interface.as_bytes()))?;
     socket.bind(&SocketAddr::from((address, port)).into())?;

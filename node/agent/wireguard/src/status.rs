@@ -50,10 +50,13 @@ pub struct PeerStatus {
     /// Starts at 0 when the peer is recreated.
     #[prost(uint64, tag = "5")]
     pub received_bytes: u64,
-    /// Starts at 0 when the peer is recreated.
+    /// Starts at 0 when the peer is recreated. It also grows while packets wait for a handshake.
     #[prost(uint64, tag = "6")]
     pub sent_bytes: u64,
-    /// The peer has no valid session, although it had time for a handshake.
+    /// The peer has no valid session, although it needs one and had time for a handshake.
     #[prost(bool, tag = "7")]
     pub down: bool,
+    /// The tunnel has no keepalives, and needs a session only while it carries traffic.
+    #[prost(bool, tag = "8")]
+    pub on_demand: bool,
 }

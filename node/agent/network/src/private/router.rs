@@ -454,7 +454,7 @@ fn await_data_plane(channels: &Channels) -> Result<(), String> {
         let status = channels.status.borrow();
         let mut peers = status.iter().flat_map(Status::peers);
         peers
-            .all(|peer| peer.down || peer.handshake_age_seconds.is_some())
+            .all(|peer| peer.down || peer.on_demand || peer.handshake_age_seconds.is_some())
             .then_some(())
     });
     Ok(())

@@ -84,6 +84,11 @@ impl Identity {
         hosts: &BTreeMap<String, IpAddr>,
     ) -> Option<wireguard::Config> {
         let convert = |Subnet { address, prefix }| wireguard::Subnet { address, prefix };
+        let endpoint_of = |peer| {
+            endpoint(peer, hosts)
+                .map(|it| it.to_string())
+                .unwrap_or_default()
+        };
         let own = table.peer(me)?;
         let others = table.peers.iter().filter(|peer| peer.node != own.node);
         let peers = others.filter_map(|peer| {
@@ -91,9 +96,7 @@ impl Identity {
             Some(wireguard::Peer {
                 name: peer.name.clone(),
                 public_key: tunnel.public_key.clone(),
-                endpoint: endpoint(peer, hosts)
-                    .map(|it| it.to_string())
-                    .unwrap_or_default(),
+                endpoint: endpoint_of(peer),
                 allowed_ips: vec![convert(peer.subnet)],
                 address: gateway(subnet_of(peer.subnet)).into(),
                 boot: tunnel.boot.to_string(),
@@ -105,6 +108,7 @@ impl Identity {
             interface: TUNNEL.to_owned(),
             private_key: self.private_key.clone(),
             port: self.port,
+            endpoint: endpoint_of(own),
             mtu: 0,
             address: router.gateway,
             routes: vec![convert(table.range)],

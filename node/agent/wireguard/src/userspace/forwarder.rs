@@ -53,7 +53,7 @@ impl Forwarder {
         loop {
             let now = Instant::now();
             if now >= tick {
-                lock(&self.peers).tick();
+                lock(&self.peers).tick(now);
                 tick = now + limits::TICK;
             }
             let files = [self.tun.as_fd(), self.transport.socket.as_fd()];

@@ -9,15 +9,14 @@ mod tun;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use self::forwarder::Forwarder;
 use self::peers::Peers;
 use self::relay::Predecessor;
 use self::transport::Transport;
-use crate::backend::{Backend, Descriptors, Observed};
-use crate::config::{Identity, Subnet};
+use crate::backend::{Backend, Descriptors, Observed, Settings};
+use crate::config::Identity;
 use crate::key::Key;
 use crate::worker::{Worker, lock};
 
@@ -117,8 +116,8 @@ impl Backend for Userspace {
         Ok(self.table()?.observe())
     }
 
-    fn set(&self, key: &Key, endpoint: Option<SocketAddr>, allowed: &[Subnet]) -> io::Result<()> {
-        self.table().map(|mut it| it.set(key, endpoint, allowed))
+    fn set(&self, key: &Key, settings: Settings<'_>) -> io::Result<()> {
+        self.table().map(|mut it| it.set(key, settings))
     }
 
     fn remove(&self, key: &Key) -> io::Result<()> {

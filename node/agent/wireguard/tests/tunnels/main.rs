@@ -221,6 +221,62 @@ fn a_peer_behind_nat_is_found_again_after_a_restart() {
     a.wait_for_tunnel();
 }
 
+/// Whether the tunnel of each host is without keepalives, after each had a chance to dial back.
+fn on_demand(a: &mut Host, b: &mut Host) -> [bool; 2] {
+    for _ in 0..3 {
+        for host in [&mut *a, &mut *b] {
+            host.apply();
+            // The peer answers this probe after it has read the request.
+            host.wait_for_tunnel();
+        }
+    }
+    [a, b].map(|it| it.status().peers[0].on_demand)
+}
+
+#[test]
+fn keepalives_end_between_hosts_that_reach_each_other() {
+    let Some((mut a, mut b)) = Host::pair() else {
+        return;
+    };
+    connect(&mut a, &mut b);
+    eventually(|| on_demand(&mut a, &mut b) == [true, true]);
+    exchange(&tcp(&a.inner, &b.inner));
+    a.config.endpoint = "192.0.2.9:7948".into();
+    a.apply();
+    assert!(!a.status().peers[0].on_demand);
+    a.outer.sh("ip address add fd00::1/64 dev eth0 nodad");
+    b.outer.sh("ip address add fd00::2/64 dev eth0 nodad");
+    a.config.peers[0].endpoint = "[fd00::2]:7948".into();
+    b.config.peers[0].endpoint = "[fd00::1]:7948".into();
+    (a.device, b.device) = Default::default();
+    connect(&mut a, &mut b);
+    eventually(|| on_demand(&mut a, &mut b) == [true, true]);
+}
+
+#[test]
+fn a_host_behind_nat_or_a_stateful_firewall_keeps_its_keepalives() {
+    for (hook, rule) in [
+        ("filter hook input", "ct state new drop"),
+        (
+            "nat hook postrouting",
+            "udp sport 7948 snat to 192.0.2.2:40000",
+        ),
+    ] {
+        let Some((mut a, mut b)) = Host::pair().filter(|_| require_tool("nft")) else {
+            return;
+        };
+        filter(&b, hook, rule);
+        // The gateway's mapping exists only if the host behind it sends first.
+        b.apply();
+        a.apply();
+        // The first handshake of that host found no listener.
+        b.config.peers[0].boot = "second".into();
+        b.apply();
+        eventually(|| on_demand(&mut a, &mut b)[0]);
+        assert_eq!(on_demand(&mut a, &mut b), [true, false], "{rule}");
+    }
+}
+
 #[test]
 fn a_probe_finds_a_path_that_loses_large_packets() {
     let Some((mut a, mut b)) = Host::pair().filter(|_| require_tool("nft")) else {
