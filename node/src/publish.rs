@@ -8,15 +8,17 @@ use std::path::{Path, PathBuf};
 use shoal_agent_shell::runtime::network::private;
 use shoal_agent_shell::runtime::{AgentHandle, AgentRuntime, RuntimeConfig, scope};
 use shoal_api::Feature;
+use shoal_api::member::MemberStatus;
 use shoal_client::secrets::SecretName;
 use shoal_config::node::NodeConfig;
 use shoal_dataplane::Supervisor;
 use shoal_dataplane::components::Ports;
 use shoal_floating::Floating;
 use shoal_gossip_shell::gossip::Gossip;
-use shoal_gossip_shell::masters;
+use shoal_gossip_shell::{masters, tags};
 use shoal_host::stop::Stop;
 use shoal_proxy::agent::{self, Settings};
+use shoal_proxy::failed_agents::FailedAgents;
 use shoal_proxy::follow::Feed;
 use shoal_proxy::networks::{Channels, Sources};
 use shoal_proxy::protocol::{Failure, Routes};
@@ -68,6 +70,7 @@ pub fn start(
             masters: feed.masters.clone(),
             dataplane: dataplane.component::<shoal_dataplane::components::Ingress>(),
         },
+        failed_agents: watch_failed_agents(gossip),
         feed: feed.clone(),
         ports: dataplane.component::<Ports>(),
     };
@@ -83,6 +86,22 @@ pub fn start(
     );
     tokio::spawn(agent::run(settings, masters, stop.clone()));
     link
+}
+
+fn watch_failed_agents(gossip: &Gossip) -> watch::Receiver<FailedAgents> {
+    let (known, failed) = watch::channel(FailedAgents::default());
+    let mut members = gossip.watch_members();
+    members.mark_changed();
+    tokio::spawn(async move {
+        while members.changed().await.is_ok() {
+            let all = members.borrow_and_update().clone();
+            let failed = all.iter().filter(|it| it.status == MemberStatus::Failed);
+            let hosts = failed.filter_map(|it| Some((it.id, tags::agent_http(it)?.host)));
+            let new = FailedAgents(hosts.collect());
+            known.send_if_modified(|old| std::mem::replace(old, new) != *old);
+        }
+    });
+    failed
 }
 
 /// Reports the names in `secrets_dir` to the masters, because they hide cluster secrets.

@@ -257,6 +257,8 @@ catalogue! {
         "Failed connection attempts to an instance, after which the agent tried another.";
     PROXY_RESETS = Kind::Counter, "shoal_proxy_resets_total", [],
         "Connections to published ports that were reset because the instance's host became unreachable.";
+    PROXY_AVOIDED = Kind::Gauge, "shoal_proxy_avoided_instances", [],
+        "Instance addresses that the published ports and the ingress of this node's agent avoid, because their hosts do not answer.";
     MISSING_VOLUME_REFUSALS = Kind::Counter, "shoal_agent_missing_volume_refusals_total", [],
         "Task starts and copies that this node's agent refused because the data of a volume is missing.";
     TRASH_ENTRIES = Kind::Gauge, "shoal_agent_trash_entries", [],

@@ -230,6 +230,12 @@ fn published() -> Row {
                 "{{instance}}",
                 of_agents(&rate(&catalogue::PROXY_RESETS, &[])),
             ),
+            lines(
+                "Avoided instances",
+                Unit::Count,
+                "{{instance}}",
+                of_agents(&shown(&catalogue::PROXY_AVOIDED, &[])),
+            ),
             areas(
                 "UDP clients",
                 Unit::Count,

@@ -26,6 +26,7 @@ use crate::limits;
 use crate::refusal::Refusal;
 use crate::rules::Rules;
 use crate::sender::{Sender, into_http2};
+use crate::silent::SilentInstances;
 use crate::sticky::Affinity;
 use crate::table::Table;
 use crate::upload::{Progress, Upload};
@@ -43,6 +44,7 @@ pub(crate) struct Shared {
     pub client_slots: Arc<Semaphore>,
     pub backend_slots: Arc<Semaphore>,
     pub dial: Dial,
+    pub silent: SilentInstances,
 }
 
 impl Shared {
@@ -191,7 +193,9 @@ impl Client {
         };
         let mut first_failure = None;
         loop {
-            let backend = (self.shared.table().target(rules)?).pick(affinity, tried.as_ref())?;
+            let silent = &self.shared.silent;
+            let backend =
+                (self.shared.table().target(rules)?).pick(affinity, tried.as_ref(), silent)?;
             // After a failure, other pooled connections may be broken too.
             let is_first = tried.replace(Arc::clone(&backend)).is_none();
             let sender = match is_first.then(|| backend.reuse(version)).flatten() {

@@ -17,6 +17,7 @@ use crate::config::{Cause, Certificate, Config, Problem, Status};
 use crate::counters::{Counters, Reason};
 use crate::forward::{Client, Shared};
 use crate::headers::{Peer, Scheme};
+use crate::silent::SilentInstances;
 use crate::table::Table;
 use crate::{connection, limits, workers};
 
@@ -50,7 +51,7 @@ impl Drop for Listener {
 
 impl Ingress {
     /// An ingress without listeners. It serves `max_connections` clients, and opens as many connections to instances.
-    pub fn new(max_connections: usize, dial: Dial) -> Ingress {
+    pub fn new(max_connections: usize, dial: Dial, silent: SilentInstances) -> Ingress {
         Ingress {
             shared: Arc::new(Shared {
                 table: RwLock::default(),
@@ -59,6 +60,7 @@ impl Ingress {
                 client_slots: Arc::new(Semaphore::new(max_connections)),
                 backend_slots: Arc::new(Semaphore::new(max_connections)),
                 dial,
+                silent,
             }),
             max_connections,
             threads: 0,

@@ -24,6 +24,7 @@ mod query;
 mod refusal;
 mod rules;
 mod sender;
+pub mod silent;
 mod sticky;
 mod table;
 #[cfg(test)]

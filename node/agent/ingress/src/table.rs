@@ -16,6 +16,7 @@ use crate::config::{Cause, Challenge, Config, Options, Problem, Route};
 use crate::limits;
 use crate::refusal::Refusal;
 use crate::rules::{Policy, Rules, decode, range};
+use crate::silent::SilentInstances;
 use crate::sticky::{Affinity, Sticky};
 use crate::traffic::Traffic;
 
@@ -309,26 +310,31 @@ impl Host {
 }
 
 impl Target {
-    /// The next instance that is neither suspended nor `avoided`, or simply the next one. An affinity sets the order.
+    /// The next instance, preferably one that is not suspended or `avoided`. A `silent` one is the last resort. An
+    /// affinity sets the order.
     pub fn pick(
         &self,
         affinity: Option<Affinity>,
         avoided: Option<&Arc<Backend>>,
+        silent: &SilentInstances,
     ) -> Result<Arc<Backend>, Refusal> {
         let (count, next) = (self.backends.len(), self.next.fetch_add(1, Relaxed));
         let at = |step: usize| &self.backends[next.wrapping_add(step) % count];
         if count == 0 {
             return Err(Refusal::NoInstance);
         }
+        let answers = |it: &Arc<Backend>| !silent.contains(&it.address);
         let is_good = |it: &Arc<Backend>| {
-            avoided.is_none_or(|bad| !Arc::ptr_eq(bad, it)) && !it.is_suspended()
+            avoided.is_none_or(|bad| !Arc::ptr_eq(bad, it)) && !it.is_suspended() && answers(it)
         };
         if let Some((sticky, affinity)) = self.rules.sticky.as_ref().zip(affinity)
             && let Some(index) = sticky.choose(affinity, |index| is_good(&self.backends[index]))
         {
             return Ok(Arc::clone(&self.backends[index]));
         }
-        let skipped = (0..count).position(|step| is_good(at(step))).unwrap_or(0);
+        let skipped = (0..count).position(|step| is_good(at(step)));
+        let skipped = skipped.or_else(|| (0..count).position(|step| answers(at(step))));
+        let skipped = skipped.unwrap_or(0);
         self.next.fetch_add(skipped, Relaxed);
         Ok(Arc::clone(at(skipped)))
     }
@@ -424,6 +430,26 @@ mod tests {
         for path in ["/Admin", "/admin;a/b", "/;/admin", "/admin%5ca"] {
             assert!(table.host("a").unwrap().target(path).is_err(), "{path}");
         }
+    }
+
+    #[test]
+    fn a_silent_instance_is_picked_only_if_all_are() {
+        let mut route = route("a", "");
+        route.backends = ["a:1", "b:1", "c:1"].map(str::to_owned).into();
+        let (table, silent) = (table(vec![route]), SilentInstances::default());
+        let target = table.host("a").unwrap().target("/").unwrap();
+        let picks = |avoided| {
+            let picks = (0..3).map(|_| target.pick(None, avoided, &silent).unwrap());
+            String::from_iter(picks.map(|it| it.address[..1].to_owned()))
+        };
+        let marks = ["a:1", "b:1", "b:1"].map(|it| silent.mark(it));
+        assert_eq!(picks(None), "ccc");
+        assert_eq!(picks(target.backends.last()), "ccc", "a retry");
+        let last = silent.mark("c:1");
+        assert_eq!(picks(None), "abc");
+        let [first, one_of_two, _kept] = marks;
+        drop((first, one_of_two, last));
+        assert_eq!(picks(None), "aca");
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Rig {
         };
         config.routes[0].backends = vec![instance.local_addr().unwrap().to_string()];
         change(&mut config);
-        let mut ingress = Ingress::new(8, dial_directly);
+        let mut ingress = Ingress::new(8, dial_directly, Default::default());
         ingress.apply(&config, &mut sockets);
         Rig {
             ingress,
@@ -414,7 +414,7 @@ async fn a_successor_takes_the_ports_while_open_requests_finish() {
     let mut rig = Rig::new(|_| ()).await;
     let (mut idle, mut open) = (rig.ask("").await, rig.ask(GET).await);
     let (mut instance, _) = rig.accept().await;
-    let mut successor = Ingress::new(1, dial_directly);
+    let mut successor = Ingress::new(1, dial_directly, Default::default());
     successor.apply(&rig.config, &mut BTreeMap::new());
     assert!(
         successor.status().problems[0]

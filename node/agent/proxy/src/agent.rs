@@ -12,6 +12,7 @@ use shoal_peer::masters::Masters;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
+use crate::failed_agents::FailedAgents;
 use crate::floating::Serving;
 use crate::follow::Feed;
 use crate::limits;
@@ -43,6 +44,8 @@ pub struct Settings {
     pub site_faults: crate::site::FaultChannels,
     /// The channels of the ingress.
     pub ingress: crate::ingress::Channels,
+    /// The agents that gossip reports as failed.
+    pub failed_agents: watch::Receiver<FailedAgents>,
     /// The feed, which the proxy runs.
     pub feed: Feed,
     /// The configuration and the status of the listeners in the data plane.
@@ -98,7 +101,7 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
     let mut ingress = settings.ingress.dataplane.1.clone();
     let mut ingress_config = settings.ingress.dataplane.0.subscribe();
     let (mut awaited_until, mut floating) = (None, settings.floating.address.clone());
-    let mut paths = Paths::default();
+    let (mut paths, mut failed) = (Paths::default(), settings.failed_agents.clone());
     loop {
         let all = merge(
             &site_routes.borrow_and_update(),
@@ -112,6 +115,7 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
             (ingress_config.borrow_and_update().as_ref()).is_some_and(|it| it.encoded_len() > 0);
         let entrances = Entrances::of(&site_routes.borrow(), &config, wants_ingress);
         config.probed = entrances.probed();
+        config.on_failed_agents = instances_on(&failed.borrow_and_update(), settings, &config);
         let unserved = config
             .routes
             .iter()
@@ -144,11 +148,19 @@ async fn listen(settings: &Settings, mut routes: watch::Receiver<Routes>) {
             Ok(()) = site_routes.changed() => {}
             Ok(()) = status.changed() => {}
             Ok(()) = floating.changed() => {}
+            Ok(()) = failed.changed() => {}
             Ok(()) = ingress.changed() => {}
             Ok(()) = ingress_config.changed() => {}
             () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {}
         }
     }
+}
+
+fn instances_on(agents: &FailedAgents, settings: &Settings, config: &Config) -> Vec<String> {
+    let ingress = settings.ingress.dataplane.0.borrow();
+    let hosts = ingress.as_ref().map_or(&[][..], |it| &it.routes);
+    let networks = settings.feed.networks.borrow();
+    agents.instances(&config.routes, hosts, networks.table.as_ref())
 }
 
 /// Also removes the unused ports from `status`, so that they are no faults of a site.

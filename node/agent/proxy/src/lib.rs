@@ -8,6 +8,7 @@
 #![warn(clippy::print_stderr)]
 
 pub mod agent;
+pub mod failed_agents;
 pub mod floating;
 pub mod follow;
 pub mod http;

@@ -37,7 +37,7 @@ pub const PROXY_FLOWS: usize = 16_384;
 pub const PROXY_FLOWS_PER_PORT: usize = 4096;
 /// How long a UDP client and its instance may both be silent. Longer: the client is forgotten.
 pub const PROXY_FLOW_IDLE: Duration = Duration::from_secs(90);
-/// How often idle clients, and those of removed instances, are forgotten.
+/// How often idle clients, and those of removed or silent instances, are forgotten.
 pub const PROXY_FLOW_SWEEP: Duration = Duration::from_millis(500);
 /// The buffer for one datagram. UDP allows no larger one.
 pub const PROXY_DATAGRAM_BYTES: usize = 64 * 1024;

@@ -13,6 +13,7 @@ use shoal_api::{AgentInfo, HostPort};
 use shoal_host::descriptors;
 use shoal_host::telemetry::metrics::catalogue::{self, Metric};
 use shoal_ingress::outcomes::Suspect;
+use shoal_ingress::silent::SilentInstances;
 use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
@@ -42,6 +43,9 @@ pub struct Config {
     /// The instances to probe repeatedly, because traffic to them has failed.
     #[prost(string, repeated, tag = "60")]
     pub suspected: Vec<String>,
+    /// The instances to probe until they accept, because gossip reports their agents as failed.
+    #[prost(string, repeated, tag = "61")]
+    pub on_failed_agents: Vec<String>,
 }
 
 impl Config {
@@ -61,6 +65,7 @@ impl Config {
         Config {
             probed: Vec::new(),
             suspected: Vec::new(),
+            on_failed_agents: Vec::new(),
             addresses: addresses.map(IpAddr::to_string).collect(),
             routes,
             floating: None,
@@ -246,6 +251,7 @@ pub struct Listeners {
     listening: usize,
     failures: Vec<Failure>,
     probes: crate::probes::Probes,
+    silent: SilentInstances,
 }
 
 impl Default for Listeners {
@@ -267,15 +273,21 @@ impl Listeners {
             flows: Slots::new(flows),
             listening: 0,
             probes: Default::default(),
+            silent: SilentInstances::default(),
             failures: Vec::new(),
         }
+    }
+
+    /// Shares the findings of its probes with the other users of `silent`. Call it before the first update.
+    pub fn sharing(self, silent: SilentInstances) -> Listeners {
+        Listeners { silent, ..self }
     }
 
     /// Opens, updates and closes ports, inside a tokio runtime. It prefers an `inherited` socket to a new one.
     pub fn update(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
         let mut old = std::mem::take(&mut self.sockets);
         self.failures.clear();
-        self.probes.set(&config.probed, &config.suspected);
+        self.probes.set(config, &self.silent);
         let mut open =
             |this: &mut Listeners, binding: Binding, route: &Route| -> Result<(), String> {
                 let socket = if this.sockets.contains_key(&binding) {
@@ -330,7 +342,8 @@ impl Listeners {
     }
 
     fn start(&self, binding: Binding, descriptor: OwnedFd, route: &Route) -> io::Result<Socket> {
-        let (pool, proxy_protocol) = (Arc::<Pool>::default(), Arc::<AtomicU32>::default());
+        let pool = Arc::new(Pool::new(self.silent.clone()));
+        let proxy_protocol = Arc::<AtomicU32>::default();
         configure(&pool, &proxy_protocol, route);
         let (copy, shared) = (descriptor.try_clone()?, Arc::clone(&pool));
         let task = match binding {
@@ -416,6 +429,7 @@ impl Listeners {
         );
         add(&catalogue::PROXY_OPEN, &[], self.connections() as f64);
         add(&catalogue::PROXY_FLOWS, &[], self.flows.used() as f64);
+        add(&catalogue::PROXY_AVOIDED, &[], self.silent.count() as f64);
         metrics::totals(&mut add);
     }
 }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use shoal_api::HostPort;
 use shoal_ingress::outcomes::{Outcomes, Suspect};
+use shoal_ingress::silent::SilentInstances;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -62,14 +63,24 @@ struct Rotation {
 }
 
 /// The instances of one port, shared by its connections.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Pool {
     rotation: Mutex<Rotation>,
+    silent: SilentInstances,
     /// Whether an instance has ever sent data. Silence is no failure in a protocol such as syslog.
     pub has_answered: AtomicBool,
 }
 
 impl Pool {
+    /// A pool without instances.
+    pub fn new(silent: SilentInstances) -> Pool {
+        Pool {
+            rotation: Mutex::default(),
+            silent,
+            has_answered: AtomicBool::default(),
+        }
+    }
+
     /// Replaces the instances. Those that stay keep their failure history, and open connections are not affected.
     pub fn set(&self, addresses: impl Iterator<Item = HostPort>) {
         let mut rotation = self.lock();
@@ -167,23 +178,36 @@ impl Pool {
         Some(served.address.to_string())
     }
 
-    /// All instances.
-    pub fn addresses(&self) -> BTreeSet<HostPort> {
-        self.lock()
+    /// The instances that are not silent, or all if all are.
+    pub fn usable(&self) -> BTreeSet<HostPort> {
+        let rotation = self.lock();
+        let has_answering = rotation.backends.iter().any(|it| self.answers(it));
+        let usable = rotation
             .backends
             .iter()
-            .map(|it| it.address.clone())
-            .collect()
+            .filter(|it| !has_answering || self.answers(it));
+        usable.map(|it| it.address.clone()).collect()
     }
 
-    /// The next instance that is not suspended, or simply the next one if all are.
+    fn answers(&self, backend: &Backend) -> bool {
+        !self.silent.contains(&backend.address.to_string())
+    }
+
+    /// The next instance, preferably one that is not suspended. A silent one is the last resort.
     fn pick(&self) -> Option<Backend> {
         let mut rotation = self.lock();
         let (count, next) = (rotation.backends.len(), rotation.next);
-        let mut order = (0..count).map(|step| (next + step) % count);
-        let first = order.clone().next()?;
-        let found = order.find(|at| !rotation.backends[*at].is_suspended());
-        let at = found.unwrap_or(first);
+        let order = (0..count).map(|step| (next + step) % count);
+        let is_ready = |at: &usize| !rotation.backends[*at].is_suspended();
+        let answering = order
+            .clone()
+            .filter(|at| self.answers(&rotation.backends[*at]));
+        let ready = order.clone().filter(is_ready);
+        let at = (answering.clone().filter(is_ready))
+            .chain(answering)
+            .chain(ready)
+            .chain(order)
+            .next()?;
         rotation.next = at + 1;
         Some(rotation.backends[at].clone())
     }

@@ -2,15 +2,18 @@
 //!
 //! A health check runs on the instance's own agent, so it misses a firewall or a listener on loopback.
 //! An instance that works is left alone, because MariaDB blocks a host that aborts many handshakes.
+//! An instance whose host does not answer is marked as silent, and the published ports and the ingress avoid it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
+use shoal_ingress::silent::SilentInstances;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::limits;
+use crate::listeners::Config;
 
 /// `None` before the first success and the second failure.
 type Outcome = Option<Result<(), String>>;
@@ -23,21 +26,30 @@ pub(crate) struct Probes(BTreeMap<(String, Reason), watch::Receiver<Outcome>>);
 enum Reason {
     New,
     Suspected,
+    /// Its outcome is not reported, because the masters know about failed agents.
+    AgentFailed,
 }
 
 impl Probes {
-    /// Probes the `new` addresses until their first success, and the `suspected` ones while they are listed.
-    pub fn set(&mut self, new: &[String], suspected: &[String]) {
-        let suspected = suspected.iter().map(|it| (it.clone(), Reason::Suspected));
-        let all = suspected.chain(new.iter().map(|it| (it.clone(), Reason::New)));
+    /// Probes the suspected addresses while they are listed, and the others until their first success.
+    pub fn set(&mut self, config: &Config, silent: &SilentInstances) {
+        let lists = [
+            (&config.suspected, Reason::Suspected),
+            (&config.on_failed_agents, Reason::AgentFailed),
+            (&config.probed, Reason::New),
+        ];
+        let all = lists
+            .into_iter()
+            .flat_map(|(list, reason)| list.iter().map(move |it| (it.clone(), reason)));
         let all = BTreeSet::from_iter(all.take(limits::PROBES));
         self.0.retain(|key, _| all.contains(key));
         for (address, reason) in all {
             self.0.entry((address.clone(), reason)).or_insert_with(|| {
                 let (error, receiver) = watch::channel(None);
+                let silent = silent.clone();
                 tokio::spawn(async move {
                     tokio::select! {
-                        () = probe(&address, reason, &error) => {}
+                        () = probe(&address, reason, &error, &silent) => {}
                         () = error.closed() => {}
                     }
                 });
@@ -49,16 +61,23 @@ impl Probes {
     /// The addresses that accept no connections, each with the error.
     pub fn unreachable(&self) -> BTreeMap<String, String> {
         let errors = self
-            .0
-            .iter()
-            .filter_map(|((address, _), it)| Some((address.clone(), it.borrow().clone()?.err()?)));
+            .outcomes()
+            .filter_map(|(address, it)| Some((address.clone(), it.err()?)));
         errors.collect()
     }
 
     /// The addresses that accept connections.
     pub fn reached(&self) -> Vec<String> {
-        let all = self.0.iter().filter(|it| *it.1.borrow() == Some(Ok(())));
-        all.map(|((address, _), _)| address.clone()).collect()
+        let all = self.outcomes().filter(|(_, it)| it.is_ok());
+        all.map(|(address, _)| address.clone()).collect()
+    }
+
+    fn outcomes(&self) -> impl Iterator<Item = (&String, Result<(), String>)> {
+        let reported = self
+            .0
+            .iter()
+            .filter(|((_, reason), _)| *reason != Reason::AgentFailed);
+        reported.filter_map(|((address, _), it)| Some((address, it.borrow().clone()?)))
     }
 }
 
@@ -76,15 +95,29 @@ pub fn explain_failure(address: &str, error: &str) -> String {
     format!("cannot connect to {address} ({error}): {cause}")
 }
 
-async fn probe(address: &str, reason: Reason, reported: &watch::Sender<Outcome>) {
-    let mut has_failed = false;
+async fn probe(
+    address: &str,
+    reason: Reason,
+    reported: &watch::Sender<Outcome>,
+    silent: &SilentInstances,
+) {
+    let (mut has_failed, mut mark) = (false, None);
     loop {
         let result = connect(address).await.map(drop);
         // An instance without a health check enters the routes before it listens.
         let is_repeated = std::mem::replace(&mut has_failed, result.is_err());
         let result = result.map_err(|it| it.kind().to_string());
+        // A refusal comes from a live host, and costs a client no time.
+        let is_unanswered = result.as_ref().is_err_and(|it| !is_refusal(it));
+        if !is_unanswered && mark.take().is_some() {
+            tracing::info!(address, "an avoided instance answers again");
+        } else if is_unanswered && mark.is_none() && (is_repeated || reason == Reason::AgentFailed)
+        {
+            tracing::warn!(address, "avoiding an instance whose host does not answer");
+            mark = Some(silent.mark(address));
+        }
         reported.send_replace((is_repeated || !has_failed).then_some(result));
-        if !has_failed && reason == Reason::New {
+        if !has_failed && reason != Reason::Suspected {
             return;
         }
         sleep(if has_failed {

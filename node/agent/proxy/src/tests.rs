@@ -12,6 +12,7 @@ use shoal_api::{
 use shoal_auth::authorize::Caller;
 use shoal_auth::grant::{Grant, TokenRole};
 use shoal_auth::prefix::Prefix;
+use shoal_ingress::silent::SilentInstances;
 use tokio::runtime::Runtime;
 
 use crate::conflict::{Agent, Cluster};
@@ -63,7 +64,7 @@ fn instance(name: &'static str) -> Address {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let length = std::io::copy(&mut stream, &mut std::io::sink()).unwrap();
-            write!(stream, "{name}{length}").unwrap();
+            let _closed_by_a_probe = write!(stream, "{name}{length}");
         }
     });
     Address {
@@ -312,6 +313,62 @@ fn a_udp_client_leaves_an_instance_that_refuses_or_is_removed() {
             assert!(began.elapsed().as_secs() < 30, "no reply {expected}");
         }
     }
+}
+
+fn await_that(condition: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !condition() {
+        assert!(began.elapsed().as_secs() < 60, "the condition never held");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+#[test]
+fn an_instance_of_a_failed_agent_is_avoided_only_while_it_is_silent() {
+    let ((_held, port), mut listeners) = (reserve(), listeners());
+    let silent = SilentInstances::default();
+    listeners.0 = Listeners::default().sharing(silent.clone());
+    // With a full backlog, the kernel ignores handshakes, as a dead host does.
+    let (dead, dead_port) = reserve();
+    rustix::net::listen(&dead, 0).unwrap();
+    let _queued = TcpStream::connect(("127.0.0.1", dead_port)).unwrap();
+    let live = instance("a");
+    let backends = [dead_port.into(), live.port].map(|port| Address {
+        port,
+        ..live.clone()
+    });
+    let mut config = Config::of(&agent("r1"), &[PROXY.into()], &routes(port, &backends));
+    config.on_failed_agents = backends.map(|it| format!("{}:{}", it.host, it.port)).into();
+    let _entered = listeners.1.enter();
+    listeners.0.update(&config, &mut BTreeMap::new());
+
+    await_that(|| silent.contains(&config.on_failed_agents[0]));
+    assert_eq!([(); 3].map(|()| ask(port, b"")), ["a0"; 3]);
+    assert_eq!(listeners.0.unreachable(), BTreeMap::new());
+
+    rustix::net::listen(&dead, 16).unwrap();
+    std::thread::spawn(move || {
+        for stream in dead.incoming().flatten() {
+            let _closed = (&stream).write_all(b"back");
+        }
+    });
+    await_that(|| silent.count() == 0);
+    assert_eq!([(); 2].map(|()| ask(port, b"")), ["back", "a0"]);
+}
+
+#[test]
+fn a_udp_client_leaves_a_silent_instance_unless_all_are_silent() {
+    let (mut listeners, port) = (listeners(), free_udp_port());
+    let (silent, backends) = (SilentInstances::default(), ["a", "b"].map(udp_instance));
+    listeners.0 = Listeners::default().sharing(silent.clone());
+    listeners.update(&routes_with(&udp_on(""), port, &backends));
+    let mark = |at: usize| silent.mark(&format!("localhost:{}", backends[at].port));
+    let client = udp_client(port);
+    assert_eq!(exchange(&client, 1), "a1");
+    let _first = mark(0);
+    await_that(|| exchange(&client, 1) == "b1");
+    let _second = mark(1);
+    assert_eq!(exchange(&udp_client(port), 1), "a1");
 }
 
 fn native(id: &str, options: &Value) -> Result<(ServiceId, ServiceSpec), String> {

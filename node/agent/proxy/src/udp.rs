@@ -131,7 +131,7 @@ impl Forwarder {
     }
 
     fn sweep(&mut self) {
-        let instances = self.pool.addresses();
+        let instances = self.pool.usable();
         self.flows.retain(|_, it| {
             it.back.active().elapsed() < limits::PROXY_FLOW_IDLE
                 && instances.contains(&it.back.instance)

@@ -2,6 +2,7 @@
 
 use shoal_host::descriptors;
 use shoal_host::telemetry::metrics::catalogue;
+use shoal_ingress::Dial;
 pub use shoal_ingress::Ingress;
 use shoal_ingress::config::{Config, Status};
 use shoal_ingress::limits::INGRESS_CONNECTIONS;
@@ -17,8 +18,8 @@ impl Component for Ingress {
         // Published ports may use half of the descriptors. A slot needs up to three: a client, its WebSocket and
         // a pooled connection.
         let slots = INGRESS_CONNECTIONS.min(descriptors::limit() / 8);
-        Ingress::new(slots, |to| Box::pin(shoal_network::private::connect(to)))
-            .with_threads(crate::limits::threads())
+        let dial: Dial = |to| Box::pin(shoal_network::private::connect(to));
+        Ingress::new(slots, dial, super::SILENT.clone()).with_threads(crate::limits::threads())
     }
 
     fn apply(&mut self, config: &Config, inherited: &mut Descriptors) {

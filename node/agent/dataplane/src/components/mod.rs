@@ -4,12 +4,18 @@ mod ingress;
 mod networks;
 mod ports;
 
+use std::sync::LazyLock;
+
 pub use ingress::Ingress;
 pub use networks::Networks;
 pub use ports::Ports;
+use shoal_ingress::silent::SilentInstances;
 
 use crate::component::{Component, Samples, Slot, slot};
 use crate::samples::Mirror;
+
+/// [`Ports`] runs the probes, also for the [`Ingress`]. A data plane process serves one agent.
+static SILENT: LazyLock<SilentInstances> = LazyLock::new(SilentInstances::default);
 
 /// All components, in the order in which they are configured.
 pub(crate) fn all() -> Vec<Box<dyn Slot>> {

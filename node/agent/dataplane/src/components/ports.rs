@@ -14,7 +14,7 @@ impl Component for Ports {
     type Status = Status;
 
     fn new() -> Ports {
-        Ports(Listeners::default())
+        Ports(Listeners::default().sharing(super::SILENT.clone()))
     }
 
     fn apply(&mut self, config: &Config, inherited: &mut Descriptors) {
