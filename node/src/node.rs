@@ -518,15 +518,9 @@ impl Node {
         discover_neighbours(&self.config, &agent.window, &self.gossip, &self.rng);
         self.masters.follow_plans(&agent.window, &self.gossip);
         let sources = publish::sources(&self.me, &agent.window);
-        publish::route(&agent, channels, feed.clone(), &dataplane, &stopped);
-        publish::float(
-            &self.floating,
-            &self.me,
-            &feed,
-            &agent,
-            &self.gossip,
-            &self.api,
-        );
+        let gossip = &self.gossip;
+        publish::route(&agent, channels, &feed, &dataplane, gossip, &stopped);
+        publish::float(&self.floating, &self.me, &feed, &agent, gossip, &self.api);
         publish::report_nfs(feed.clone(), &agent);
         publish::report_databases(feed.clone(), &agent);
         publish::follow_session(feed, &agent);

@@ -188,10 +188,12 @@ pub fn float(
 pub fn route(
     agent: &AgentRuntime,
     masters: Channels,
-    feed: Feed,
+    feed: &Feed,
     dataplane: &Supervisor,
+    gossip: &Gossip,
     stop: &Stop,
 ) {
+    let reporter = feed.clone();
     let (refusals, mut found) = watch::channel(Vec::<private::Refusal>::new());
     tokio::spawn(async move {
         while found.changed().await.is_ok() {
@@ -201,7 +203,7 @@ pub fn route(
                 error: it.error,
                 ..Failure::default()
             });
-            feed.report(|it| it.failed_neighbours = all.collect());
+            reporter.report(|it| it.failed_neighbours = all.collect());
         }
     });
     let Channels { table, report } = masters;
@@ -212,6 +214,7 @@ pub fn route(
         refusals,
         config,
         status,
+        members: gossip.watch_members(),
     };
     tokio::spawn(private::follow(
         agent.networks.clone(),

@@ -171,6 +171,11 @@ fn only_the_chosen_flow_and_socket_end() {
         let _server = TcpListener::bind("127.0.0.1:80")?;
         let [chosen, other] = [(); 2].map(|()| TcpStream::connect("127.0.0.1:80").unwrap());
         let (port, mut seen) = (chosen.local_addr()?.port(), 0);
+        TcpStream::connect("127.0.0.1:81").unwrap_err();
+        let mut open = Vec::new();
+        conntrack::each_open(|flow| open.push(flow.original.destination.port()))?;
+        assert_eq!(open, [80, 80]);
+        conntrack::delete(|_, flow| flow.original.destination.port() == 81)?;
         for _ in 0..2 {
             conntrack::delete(|protocol, flow| {
                 seen += 1;

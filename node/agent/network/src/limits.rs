@@ -69,8 +69,16 @@ pub const OWN_SERVER_QUERIES: usize = FORWARDED_QUERIES / 4;
 pub const PROBE_CONNECT: Duration = Duration::from_secs(2);
 /// Checks of the router in which a tunnel has sent data and received none, before it is probed.
 pub const SILENT_CHECKS: u32 = 5;
+/// Such tunnels that one check probes. More: they are reported when their sessions have expired. Ours.
+pub const SILENT_PROBES: usize = 128;
+/// Checks of the router from the probe of one idle tunnel to that of the next. Ours.
+pub const IDLE_TUNNEL_CHECKS: u64 = 3;
 /// Consecutive checks in which a peer answers no probe and sends nothing. Then its tasks count as gone. Ours.
 pub const PEER_MISSES: u32 = 4;
+/// Checks from one listing of the router's open flows to the next. Ours: a listing takes milliseconds of CPU time.
+pub const FLOW_CHECKS: u64 = 2;
+/// Checks between two probes of a lost peer that gossip and the masters have given up too. Ours.
+pub const ABSENT_PEER_CHECKS: u64 = 10;
 /// Peers that one check probes. More: they take turns. Ours.
 pub const PEER_PROBES: usize = 128;
 /// How long the router remembers that a port was tried, and that it accepted. Ours.

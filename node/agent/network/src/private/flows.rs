@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::time::Instant;
+use std::{fs, io};
 
 use shoal_api::network::Transport;
 use shoal_netlink::sockets;
@@ -12,6 +13,8 @@ use super::plan::{Plan, gateway};
 use crate::conntrack::Flow;
 use crate::settings::Subnet;
 use crate::{Leases, limits, space};
+
+const FLOW_COUNT_FILE: &str = "/proc/sys/net/netfilter/nf_conntrack_count";
 
 /// The task addresses that have left the plan, and when. They get a grace period, because a table can lack a live
 /// task for a moment.
@@ -56,6 +59,18 @@ impl Departures {
         transport == Transport::Udp
             && (is_unknown || backends.is_some_and(|all| !all.contains(reached)))
     }
+}
+
+/// The addresses at both ends of the open flows in this thread's namespace, as client and server.
+pub fn open_ends() -> io::Result<BTreeSet<[Ipv4Addr; 2]>> {
+    let mut ends = BTreeSet::new();
+    // A listing walks the hash table of the whole machine, even for a namespace without flows.
+    if !fs::read_to_string(FLOW_COUNT_FILE).is_ok_and(|it| it.trim() == "0") {
+        shoal_netlink::conntrack::each_open(|flow| {
+            ends.insert([*flow.original.source.ip(), *flow.reply.source.ip()]);
+        })?;
+    }
+    Ok(ends)
 }
 
 /// Aborts this agent's ends of deleted TCP flows. A task that only waits sends no segment that the router could reset.

@@ -15,10 +15,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::plan::subnet_of;
 use super::protocol::Status;
-use super::router::Channels;
+use super::router::{Channels, Router};
 use super::silence::Silence;
 use crate::settings::Subnet;
-use crate::{Networks, bridge, limits, lock};
+use crate::{Networks, bridge, limits, lock, space};
 
 const DOCKER_CONFIG: &str = "/etc/docker/daemon.json";
 
@@ -98,20 +98,27 @@ async fn probe_peers(networks: &Networks, channels: &Channels) {
         |status: &Option<Status>| status.as_ref().is_some_and(|it| !it.peers().is_empty());
     while status.wait_for(has_peers).await.is_ok() {
         let (next, mut probes) = (next_tick(limits::ROUTER_CHECK), JoinSet::new());
-        for peer in lock(&router.reachability).next_round() {
+        if lock(&router.reachability).needs_flows() {
+            let name = router.space.clone();
+            let listing = move || space::within(&name, super::flows::open_ends).ok();
+            let flows = tokio::task::spawn_blocking(listing).await.ok().flatten();
+            lock(&router.reachability).set_flows(flows.as_ref());
+        }
+        let (current, members) = (status.borrow().clone(), channels.members.borrow().clone());
+        let tunnels = current.as_ref().map_or(&[][..], Status::peers);
+        for peer in lock(&router.reachability).next_round(tunnels, &members) {
             let space = router.space.clone();
             probes.spawn(async move { (peer.to_bits(), super::dial::answers(&space, peer).await) });
         }
         let answers = BTreeMap::from_iter(probes.join_all().await);
         let current = status.borrow().clone();
         for tunnel in current.iter().flat_map(Status::peers) {
-            if let Some(has_answered) = answers.get(&tunnel.address) {
-                lock(&router.reachability).record(tunnel, *has_answered);
+            if let Some(has_answered) = answers.get(&tunnel.address)
+                && lock(&router.reachability).record(tunnel, *has_answered)
+            {
+                // A probe ends just after a periodic check.
+                networks.leases.changed.notify_one();
             }
-        }
-        // A probe times out just after a periodic check.
-        if answers.values().any(|has_answered| !has_answered) {
-            networks.leases.changed.notify_one();
         }
         sleep_until(next).await;
     }

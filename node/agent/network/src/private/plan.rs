@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use shoal_site::network::{self, Table};
 
 use super::protocol::{Client, Config, Record, Zone};
+use super::reachability::Neighbour;
 use crate::lease::Member;
 use crate::limits;
 use crate::settings::Subnet;
@@ -76,6 +77,23 @@ impl Plan {
         }
     }
 
+    /// Leaves the tasks in these subnets out of each virtual address and each name that has other tasks too.
+    pub fn avoid(&mut self, subnets: &[Subnet], names: &mut Config) {
+        fn thin<T: Copy + Into<Ipv4Addr>>(addresses: &mut Vec<T>, subnets: &[Subnet]) {
+            let is_usable = |it: &T| !subnets.iter().any(|subnet| subnet.contains((*it).into()));
+            if addresses.iter().any(is_usable) {
+                addresses.retain(is_usable);
+            }
+        }
+        for backends in self.services.values_mut() {
+            thin(backends, subnets);
+        }
+        let shared = names.zones.iter_mut().flat_map(|it| &mut it.records);
+        for record in shared.chain(names.clients.iter_mut().flat_map(|it| &mut it.records)) {
+            thin(&mut record.addresses, subnets);
+        }
+    }
+
     /// The DNS server's part of the data plane's configuration.
     pub fn names(&self, table: &Table) -> Config {
         let zones = self.networks.keys().map(|network| {
@@ -138,19 +156,30 @@ fn own_records(member: &Member, table: &Table, config: &Config) -> Vec<Record> {
     records.collect()
 }
 
-/// The routers of the other agents whose tasks share a network with `members`.
-pub fn neighbours(table: &Table, subnet: Subnet, members: &[Member]) -> BTreeSet<Ipv4Addr> {
+/// The other agents whose tasks share a network with `members`, by the address of their router.
+pub fn neighbours(
+    table: &Table,
+    subnet: Subnet,
+    members: &[Member],
+) -> BTreeMap<Ipv4Addr, Neighbour> {
     let own = BTreeSet::from_iter(members.iter().flat_map(|it| &it.networks));
-    let tasks = table
-        .tasks
-        .iter()
-        .filter(|it| it.networks.iter().any(|name| own.contains(name)));
-    let homes = tasks.map(|it| Subnet::around(it.address.into(), subnet.prefix()));
-    let range = subnet_of(table.range);
-    homes
-        .filter(|it| *it != subnet && range.overlaps(*it))
-        .map(gateway)
-        .collect()
+    let mut has_live_task = BTreeMap::<Ipv4Addr, bool>::new();
+    for task in &table.tasks {
+        if task.networks.iter().any(|name| own.contains(name)) {
+            let home = Subnet::around(task.address.into(), subnet.prefix());
+            *has_live_task.entry(gateway(home)).or_default() |= !task.is_stopping;
+        }
+    }
+    let all = table.peers.iter().filter_map(|peer| {
+        let home = Some(subnet_of(peer.subnet)).filter(|it| *it != subnet)?;
+        let neighbour = Neighbour {
+            node: peer.node.into(),
+            subnet: home,
+            has_live_task: *has_live_task.get(&gateway(home))?,
+        };
+        Some((gateway(home), neighbour))
+    });
+    all.collect()
 }
 
 pub fn subnet_of(subnet: network::Subnet) -> Subnet {

@@ -43,6 +43,8 @@ pub struct Channels {
     pub config: watch::Sender<Option<Config>>,
     /// From the data plane.
     pub status: watch::Receiver<Option<Status>>,
+    /// From gossip.
+    pub members: watch::Receiver<Arc<[shoal_api::member::Member]>>,
 }
 
 /// The router of one agent. Its namespace and uplink are a lease without tasks.
@@ -227,9 +229,10 @@ impl Router {
         let members = Vec::from_iter(members.into_iter().map(|(_, member)| member));
         let mut down = down_routers(channels);
         down.extend(lock(&self.reachability).watch(neighbours(&table, subnet, &members)));
-        let plan = Plan::new(&table, subnet, members, &down);
+        let mut plan = Plan::new(&table, subnet, members, &down);
         self.build(networks, state, &plan)?;
         let mut config = plan.names(&table);
+        plan.avoid(&lock(&self.reachability).avoided(), &mut config);
         self.install(&networks.leases, state, plan)?;
         let identity = match &state.identity {
             Some(identity) => identity,

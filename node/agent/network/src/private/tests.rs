@@ -138,6 +138,21 @@ fn a_stale_table_does_not_override_what_the_agent_knows() {
 }
 
 #[test]
+fn an_avoided_agent_leaves_addresses_and_names_that_have_another_task() {
+    let (dead, live) = (ip(2, 3), ip(3, 3));
+    for (instances, expected) in [(&[dead, live][..], live), (&[dead], dead)] {
+        let table = table(instances);
+        let mut plan = plan(&table, &[]);
+        let mut names = plan.names(&table);
+        plan.avoid(&[Subnet::around(dead, 24)], &mut names);
+        assert_eq!(plan.services[&DB], [expected]);
+        let found = names.lookup(&["/shop".into()], "tasks.db");
+        assert_eq!(found, Some(&[expected.to_bits()][..]));
+        assert!(plan.tasks.contains(&dead), "its connections stay open");
+    }
+}
+
+#[test]
 fn tcp_flows_to_a_departed_task_get_a_grace_period() {
     let tuple = |from, to| Tuple {
         source: SocketAddrV4::new(from, 1),
