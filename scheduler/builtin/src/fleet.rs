@@ -37,6 +37,11 @@ pub trait Fleet {
         true
     }
 
+    /// Whether a service's file sets `replace_after` or `give_up_after`. The compiled form cannot tell zero from the default.
+    fn sets_unreachable_timers(&self, _spec: &shoal_api::ServiceSpec) -> bool {
+        false
+    }
+
     /// Whether the format level keeps services with their host directories and their companions.
     fn has_host_directories(&self) -> bool {
         true

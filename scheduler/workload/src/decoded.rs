@@ -49,6 +49,8 @@ pub struct Summary {
     pub notify: Vec<ServiceEvent>,
     /// Whether the key `project` is set.
     pub is_in_project: bool,
+    /// Whether `unreachable.replace_after` or `unreachable.give_up_after` is set.
+    pub sets_unreachable_timers: bool,
     /// The key `owner`.
     pub owner: Option<String>,
     /// The key `snapshots`.
@@ -159,6 +161,8 @@ impl Summary {
             max_error_rate: service.update.max_error_rate,
             notify: service.notify.clone(),
             is_in_project: service.project.is_some(),
+            sets_unreachable_timers: service.unreachable.replace_after.is_some()
+                || service.unreachable.give_up_after.is_some(),
             owner: service.owner.clone(),
             snapshots: service.snapshots.clone(),
         }

@@ -19,6 +19,8 @@ pub enum Bug {
     ForgetOutcomes,
     /// Leases never expire.
     LeasesForever,
+    /// An unreachable instance is expunged before its replacement serves.
+    ExpungeUnreplaced,
     /// A reconciliation is answered from whatever the asked master has applied.
     ReconcileStale,
     /// Offers stay outstanding after their agent's session ends.

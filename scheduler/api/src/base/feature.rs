@@ -154,6 +154,12 @@ pub enum Feature {
     HostHistory,
     /// Agents report failed connections inside private networks, and which ports never had a listener.
     NeighbourFailures,
+    /// A system service can stop a whole batch at once.
+    WholeBatches,
+    /// The range of private networks is larger, grows in place, and gives the subnets of absent agents to others.
+    SubnetReuse,
+    /// The ledger records a mass outage, and an unreachable instance is kept until its replacement serves.
+    MassOutages,
 }
 
 impl Feature {

@@ -130,8 +130,8 @@ table! {
         pub replace: Option<bool>,
         /// The time before a replacement starts. Default: `"0s"`; with `site`, at least `"1m"`.
         pub replace_after: Option<Duration>,
-        /// The time before the instance is given up, and killed if it returns. Default: `replace_after`; with `site`,
-        /// at least `"1h"`.
+        /// The time before the instance is given up, and killed if it returns. Default: `replace_after` if that is set, or
+        /// else until the replacement is healthy; with `site`, at least `"1h"`.
         pub give_up_after: Option<Duration>,
     }
 }

@@ -8,6 +8,7 @@ pub(super) mod indexes;
 pub(super) mod migrate;
 pub(super) mod status;
 pub(super) mod table;
+pub(super) mod unreachable;
 
 use shoal_api::service::Unreachable;
 use shoal_api::{InstanceId, Instant, ServiceSpec};

@@ -11,12 +11,13 @@ pub(super) mod system;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use shoal_api::service::{ServiceKind, Unreachable};
-use shoal_api::{InstanceId, Instant, ServiceSpec};
+use shoal_api::service::ServiceKind;
+use shoal_api::{InstanceId, Instant};
 
 use super::compat::level1;
 use super::counters::Counter;
 use super::instances::is_inactive;
+use super::instances::unreachable::awaits_replacements;
 use super::launch::definitions_of;
 use super::{Consequence, Context, Fate, Goal, InstanceRow, Moment, ServiceRow, Services, Stage};
 use rolling::{Actions, Generation, Member, Progress, Replica, Rollout};
@@ -61,7 +62,9 @@ impl Services {
         };
         // An expunged instance could still write to the directories when its agent returns.
         let keeps_directories = self.hands_over_directories(service, &goal.spec);
-        if !self.sites.are_timers_paused(service, *now) && !keeps_directories {
+        let expunges = !self.sites.are_timers_paused(service, *now) && !keeps_directories;
+        let awaits_replacements = awaits_replacements(&goal.spec, now);
+        if expunges && !awaits_replacements {
             self.expunge_overdue(service, &goal.spec, now.time, out);
         }
         self.drop_outdated(service);
@@ -81,6 +84,9 @@ impl Services {
         }
         // Dropping a pending instance makes room at once, so decide again after that.
         while self.roll(service, now, out) {}
+        if expunges && awaits_replacements {
+            self.expunge_replaced(service, out);
+        }
     }
 
     /// Activates or releases indexes until their number matches the goal.
@@ -264,26 +270,6 @@ impl Services {
         }
         // Each instance that finishes lowers the goal.
         available == goal.instances && (available == 0 || !goal.spec.supervision().is_oneshot)
-    }
-
-    /// Expunges the instances that are unreachable beyond `expungeAfterSeconds`. One that returns is killed.
-    fn expunge_overdue(
-        &mut self,
-        service: u64,
-        spec: &ServiceSpec,
-        now: Instant,
-        out: &mut Vec<Consequence>,
-    ) {
-        let Unreachable::Replace { expunge, .. } = spec.unreachable else {
-            return;
-        };
-        let lost = self.instances.select(service, |row| {
-            let since = row.placed().and_then(|placed| placed.lost);
-            since.is_some_and(|since| since + expunge <= now)
-        });
-        for id in lost {
-            self.expunge(id, out);
-        }
     }
 
     /// Drops pending instances whose definition is outdated.

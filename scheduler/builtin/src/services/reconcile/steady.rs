@@ -4,7 +4,7 @@
 //! some of them as running. Such a report can stop or start an instance only during an update or a migration.
 
 use shoal_api::service::ServiceKind;
-use shoal_api::{InstanceId, TaskState};
+use shoal_api::{Feature, InstanceId, TaskState};
 
 use super::rolling::{Generation, Member};
 use crate::services::{Goal, Mark, Moment, Pace, Services, level2};
@@ -39,7 +39,10 @@ impl Services {
         let is_current = |it: &Member| it.generation == Generation::Newest && !it.is_migrating;
         let is_steady = !level2::reconciles_all_progress(now.level)
             && (self.numbered(service)).is_some_and(|row| is_simple(&row.goal))
-            && members.iter().all(is_current);
+            && members.iter().all(is_current)
+            // An inactive instance is not a member, and is expunged when its replacement serves.
+            && (!now.level.supports(Feature::MassOutages)
+                || members.len() == self.instances_of(service).count());
         if !is_steady {
             self.steady.remove(&service);
         } else if !self.steady.contains(&service) {

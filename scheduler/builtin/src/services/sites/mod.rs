@@ -6,12 +6,12 @@ pub(super) mod overrides;
 
 use std::sync::Arc;
 
-use shoal_api::{Bug, InstanceId, Instant, ServiceRefusal, ServiceSpec};
+use shoal_api::{Bug, Instant, ServiceRefusal, ServiceSpec};
 use shoal_ledger::{Proto, Table};
 
 use super::instances::is_inactive;
 use super::snapshot::tables;
-use super::{Consequence, Context, Mark, Moment, Placed, ServiceChange, Services, level2, section};
+use super::{Consequence, Context, Mark, Moment, ServiceChange, Services, level2, section};
 use overrides::OverrideRow;
 
 /// The state of site services, by service number.
@@ -100,39 +100,6 @@ impl Services {
                 .update(&id, |row| row.goal.since = now.time);
             self.set_update_timers(service);
             self.reconcile(service, now, out);
-        }
-    }
-
-    /// Kills an inactive instance of a site service that has returned, if its replacement is healthy. After a reboot
-    /// its agent reports it as running before it has a process, so keeping the older one would cause an outage.
-    pub(super) fn yield_to_replacement(
-        &mut self,
-        id: InstanceId,
-        was: &Placed,
-        now: Moment,
-        out: &mut Vec<Consequence>,
-    ) {
-        let spec = self.service_of(id).map(|(_, row)| &row.goal.spec);
-        if spec.is_some_and(|spec| spec.site().is_some() && is_inactive(was, spec, now.time)) {
-            self.stop_if_replaced(id, Placed::serves, out);
-        }
-    }
-
-    /// Kills an instance if its index has another one that is better.
-    pub(super) fn stop_if_replaced(
-        &mut self,
-        id: InstanceId,
-        is_better: impl Fn(&Placed) -> bool,
-        out: &mut Vec<Consequence>,
-    ) {
-        let index = self.index_of(id);
-        let is_replaced = (self.instances.identified(id.service)).any(|(other, row, identity)| {
-            other != id
-                && identity.is_some_and(|identity| Some(identity.index) == index)
-                && row.placed().is_some_and(&is_better)
-        });
-        if is_replaced {
-            self.stop(id, out);
         }
     }
 }

@@ -81,6 +81,10 @@ impl Fleet for Agents<'_> {
         self.level.supports(Feature::HostPorts)
     }
 
+    fn sets_unreachable_timers(&self, spec: &shoal_api::ServiceSpec) -> bool {
+        (shoal_workload::Decoded::of(spec).native()).is_some_and(|it| it.sets_unreachable_timers)
+    }
+
     fn checks_host_pid(&self) -> bool {
         self.level.supports(Feature::HostPidPermissions)
     }
