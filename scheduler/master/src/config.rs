@@ -45,6 +45,8 @@ pub struct Tuning {
     /// Limits how fast agents with an expired lease are marked unreachable. Default: no limit. Source: Mesos
     /// `--agent_removal_rate_limit`.
     pub removal_rate: Option<RemovalRate>,
+    /// The fewest disconnected agents that count as a mass outage. Default 5. Tests lower it.
+    pub outage_agents: usize,
     /// How long an agent may take to redial when its session's master died. Default 5 s.
     pub redial: Duration,
     /// How long a request is retried before it times out. Default 10 s.
@@ -82,6 +84,7 @@ impl Default for Tuning {
             lease_failed: Duration::from_secs(6),
             lease_alive: Duration::from_secs(75),
             removal_rate: None,
+            outage_agents: crate::limits::OUTAGE_AGENTS,
             redial: Duration::from_secs(5),
             request_timeout: Duration::from_secs(10),
             snapshot_entries: 20_000,

@@ -9,6 +9,16 @@ pub const DEPENDENCY_INTERVAL: Duration = Duration::from_secs(1);
 /// How long the rebalance of a service may go without a finished move before its remaining moves are
 /// cancelled. Ours.
 pub const MOVE_STALL: std::time::Duration = std::time::Duration::from_secs(600);
+/// The fewest disconnected agents that count as a mass outage. Ours.
+pub const OUTAGE_AGENTS: usize = 5;
+/// A mass outage must also affect more than one in this many agents. Ours.
+pub const OUTAGE_DIVISOR: usize = 5;
+/// The longest time for which a mass outage keeps leases from expiring. Ours.
+pub const OUTAGE_PAUSE: Duration = Duration::from_secs(600);
+/// How long the last agents of a mass outage are awaited after the others have returned. Ours: many redials.
+pub const OUTAGE_HEALING: Duration = Duration::from_secs(30);
+/// Instances whose replacement a mass outage starts in one second; the rest follow. Ours.
+pub const OUTAGE_REPLACEMENTS: usize = 16_384;
 /// Moves that one rebalance starts; a further rebalance plans the rest. Ours.
 pub const REBALANCE_MOVES: usize = 1_000;
 /// Instances for which a drain records why they did not migrate; further ones stop unrecorded. Ours.

@@ -80,6 +80,8 @@ pub enum ServicesCommand {
     Verified(shoal_ledger::Proto<Verified>),
     /// A site has newer generations of volumes than the ledger.
     AdoptGenerations(shoal_ledger::Proto<shoal_api::site_volumes::GenerationReport>),
+    /// Records or ends a mass outage, or replaces instances during one.
+    Outage(super::OutageCommand),
 }
 
 /// A requested change to one service.

@@ -18,6 +18,7 @@
 //! | `reconcile` | Which instances to start and to stop; rolling updates | |
 //! | `deployment` | Changes, gates, canaries, rollbacks and autoscaling | [`Deployments`], [`Gates`] |
 //! | `recovery` | The hold and the orphans after a restore | [`Recovery`] |
+//! | `outage` | The wait after many agents have disconnected together | [`Outage`] |
 //!
 //! A rule that spans several parts is a method of [`Services`], in the group whose job it is.
 
@@ -31,6 +32,7 @@ mod deployment;
 mod events;
 mod instances;
 mod launch;
+mod outage;
 mod reconcile;
 mod recovery;
 mod row;
@@ -46,7 +48,7 @@ use std::collections::BTreeSet;
 
 use shoal_api::service::{Deployed, DeploymentId};
 use shoal_api::{InstanceId, Instant, Role, ServiceId, ServiceRefusal, Timestamp};
-use shoal_ledger::{Module, SectionId, StateHash, Table, TableNumber};
+use shoal_ledger::{Module, Proto, SectionId, StateHash, Table, TableNumber};
 
 pub use command::{
     Cancel, Claim, Consequence, GroupChange, GroupWanted, Others, Scale, Seen, ServiceChange,
@@ -85,6 +87,7 @@ pub use launch::fallback::Delegation;
 pub use launch::standby::Standby;
 pub use launch::{INDEX_VARIABLE, build_tasks, places};
 pub(crate) use launch::{choose_ports, with_ports};
+pub use outage::{Outage, OutageCommand, OutagePhase};
 pub use reconcile::steady::Trigger;
 pub use recovery::orphans::Orphan;
 pub use recovery::unknown::Unmanaged;
@@ -148,6 +151,7 @@ pub struct Services {
     retries: Retries,
     /// The services that [`Trigger::Progress`] need not reconcile.
     steady: Table<u64, Mark>,
+    outage: Table<(), Proto<Outage>>,
 }
 
 impl Default for Services {
@@ -168,13 +172,14 @@ impl Default for Services {
             verifications: Table::new(section(70)),
             retries: Table::new(section(73)),
             steady: Table::new(section(54)),
+            outage: Table::new(section(91)),
         }
     }
 }
 
 tables!(
-    Services: scales = 11, steady = 54, verifications = 70, retries = 73; definitions, instances, volumes,
-    indexes, recovery, deployments, gates, sites, failures, counters, timers
+    Services: scales = 11, steady = 54, verifications = 70, retries = 73, outage = 91; definitions,
+    instances, volumes, indexes, recovery, deployments, gates, sites, failures, counters, timers
 );
 
 impl Services {
@@ -279,6 +284,7 @@ impl Services {
             ServicesCommand::Override(it) => self.merge_override(&it.0, now, out),
             ServicesCommand::Attribute(it) => self.definitions.attribute(&it.0),
             ServicesCommand::Verified(it) => self.verified(it.0, now, out),
+            ServicesCommand::Outage(it) => self.apply_outage(&it, *now),
             ServicesCommand::Tick => self.tick(now, out),
             ServicesCommand::Measured(all) => self.autoscale(all, now, out),
             ServicesCommand::MakeRoom(eviction) => self.evict(eviction, now, out),

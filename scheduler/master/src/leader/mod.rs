@@ -11,6 +11,7 @@ mod job_pins;
 mod jobs;
 mod leases;
 mod orphans;
+mod outage;
 pub(crate) mod queue;
 mod scans;
 mod scheduling;
@@ -107,7 +108,7 @@ impl Leader {
         self.scheduler.follow(effect, now);
         if let Effect::SessionChanged { agent } = effect {
             match state.offers.agent(*agent) {
-                Some(row) => self.leases.follow(*agent, row.presence, now),
+                Some(row) => self.leases.follow(*agent, row, now),
                 None => {
                     self.leases.forget(*agent);
                     self.marking_gone.remove(agent);
@@ -134,7 +135,7 @@ impl Leader {
         if self.next_tick <= replica.now {
             self.next_tick = replica.now + TICK;
             self.remove_overdue(replica, time);
-            self.leases.tick(replica);
+            self.leases.tick(replica, time);
             self.remove_drained(replica);
             self.expire_kv(replica);
             self.tick_built_in(replica, time);
@@ -150,6 +151,7 @@ impl Leader {
             self.scheduler.rescind_unanswered(replica, &self.jobs, time);
             sync_ring(replica);
             sync_region(replica);
+            self.leases.replace_stateless(replica);
             preempt(replica, time);
             rewind_jobs(replica);
             self.scan(replica, time);

@@ -27,6 +27,7 @@ mod files;
 mod fleet;
 mod hoarding;
 mod large_commands;
+mod outages;
 mod placement;
 mod redirects;
 mod restore;

@@ -18,6 +18,12 @@ impl ServiceSpec {
             && !demands.any(|it| matches!(it, Demand::Mounts(all) if all.iter().any(writes_host)))
     }
 
+    /// Whether a second copy of an instance can run beside one that may still be alive: it has no volume, writable host
+    /// path, writable NFS mount or lease, and does not run only once.
+    pub fn is_stateless(&self) -> bool {
+        self.may_start_on_minority() && self.nfs_volumes().all(|it| it.read_only)
+    }
+
     /// Whether fewer than half of a site's agents may start it. The others may be alive behind a partition.
     pub fn may_start_on_minority(&self) -> bool {
         let rules = self.supervision();

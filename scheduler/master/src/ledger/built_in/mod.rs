@@ -3,6 +3,7 @@
 //! Runs, services and jobs are in `shoal_builtin`. The leader answers their offers.
 
 pub(crate) mod fleet;
+mod outage;
 pub(crate) mod pins;
 pub mod placed;
 mod roles;
@@ -22,7 +23,7 @@ use shoal_api::{
     AgentId, FormatLevel, FrameworkId, FrameworkInfo, InstanceId, NodeId, Reason, Role, Slot,
     Source, StreamId, TaskId, TaskKey, TaskState,
 };
-use shoal_builtin::services::{Claim, Consequence, Moment, Seen, Trigger};
+use shoal_builtin::services::{Claim, Consequence, Moment, OutageCommand, Seen, Trigger};
 use shoal_builtin::{JobsCommand, ServicesCommand, jobs};
 use shoal_ledger::StateHash;
 use shoal_offers::{Effect, OffersCommand};
@@ -143,6 +144,10 @@ impl Applier<'_> {
         if let ServicesCommand::Transfer(command) = command {
             return self.apply_transfer(command.0);
         }
+        if let ServicesCommand::Outage(OutageCommand::Replace(instances)) = &command {
+            self.presume_unreachable(instances);
+            return Outcome::Deployed(Ok(None));
+        }
         if let ServicesCommand::RemoveVolume(name) = command {
             return Outcome::Deployed(self.remove_named_volume(name));
         }
@@ -260,6 +265,7 @@ impl Applier<'_> {
                     let agent = *agent;
                     self.follow_address(agent);
                     self.follow_returned_machine(agent);
+                    self.report_returned_instances(agent);
                     unchanged.extend(self.take_report(agent));
                 } else if let Effect::Notice {
                     framework, notice, ..

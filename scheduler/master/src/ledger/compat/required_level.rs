@@ -154,6 +154,7 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
         ServicesCommand::Attribute(_) => Feature::ReleaseAuthors.level(),
         ServicesCommand::Verified(_) => Feature::UpdateProbes.level(),
         ServicesCommand::AdoptGenerations(_) => Feature::VolumeGenerations.level(),
+        ServicesCommand::Outage(_) => Feature::MassOutages.level(),
         ServicesCommand::VolumeTrashed { .. } => Feature::Trash.level(),
         ServicesCommand::SetDark(_) => Feature::Sites.level(),
     }

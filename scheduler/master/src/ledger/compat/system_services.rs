@@ -68,6 +68,7 @@ pub(crate) fn may_add_system_service(command: &ServicesCommand) -> bool {
         | ServicesCommand::Override(_)
         | ServicesCommand::AdoptGenerations(_)
         | ServicesCommand::Verified(_)
+        | ServicesCommand::Outage(_)
         | ServicesCommand::Attribute(_)
         | ServicesCommand::Prefetched(_)
         | ServicesCommand::ChangeIndexes { .. }

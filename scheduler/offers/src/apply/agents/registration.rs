@@ -9,8 +9,8 @@ use std::sync::Arc;
 use shoal_api::session::{Hello, SessionRefusal, TaskReport};
 use shoal_api::task::Assignment;
 use shoal_api::{
-    AgentId, Amount, Bugs, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, Reason,
-    RequestId, Resources, TaskKey, TaskState, Timestamp, Value,
+    AgentId, Amount, Bugs, Epoch, FormatLevel, Incarnation, Index, Instant, Origin, RequestId,
+    Resources, TaskKey, TaskState, Timestamp, Value,
 };
 use shoal_ledger::{Header, Sealed};
 
@@ -358,9 +358,7 @@ impl Offers {
             return;
         };
         if was_unreachable && row.holds() && !key.task.is_executor() {
-            let (reason, message) = (Reason::AgentReregistered, "Agent is back");
-            let status = notices::row_status(row, row.reported, reason, message, context.wall());
-            self.frameworks.send_status(&key.framework, status, effects);
+            self.report_return(key, context.wall(), effects);
             notices::task_changed(agent, key, row.reported, None, effects);
         }
     }

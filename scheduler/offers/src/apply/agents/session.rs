@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use shoal_api::session::Hello;
 use shoal_api::{
-    AgentId, AgentInfo, Bug, Epoch, Feature, NodeId, Reason, Resources, Room, TaskState,
+    AgentId, AgentInfo, Bug, Epoch, Feature, NodeId, Reason, Resources, Room, TaskKey, TaskState,
+    Timestamp,
 };
 use shoal_ledger::Sealed;
 
@@ -148,6 +149,25 @@ impl Offers {
             let info = Sealed::new(Arc::new(AgentInfo::clone(info).with_host_pid(false)));
             self.agents.update(agent, |row| row.info = info);
             effects.push(Effect::AgentChanged { agent });
+        }
+    }
+
+    /// Reports a task to its framework as unreachable, without changing its row. This is only for built-in frameworks,
+    /// because the agent's lease still runs.
+    pub fn presume_unreachable(&self, key: &TaskKey, wall: Timestamp, effects: &mut Vec<Effect>) {
+        if let Some(row) = self.tasks.get(key) {
+            let (reason, message) = (Reason::AgentRemoved, "Gossip reports the agent as failed");
+            let status = notices::row_status(row, TaskState::Unreachable, reason, message, wall);
+            self.frameworks.send_status(&key.framework, status, effects);
+        }
+    }
+
+    /// Sends a task's framework the task's state, after its agent has returned.
+    pub fn report_return(&self, key: &TaskKey, wall: Timestamp, effects: &mut Vec<Effect>) {
+        if let Some(row) = self.tasks.get(key) {
+            let (reason, message) = (Reason::AgentReregistered, "Agent is back");
+            let status = notices::row_status(row, row.reported, reason, message, wall);
+            self.frameworks.send_status(&key.framework, status, effects);
         }
     }
 
