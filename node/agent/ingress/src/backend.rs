@@ -93,9 +93,10 @@ impl Backend {
         slot: OwnedSemaphorePermit,
     ) -> Option<Sender> {
         // The client may give up before the connection times out.
-        let attempt = self.outcomes.begin();
+        let (attempt, mut pending) = (self.outcomes.begin(), Pending(Some(self), Instant::now()));
         let stream = timeout(limits::INGRESS_CONNECT, self.open(dial)).await;
         attempt.ignore();
+        pending.0.take();
         let stream = stream.unwrap_or_else(|elapsed| Err(elapsed.into()));
         match stream {
             Ok(_) => self.outcomes.accept(),
@@ -122,6 +123,19 @@ impl Backend {
 
     fn pool(&self) -> MutexGuard<'_, Pool> {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A connection attempt and its start. If its client gives up after a long wait, the instance is suspended and probed.
+struct Pending<'a>(Option<&'a Backend>, Instant);
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        if let Some(backend) = self.0
+            && self.1.elapsed() >= limits::INGRESS_CONNECT_ABANDONED
+        {
+            backend.pool().failed = Some(Instant::now());
+        }
     }
 }
 
@@ -168,5 +182,22 @@ async fn sweep(backend: Weak<Backend>) {
             pool.is_swept = false;
             return;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::sync::Semaphore;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn an_attempt_that_its_client_abandons_late_suspends_the_instance() {
+        let backend = Backend::new("127.0.0.1:1".to_owned());
+        let slot = Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap();
+        let silence: Dial = |_| Box::pin(std::future::pending());
+        let attempt = backend.connect(silence, Version::HTTP_11, slot);
+        let _given_up = timeout(limits::INGRESS_CONNECT_ABANDONED * 2, attempt).await;
+        assert!(backend.pool().failed.is_some());
     }
 }

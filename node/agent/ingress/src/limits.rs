@@ -51,6 +51,8 @@ pub const INGRESS_HALF_CLOSED: Duration = Duration::from_secs(5);
 pub const INGRESS_RESPONSE: Duration = Duration::from_secs(60);
 /// How long an instance may take to accept a connection. Longer: the ingress tries another one.
 pub const INGRESS_CONNECT: Duration = Duration::from_secs(2);
+/// How long a client may have waited for that when it gives up. Longer: the connection counts as failed.
+pub const INGRESS_CONNECT_ABANDONED: Duration = Duration::from_millis(500);
 /// How long the ingress looks for an instance that accepts a request. Longer: 502.
 pub const INGRESS_ALL_ATTEMPTS: Duration = Duration::from_secs(5);
 /// The pause between attempts while all instances fail.

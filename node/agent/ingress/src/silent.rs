@@ -19,7 +19,12 @@ pub struct Mark(SilentInstances, String);
 impl SilentInstances {
     /// Adds an instance.
     pub fn mark(&self, address: &str) -> Mark {
-        *self.write().entry(address.to_owned()).or_default() += 1;
+        let mut all = self.write();
+        let count = all.entry(address.to_owned()).or_insert_with(|| {
+            tracing::warn!(address, "avoiding an instance whose host does not answer");
+            0
+        });
+        *count += 1;
         Mark(self.clone(), address.to_owned())
     }
 
@@ -47,6 +52,8 @@ impl Drop for Mark {
         let mut all = self.0.write();
         if let Some(others @ 1..) = all.remove(&self.1).map(|count| count - 1) {
             all.insert(std::mem::take(&mut self.1), others);
+        } else {
+            tracing::info!(address = self.1, "no longer avoiding an instance");
         }
     }
 }

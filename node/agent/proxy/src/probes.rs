@@ -109,12 +109,10 @@ async fn probe(
         let result = result.map_err(|it| it.kind().to_string());
         // A refusal comes from a live host, and costs a client no time.
         let is_unanswered = result.as_ref().is_err_and(|it| !is_refusal(it));
-        if !is_unanswered && mark.take().is_some() {
-            tracing::info!(address, "an avoided instance answers again");
-        } else if is_unanswered && mark.is_none() && (is_repeated || reason == Reason::AgentFailed)
-        {
-            tracing::warn!(address, "avoiding an instance whose host does not answer");
-            mark = Some(silent.mark(address));
+        if !is_unanswered {
+            mark = None;
+        } else if is_repeated || reason == Reason::AgentFailed {
+            mark.get_or_insert_with(|| silent.mark(address));
         }
         reported.send_replace((is_repeated || !has_failed).then_some(result));
         if !has_failed && reason != Reason::Suspected {
