@@ -356,9 +356,9 @@ impl Node {
         let (accepted, mut connections) = mpsc::channel(limits::PEER_HANDSHAKES);
         // Ends with this master: dropping its other half says so.
         let (_listening, listen) = stop::pair();
-        let policy = self.api.policy.clone();
-        let serving = shoal_peer::serve(peer, self.me.clone(), policy, accepted, listen);
-        tokio::spawn(serving);
+        let (me, policy) = (self.me.clone(), self.api.policy.clone());
+        let relay = Some(uplink::relay(&self.config, &self.api));
+        tokio::spawn(shoal_peer::serve(peer, me, policy, relay, accepted, listen));
         let search = Search {
             bootstrap_expect: self.config.bootstrap_expect,
             me: &self.me,

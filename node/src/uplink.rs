@@ -15,8 +15,9 @@ use shoal_gossip_shell::gossip::Gossip;
 use shoal_gossip_shell::masters;
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
-use shoal_peer::{Identity, Uplink};
+use shoal_peer::{Identity, Relay, Uplink};
 use shoal_pki::TrustStore;
+use shoal_serve_core::state::Api;
 use shoal_site::Plan;
 use tokio::sync::watch;
 
@@ -53,12 +54,21 @@ pub fn open(config: &NodeConfig, node: NodeId) -> Option<Uplink> {
     let uplink = config
         .site
         .as_ref()
-        .map(|_| Uplink::new(config.uplink_proxy.clone()))?;
+        .map(|_| Uplink::new(config.uplink_proxy.clone()).with_gateways(config.masters.clone()))?;
     if let Some(file) = &config.dev_cut_file {
         apply_cut(&uplink, file, node);
         tokio::spawn(follow_cut(uplink.clone(), file.clone(), node));
     }
     Some(uplink)
+}
+
+/// Lets a master relay the connections of remote sites to the other masters in its ledger.
+pub fn relay(config: &NodeConfig, api: &Api) -> Relay {
+    let board = Arc::clone(&api.board);
+    Relay {
+        own: config.peer.advertise.clone(),
+        masters: Box::new(move || board.masters().iter().map(|it| it.peer.clone()).collect()),
+    }
 }
 
 fn apply_cut(uplink: &Uplink, file: &Path, node: NodeId) {

@@ -93,6 +93,8 @@ catalogue! {
         "Times a client was notified that the events it requested are no longer retained, by kind of stream.";
     PEER_CONNECTIONS = Kind::Gauge, "shoal_peer_connections", ["purpose"],
         "Open peer connections, by purpose.";
+    PEER_RELAYED = Kind::Gauge, "shoal_peer_relayed_connections", [],
+        "Open connections that this master relays from remote sites to other masters.";
     PEER_FRAMES = Kind::Counter, "shoal_peer_frames_total", ["direction", "purpose"],
         "Frames exchanged with peers, by direction and purpose.";
     PEER_BYTES = Kind::Counter, "shoal_peer_bytes_total", ["direction", "purpose"],

@@ -337,6 +337,7 @@ fn peers() -> Row {
     let frames = rate(&catalogue::PEER_FRAMES, &[]);
     let bytes = rate(&catalogue::PEER_BYTES, &[]);
     let open = shown(&catalogue::PEER_CONNECTIONS, &[]);
+    let relayed = shown(&catalogue::PEER_RELAYED, &[]);
     let dropped = rate(&catalogue::PEER_DROPPED, &[]);
     let refused = rate(&catalogue::PEER_REFUSED, &[]);
     let revoked = rate(&catalogue::PEER_REVOKED, &[]);
@@ -350,7 +351,8 @@ fn peers() -> Row {
                 Unit::Count,
                 "{{purpose}}",
                 format!("sum by (purpose) ({open})"),
-            ),
+            )
+            .with("relayed", format!("sum({relayed})")),
             lines(
                 "Frames by purpose",
                 Unit::PerSecond,

@@ -19,18 +19,33 @@ pub fn look(config: &NodeConfig) -> Finding {
         let stored = state.bundle.masters.iter();
         masters.extend(stored.filter_map(|it| parse_host_port(it).ok()));
     }
-    let unreachable: Vec<String> = masters
-        .iter()
-        .filter_map(|it| probe(config, it).err())
-        .collect();
-    if unreachable.is_empty() {
-        return ok("uplink", "every known master is reachable");
+    let results = masters.iter().map(|it| (it, probe(config, it)));
+    judge(&config.masters, results.collect())
+}
+
+/// A reachable configured address stands in for the learned ones, because its master relays.
+fn judge(configured: &[HostPort], results: Vec<(&HostPort, Result<(), String>)>) -> Finding {
+    let has_gateway = (results.iter()).any(|(at, it)| it.is_ok() && configured.contains(at));
+    let (mut unreachable, mut is_relayed) = (Vec::new(), false);
+    for (at, result) in results {
+        match result {
+            Ok(()) => {}
+            Err(_) if has_gateway && !configured.contains(at) => is_relayed = true,
+            Err(why) => unreachable.push(why),
+        }
     }
-    wrong(
-        "uplink",
-        format!("these masters are unreachable: {}", some(&unreachable)),
-        "allow outbound TCP from the site to the peer port of every master",
-    )
+    match (unreachable.is_empty(), is_relayed) {
+        (true, false) => ok("uplink", "every known master is reachable"),
+        (true, true) => ok(
+            "uplink",
+            "the addresses in `masters` are reachable, and relay to the other masters",
+        ),
+        (false, _) => wrong(
+            "uplink",
+            format!("these masters are unreachable: {}", some(&unreachable)),
+            "allow outbound TCP from the site to these addresses, or set `masters` to addresses that lead to a master's peer port",
+        ),
+    }
 }
 
 /// The error names the master.

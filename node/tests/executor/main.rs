@@ -153,6 +153,7 @@ impl Life {
                 listener,
                 me,
                 Reach::Loopback.into(),
+                None,
                 send,
                 served,
             ));

@@ -142,7 +142,9 @@ impl Home {
         let (serving, served) = stop::pair();
         let me = identity(NodeId(1), true);
         let policy = Reach::Loopback.into();
-        tokio::spawn(shoal_peer::serve(listener, me, policy, accepted, served));
+        tokio::spawn(shoal_peer::serve(
+            listener, me, policy, None, accepted, served,
+        ));
         let (_masters, masters) = watch::channel(vec![HostPort::new("127.0.0.1", port)]);
         let (stopper, stopped) = stop::pair();
         let executor = AgentRuntime::start(self.config()?, masters, stopped).map_err(failed)?;

@@ -1,4 +1,4 @@
-//! The client of the Enroll service: tries the token's masters until one decides.
+//! The client of the Enroll service: tries the configured masters and those in the token until one decides.
 
 use std::time::{Duration, Instant};
 
@@ -45,6 +45,8 @@ enum Miss {
 #[derive(Debug)]
 pub struct Enrollment<'a> {
     token: &'a JoinToken,
+    /// The configured addresses come first, because a site may reach no others.
+    masters: Vec<HostPort>,
     key: NodeKey,
     proxy: Option<Proxy>,
     /// The cluster that the node's data already belongs to.
@@ -55,8 +57,11 @@ pub struct Enrollment<'a> {
 
 impl<'a> Enrollment<'a> {
     pub fn new(token: &'a JoinToken, plan: &Plan, timeout: Duration) -> Result<Self, Failure> {
+        let configured = &plan.node.masters;
+        let others = token.masters.iter().filter(|it| !configured.contains(it));
         Ok(Enrollment {
             token,
+            masters: configured.iter().chain(others).cloned().collect(),
             key: TrustStore::node_key(&plan.node.data).map_err(pki_failure)?,
             proxy: plan.node.uplink_proxy.clone(),
             cluster: plan.identity.and_then(|identity| identity.cluster),
@@ -75,7 +80,7 @@ impl<'a> Enrollment<'a> {
         let (start, mut has_reported) = (Instant::now(), false);
         loop {
             let (mut misses, mut can_retry) = (Vec::new(), false);
-            for master in &self.token.masters {
+            for master in &self.masters {
                 match self.runtime.block_on(self.attempt(master, &application)) {
                     Ok(Outcome::Granted(grant)) => return Ok(*grant),
                     Ok(Outcome::Refused(why)) => return Err(Rejection::Other(refused(why))),
@@ -116,7 +121,7 @@ impl<'a> Enrollment<'a> {
             ..application.clone()
         };
         self.runtime.block_on(async {
-            for master in &self.token.masters {
+            for master in &self.masters {
                 let exchange = self.exchange(master, &application);
                 let answer = tokio::time::timeout(limits::EVICTION_CHECK, exchange).await;
                 if let Ok(Ok(outcome)) = answer {

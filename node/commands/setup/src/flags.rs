@@ -47,6 +47,9 @@ pub struct SetupFlags {
     /// The flag of the same name, which only `join` has.
     #[arg(skip)]
     pub uplink_proxy: Option<String>,
+    /// The flag of the same name, which only `join` has.
+    #[arg(skip)]
+    pub masters: Vec<shoal_api::HostPort>,
 }
 
 impl SetupFlags {

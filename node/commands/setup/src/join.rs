@@ -46,6 +46,9 @@ pub struct JoinFlags {
         hide_env_values = true
     )]
     uplink_proxy: Option<String>,
+    /// In a remote site, reach the masters at these addresses, such as a forwarded port
+    #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = shoal_host::address::parse_host_port)]
+    masters: Vec<HostPort>,
     #[command(flatten)]
     setup: SetupFlags,
 }
@@ -63,6 +66,7 @@ impl std::fmt::Debug for JoinFlags {
 pub fn run(form: OutputForm, flags: &JoinFlags) -> Result<(), Failure> {
     let setup = SetupFlags {
         uplink_proxy: flags.uplink_proxy.clone(),
+        masters: flags.masters.clone(),
         ..flags.setup.clone()
     };
     let (plan, trust) = provision(&setup, &read_token(flags)?, flags.timeout)?;
@@ -101,7 +105,8 @@ pub(crate) fn provision(
         .transpose();
     let proxy =
         proxy.map_err(|why| Failure::new(Exit::Usage, format!("--uplink-proxy: {why}"), ""))?;
-    let first_hops = proxy.map_or_else(|| token.masters.clone(), |it| vec![it.address]);
+    let masters = [&flags.masters[..], &token.masters].concat();
+    let first_hops = proxy.map_or(masters, |it| vec![it.address]);
     let defaults = Defaults {
         roles: token.roles,
         address: first_hops
@@ -188,6 +193,10 @@ fn locate_masters(plan: &mut Plan, grant: &Grant) -> Result<(), Failure> {
         plan.file.set("site", site, comment);
     } else if plan.node.site.is_none() && plan.node.uplink_proxy.is_some() {
         return Err(shoal_config::proxy::needs_site());
+    } else if plan.node.site.is_none() && !plan.node.masters.is_empty() {
+        let error = "masters is only for a node in a remote site";
+        let hint = "remove it, or join with a token from `shoal cluster token create --site NAME`";
+        return Err(Failure::new(Exit::Usage, error, hint));
     } else if plan.node.site.is_none() {
         let mut seeds = grant.gossip.clone();
         let given = plan.original.join.iter().map(ToString::to_string);

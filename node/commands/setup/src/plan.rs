@@ -100,6 +100,11 @@ impl Plan {
                 "The HTTP proxy between this site and the masters.",
             );
         }
+        if !flags.masters.is_empty() {
+            let masters = Vec::from_iter(flags.masters.iter().map(ToString::to_string));
+            let comment = "The addresses at which this site reaches the masters.";
+            file.set("masters", masters, comment);
+        }
         if !original.tls {
             let comment = "Use the node's certificate on every port, and require API tokens.";
             file.set("tls", true, comment);

@@ -111,7 +111,7 @@ settings! {
     site: Option<SiteName>, Unset("the site in the node's certificate, if any"), Restart,
         "the remote site of this node, which then gossips only within that site, dials masters by address, and runs only work that names the site";
     masters: Vec<HostPort>, Unset("those in the trust bundle, with `tls`"), Restart,
-        "the peer addresses of masters, for a node in a remote site; one is enough, and the node learns the others";
+        "the peer addresses of masters, for a node in a remote site; one is enough: the node learns the others, and reaches them through these if it must";
     uplink_proxy: Option<shoal_peer::Proxy>, Unset("none"), Restart,
         "the HTTP proxy through which a node in a remote site reaches the masters, with `CONNECT`";
     bind: Option<Bind>, Unset("loopback"), Restart,

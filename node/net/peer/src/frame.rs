@@ -50,13 +50,17 @@ pub struct Handshake {
     /// Whether the node is in a remote site.
     #[prost(bool, tag = "12")]
     pub is_remote: bool,
+    /// An advertised peer address. From a dialer, that of the master that it wants; empty for any. From a listener,
+    /// its own.
+    #[prost(string, tag = "13")]
+    pub master: String,
 }
 
 /// The listener's answer to a handshake.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Answer {
     /// One of them.
-    #[prost(oneof = "AnswerBody", tags = "1, 2")]
+    #[prost(oneof = "AnswerBody", tags = "1, 2, 3")]
     pub body: Option<AnswerBody>,
 }
 
@@ -69,6 +73,9 @@ pub enum AnswerBody {
     /// Why not, for people.
     #[prost(string, tag = "2")]
     Refused(String),
+    /// The TCP connection leads to the wanted master from here on, and a new handshake follows.
+    #[prost(message, tag = "3")]
+    Relayed(()),
 }
 
 /// Any later frame.

@@ -102,7 +102,7 @@ pub fn peer_frames(input: &[u8]) -> bool {
         .and_then(|answer| answer.body);
     let welcomed = match answered {
         Some(AnswerBody::Welcome(welcome)) => Some(welcome),
-        Some(AnswerBody::Refused(_)) | None => None,
+        Some(AnswerBody::Refused(_) | AnswerBody::Relayed(())) | None => None,
     };
     let me = me(1);
     let mut acceptable = introduced.into_iter().chain(welcomed);

@@ -24,6 +24,7 @@ use crate::connection::{Connection, ReadError, next_frame, prepare, send_first_f
 use crate::frame::{Answer, AnswerBody, Handshake};
 use crate::identity::{self, HandshakeError, Identity, PeerIdentity};
 use crate::methods::{self, Proof};
+use crate::relay::{self, Relay};
 use crate::slots::Slot;
 use crate::transport::{Socket, Transport};
 use crate::{limits, tls};
@@ -32,6 +33,7 @@ use crate::{limits, tls};
 pub struct Acceptor {
     me: Identity,
     policy: Policy,
+    relay: Option<Relay>,
     tls: Option<TlsAcceptor>,
     connections: Arc<Semaphore>,
     refusals: Vec<(&'static str, Counter)>,
@@ -42,12 +44,17 @@ impl Acceptor {
     ///
     /// # Errors
     /// TLS does not support the node's key.
-    pub fn new(me: Identity, policy: Policy) -> Result<Acceptor, rustls::Error> {
+    pub fn new(
+        me: Identity,
+        policy: Policy,
+        relay: Option<Relay>,
+    ) -> Result<Acceptor, rustls::Error> {
         let handle = |label: &&'static str| (*label, counter(&catalogue::PEER_REFUSED, &[label]));
         Ok(Acceptor {
             tls: me.trust.as_ref().map(tls::acceptor).transpose()?,
             me,
             policy,
+            relay,
             connections: Arc::new(Semaphore::new(limits::PEER_CONNECTIONS)),
             refusals: HandshakeError::LABELS.iter().map(handle).collect(),
         })
@@ -67,7 +74,7 @@ impl Acceptor {
         of.expect("every label is listed").1.increment(1);
     }
 
-    /// Answers a new connection. `None` if it is refused or broken. The caller limits the time.
+    /// Answers a new connection. `None` if it is refused, broken or relayed. The caller limits the time.
     pub async fn accept(&self, stream: TcpStream, from: SocketAddr) -> Option<Connection> {
         prepare(&stream).ok()?;
         let mut first = [0];
@@ -101,10 +108,19 @@ impl Acceptor {
             let checked = self.check(&handshake, presented.as_deref(), from)?;
             let slot = Arc::clone(&self.connections).try_acquire_owned();
             transport.occupy(slot.map_err(|_| HandshakeError::Busy)?);
-            Ok(checked)
+            Ok((checked, handshake.master))
         });
         match checked {
-            Ok((peer, purpose)) => self.welcome(transport, peer, purpose).await,
+            Ok(((peer, purpose), wanted)) => {
+                let relay = self.relay.as_ref();
+                match relay.filter(|it| !wanted.is_empty() && wanted != it.own.to_string()) {
+                    Some(relay) => {
+                        self.relay(relay, transport, (&peer, purpose), &wanted)
+                            .await
+                    }
+                    None => self.welcome(transport, peer, purpose).await,
+                }
+            }
             Err(error) => {
                 tracing::debug!(%from, %error, "refused a peer connection");
                 self.count(error.label());
@@ -159,6 +175,37 @@ impl Acceptor {
         }
     }
 
+    /// Whether an admitted peer has the full rights of a node. One that enrolls or renews has not.
+    fn is_trusted(&self, peer: &PeerIdentity, purpose: Purpose) -> bool {
+        peer.is_verified
+            || methods::proof(purpose) == Proof::Certificate
+            || self.me.works_without_tls(purpose)
+    }
+
+    /// Connects an agent to the master that it wants, or refuses. This node gets no connection.
+    async fn relay(
+        &self,
+        relay: &Relay,
+        mut transport: Transport,
+        (peer, purpose): (&PeerIdentity, Purpose),
+        wanted: &str,
+    ) -> Option<Connection> {
+        let master = match self.is_trusted(peer, purpose) {
+            true => relay.connect(wanted, self.me.address).await,
+            false => Err(io::Error::other("a relay needs a valid node certificate")),
+        };
+        match master {
+            Ok(master) => drop(tokio::spawn(relay::splice(transport, master, purpose))),
+            Err(error) => {
+                tracing::debug!(node = %peer.node, ?wanted, %error, "cannot relay to a master");
+                self.count("relay");
+                let body = Some(AnswerBody::Refused(format!("cannot relay: {error}")));
+                drop(send_first_frame(&mut transport, &Answer { body }).await);
+            }
+        }
+        None
+    }
+
     async fn welcome(
         &self,
         mut transport: Transport,
@@ -168,12 +215,14 @@ impl Acceptor {
         if peer.is_remote {
             transport.relax_timeouts(purpose).ok()?;
         }
-        let body = Some(AnswerBody::Welcome(self.me.handshake(purpose)));
+        let mut welcome = self.me.handshake(purpose);
+        if let Some(relay) = self.relay.as_ref().filter(|_| peer.is_remote) {
+            welcome.master = relay.own.to_string();
+        }
+        let body = Some(AnswerBody::Welcome(welcome));
         let sent = send_first_frame(&mut transport, &Answer { body }).await;
         sent.ok()?;
-        let is_plain =
-            methods::proof(purpose) == Proof::Certificate || self.me.works_without_tls(purpose);
-        let frame_bytes = match peer.is_verified || is_plain {
+        let frame_bytes = match self.is_trusted(&peer, purpose) {
             true => limits::PEER_FRAME_BYTES,
             false => limits::PEER_UNVERIFIED_FRAME_BYTES,
         };

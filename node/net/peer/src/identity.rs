@@ -63,6 +63,7 @@ impl Identity {
             purpose: purpose.number(),
             name: self.name.to_string(),
             is_remote: self.uplink.is_some(),
+            master: String::new(),
         }
     }
 }
@@ -223,6 +224,7 @@ impl HandshakeError {
         "outdated",
         "evicted",
         "mismatch",
+        "relay",
     ];
 }
 

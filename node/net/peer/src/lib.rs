@@ -16,6 +16,7 @@ pub mod feed;
 mod frame;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
+mod gateways;
 mod handshake;
 mod identity;
 mod level;
@@ -26,6 +27,7 @@ pub mod masters;
 mod methods;
 pub mod node_proof;
 mod proxy;
+mod relay;
 mod slots;
 mod tls;
 mod transport;
@@ -39,6 +41,7 @@ pub use level::SharedLevel;
 pub use link::{Link, LinkEvent};
 pub use listener::serve;
 pub use proxy::Proxy;
+pub use relay::Relay;
 pub use tls::connect_node;
 pub use uplink::Uplink;
 

@@ -46,6 +46,19 @@ pub const PEER_UNREAD: Duration = Duration::from_secs(15);
 /// How long the session or trust connection of a remote site is idle before TCP probes it. Ours: above their heartbeats.
 pub const PEER_REMOTE_KEEPALIVE: Duration = Duration::from_secs(60);
 
+/// How long a remote site tries one path to a master before it also tries the next. Ours.
+pub const RELAY_STAGGER: Duration = Duration::from_secs(1);
+/// The same for the path that worked last. Ours: a relayed handshake takes five round trips, of 600 ms by satellite.
+pub const RELAY_HEAD_START: Duration = Duration::from_secs(3);
+/// How long a remote site prefers a relay that worked. Then it tries the direct path first again. Ours.
+pub const RELAY_MEMORY: Duration = Duration::from_secs(600);
+/// How long a remote site asks for no relay to a master after a refusal, because each request costs a handshake. Ours.
+pub const RELAY_PAUSE: Duration = Duration::from_secs(60);
+/// Masters whose path a remote site remembers. More: it forgets all.
+pub const RELAY_PATHS: usize = 64;
+/// The relay's receive buffer for the other master. Ours: a slow uplink must drain it before that master gives up.
+pub const RELAY_BUFFER_BYTES: usize = 64 * 1024;
+
 const _: () = assert!(PEER_FRAME_BYTES > shoal_api::limits::SESSION_MESSAGE_BYTES);
 const _: () = assert!(PEER_FRAME_BYTES >= shoal_quorum::limits::ENTRY_BYTES + (512 << 10));
 const _: () = assert!(PEER_FRAME_BYTES >= shoal_feed::limits::TABLE_BYTES + (512 << 10));

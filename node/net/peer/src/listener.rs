@@ -13,6 +13,7 @@ use crate::connection::Connection;
 use crate::handshake::Acceptor;
 use crate::identity::Identity;
 use crate::limits;
+use crate::relay::Relay;
 use crate::slots::{Slot, Slots};
 
 /// Accepts until `stop` is set, and hands connections on whose handshake is done.
@@ -23,10 +24,11 @@ pub async fn serve(
     listener: TcpListener,
     me: Identity,
     policy: Policy,
+    relay: Option<Relay>,
     accepted: mpsc::Sender<Connection>,
     mut stop: Stop,
 ) {
-    let acceptor = match Acceptor::new(me, policy) {
+    let acceptor = match Acceptor::new(me, policy, relay) {
         Ok(acceptor) => Arc::new(acceptor),
         Err(error) => return tracing::error!(%error, "cannot use the node's key on the peer port"),
     };

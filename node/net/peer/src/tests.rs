@@ -23,11 +23,21 @@ struct Server {
 }
 
 async fn server(me: Identity) -> Server {
+    relaying_server(me, Vec::new()).await
+}
+
+/// A master that relays to the `masters`.
+async fn relaying_server(me: Identity, masters: Vec<HostPort>) -> Server {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let at = HostPort::new("127.0.0.1", listener.local_addr().unwrap().port());
     let (send, accepted) = mpsc::channel(8);
     let (stopper, stopped) = stop::pair();
-    tokio::spawn(serve(listener, me, Reach::Loopback.into(), send, stopped));
+    let relay = Some(Relay {
+        own: at.clone(),
+        masters: Box::new(move || masters.clone()),
+    });
+    let policy = Reach::Loopback.into();
+    tokio::spawn(serve(listener, me, policy, relay, send, stopped));
     Server {
         at,
         accepted,

@@ -115,23 +115,14 @@ impl Transport {
 
     /// Sets the TCP timeouts of a connection with a remote site.
     pub(crate) fn relax_timeouts(&self, purpose: Purpose) -> io::Result<()> {
+        relax_timeouts(self.lock().socket.tcp(), purpose)
+    }
+
+    /// Leaves TLS without a closing alert, and returns the socket with its slot. Nothing may be in transit.
+    pub(crate) fn into_tcp(self) -> io::Result<(TcpStream, Option<OwnedSemaphorePermit>)> {
         let mut shared = self.lock();
-        let tcp: &TcpStream = shared.socket.tcp();
-        let unread = u32::try_from(REMOTE_SILENCE.as_millis()).unwrap_or(u32::MAX);
-        rustix::net::sockopt::set_tcp_user_timeout(tcp, unread)?;
-        // These have heartbeats of their own, or carry nothing urgent.
-        if matches!(
-            purpose,
-            Purpose::Session
-                | Purpose::Trust
-                | Purpose::Ingress
-                | Purpose::Upgrade
-                | Purpose::Inventory
-                | Purpose::Routes
-        ) {
-            rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;
-        }
-        Ok(())
+        shared.socket = Socket::Plain(duplicate(shared.socket.tcp())?);
+        Ok((duplicate(shared.socket.tcp())?, shared.slot.take()))
     }
 
     /// Holds a slot until the socket closes.
@@ -195,6 +186,25 @@ impl Transport {
             None => poll(shared.socket.stream(), context),
         }
     }
+}
+
+/// Sets the TCP timeouts of a connection that carries the traffic of a remote site.
+pub(crate) fn relax_timeouts(tcp: &TcpStream, purpose: Purpose) -> io::Result<()> {
+    let unread = u32::try_from(REMOTE_SILENCE.as_millis()).unwrap_or(u32::MAX);
+    rustix::net::sockopt::set_tcp_user_timeout(tcp, unread)?;
+    // These have heartbeats of their own, or carry nothing urgent.
+    if matches!(
+        purpose,
+        Purpose::Session
+            | Purpose::Trust
+            | Purpose::Ingress
+            | Purpose::Upgrade
+            | Purpose::Inventory
+            | Purpose::Routes
+    ) {
+        rustix::net::sockopt::set_tcp_keepidle(tcp, limits::PEER_REMOTE_KEEPALIVE)?;
+    }
+    Ok(())
 }
 
 fn duplicate(tcp: &TcpStream) -> io::Result<TcpStream> {

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, Waker};
 use shoal_api::HostPort;
 use tokio::sync::watch;
 
+use crate::gateways::Gateways;
 use crate::proxy::Proxy;
 
 /// The link over which an agent of a remote site dials masters. A clone shares the state.
@@ -16,7 +17,8 @@ use crate::proxy::Proxy;
 pub struct Uplink {
     state: Arc<Mutex<State>>,
     pub(crate) proxy: Option<Arc<Proxy>>,
-    /// The master that accepted the latest connection. A site's gossip cannot report which masters are alive.
+    pub(crate) gateways: Arc<Gateways>,
+    /// The address that accepted the latest connection. A site's gossip cannot report which masters are alive.
     pub(crate) last_reached: watch::Sender<Option<HostPort>>,
 }
 
@@ -33,8 +35,16 @@ impl Uplink {
         Uplink {
             state: Arc::default(),
             proxy: proxy.map(Arc::new),
+            gateways: Arc::default(),
             last_reached: watch::Sender::default(),
         }
+    }
+
+    /// Lets the masters at these addresses relay to those that the site cannot reach.
+    #[must_use]
+    pub fn with_gateways(mut self, addresses: Vec<HostPort>) -> Uplink {
+        self.gateways = Arc::new(Gateways::new(addresses));
+        self
     }
 
     /// Stops all traffic. Call it periodically during a cut, to release the wakers of finished tasks.

@@ -42,6 +42,7 @@ async fn master() -> (Arc<Hub>, HostPort, Stopper) {
         listener,
         identity(NodeId(1), 1),
         Reach::Loopback.into(),
+        None,
         sender,
         stop,
     ));

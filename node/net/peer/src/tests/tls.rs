@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use crate::identity::tests::identity;
 use crate::methods::{self, Proof};
-use crate::tests::{Server, server};
+use crate::tests::{Server, relaying_server, server};
 use crate::transport::Transport;
 use crate::*;
 
@@ -143,7 +143,7 @@ async fn attempt(
     let answer: frame::Answer = prost::Message::decode(answer.unwrap().unwrap()).unwrap();
     match answer.body.unwrap() {
         frame::AnswerBody::Welcome(_) => server.accepted.recv().await,
-        frame::AnswerBody::Refused(_) => None,
+        frame::AnswerBody::Refused(_) | frame::AnswerBody::Relayed(()) => None,
     }
 }
 
@@ -533,4 +533,52 @@ fn a_node_proof_outlives_its_certificate_but_is_bound_to_its_receiver_path_and_s
     cluster.bundle.evicted.push(NodeId(2).to_string());
     cluster.publish(&receiver);
     assert_eq!(accepted(&expired, 1, "/a"), None);
+}
+
+/// Puts a node in a site whose gateway has relayed to `to` before, so that it is tried first.
+fn behind(mut me: Identity, gateway: &Server, to: &Server) -> Identity {
+    let uplink = Uplink::default().with_gateways(vec![gateway.at.clone()]);
+    uplink.gateways.relayed(&to.at, &gateway.at);
+    me.uplink = Some(uplink);
+    me
+}
+
+/// Whether the node's latest connection went through the gateway.
+fn used_gateway(me: &Identity, gateway: &Server) -> bool {
+    me.uplink.as_ref().unwrap().last_reached.borrow().as_ref() == Some(&gateway.at)
+}
+
+#[tokio::test]
+async fn a_relayed_connection_is_authenticated_from_end_to_end() {
+    let cluster = Cluster::new();
+    let mut wanted = server(cluster.node(1, MASTER)).await;
+    let mut gateway = relaying_server(cluster.node(2, MASTER), vec![wanted.at.clone()]).await;
+    let me = behind(cluster.node(3, AGENT), &gateway, &wanted);
+    let mut here = dial(&me, &wanted.at, Purpose::Tunnel).await.unwrap();
+    let mut there = wanted.accepted.recv().await.unwrap();
+    assert!(used_gateway(&me, &gateway));
+    assert!(gateway.accepted.try_recv().is_err());
+    let certified = |it: &Connection| it.peer.certificate.as_ref().unwrap().identity.node.0;
+    assert_eq!((certified(&here), certified(&there)), (1, 3));
+
+    let large = vec![7_u8; 1 << 20];
+    let (sent, received) = tokio::join!(there.send(&large), here.receive::<Vec<u8>>());
+    sent.unwrap();
+    assert!(received.unwrap() == large);
+    drop(here);
+    assert!(there.reader.next().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_master_relays_only_to_masters_and_only_for_valid_certificates() {
+    let cluster = Cluster::new();
+    let wanted = server(cluster.node(1, MASTER)).await;
+    let unlisted = server(cluster.node(2, MASTER)).await;
+    let gateway = relaying_server(cluster.node(3, MASTER), vec![wanted.at.clone()]).await;
+    let expired = cluster.node_issued(5, AGENT, in_days(-800));
+    for (node, to) in [(cluster.node(4, AGENT), &unlisted), (expired, &wanted)] {
+        let me = behind(node, &gateway, to);
+        dial(&me, &to.at, Purpose::Trust).await.unwrap();
+        assert!(!used_gateway(&me, &gateway));
+    }
 }
