@@ -4,10 +4,11 @@
 //! that are compressed.
 
 use std::collections::VecDeque;
-use std::io::Write;
+use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use flate2::Compression;
+use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, HeaderValue};
 use http::{HeaderMap, Response};
@@ -19,9 +20,9 @@ const LEAST_BYTES: u64 = 1024;
 /// What is handed on at once.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Marks the response with a file of the console, which is small enough for a higher level of compression.
+/// Marks a response that is worth a higher level of compression: a file of the console, or one that crosses an uplink.
 #[derive(Clone, Copy, Debug)]
-pub struct Static;
+pub struct Thorough;
 
 /// Whether a client takes `gzip`.
 pub fn is_accepted(headers: &HeaderMap) -> bool {
@@ -55,8 +56,8 @@ pub async fn packed(reply: Reply) -> Reply {
         }
         other => return Response::from_parts(parts, other),
     };
-    let level = match parts.extensions.get::<Static>() {
-        Some(Static) => Compression::default(),
+    let level = match parts.extensions.get::<Thorough>() {
+        Some(Thorough) => Compression::default(),
         None => Compression::fast(),
     };
     let packing =
@@ -65,6 +66,27 @@ pub async fn packed(reply: Reply) -> Reply {
     let coding = HeaderValue::from_static("gzip");
     parts.headers.insert(CONTENT_ENCODING, coding);
     Response::from_parts(parts, ReplyBody::Pieces(packed))
+}
+
+/// Decodes the body of a response with these headers, which may be compressed or not.
+///
+/// # Errors
+/// It has another encoding, is damaged, or expands to more than `most` bytes.
+pub async fn unpacked(headers: &HeaderMap, body: Bytes, most: usize) -> io::Result<Bytes> {
+    match headers.get(CONTENT_ENCODING) {
+        None => return Ok(body),
+        Some(coding) if coding == "gzip" => {}
+        Some(_) => return Err(io::ErrorKind::Unsupported.into()),
+    }
+    let unpacking = tokio::task::spawn_blocking(move || {
+        let mut plain = Vec::new();
+        let mut decoder = GzDecoder::new(&body[..]).take(most as u64 + 1);
+        match decoder.read_to_end(&mut plain)? <= most {
+            true => Ok(plain.into()),
+            false => Err(io::ErrorKind::FileTooLarge.into()),
+        }
+    });
+    unpacking.await?
 }
 
 /// Gives back each piece's memory as soon as it is compressed.
@@ -86,8 +108,6 @@ fn compress(pieces: VecDeque<Bytes>, level: Compression) -> Vec<Bytes> {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
-
     use http::StatusCode;
     use http_body_util::BodyExt;
 
@@ -119,13 +139,15 @@ mod tests {
         let reply = reply::pieces(StatusCode::OK, "application/json", long, None);
         let reply = packed(reply).await;
         assert_eq!(reply.headers()[CONTENT_ENCODING], "gzip");
-        let bytes = reply.into_body().collect().await.unwrap().to_bytes();
+        let (parts, body) = reply.into_parts();
+        let bytes = body.collect().await.unwrap().to_bytes();
         assert!(bytes.len() * 4 < plain.len(), "{}", bytes.len());
-        let mut read = Vec::new();
-        flate2::read::GzDecoder::new(&bytes[..])
-            .read_to_end(&mut read)
-            .unwrap();
-        assert!(read == plain, "it comes back as it was");
+        let read = |bytes, most| unpacked(&parts.headers, bytes, most);
+        assert!(read(bytes.clone(), plain.len()).await.unwrap() == plain);
+        assert!(read(bytes.clone(), plain.len() - 1).await.is_err());
+        assert!(read(bytes.slice(..1000), plain.len()).await.is_err());
+        let unchanged = unpacked(&HeaderMap::new(), bytes.clone(), plain.len()).await;
+        assert!(unchanged.unwrap() == bytes);
 
         let short = packed(reply::text(StatusCode::OK, "x".repeat(1000))).await;
         assert!(!short.headers().contains_key(CONTENT_ENCODING));

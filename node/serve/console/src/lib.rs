@@ -16,7 +16,7 @@ pub fn file(path: &str, masters: &[String]) -> Option<Reply> {
     }
     let (content_type, file) = (content_type(path)?, WEB.get_file(path)?);
     let mut reply = reply::whole(StatusCode::OK, content_type, file.contents());
-    reply.extensions_mut().insert(shoal_http::gzip::Static);
+    reply.extensions_mut().insert(shoal_http::gzip::Thorough);
     Some(protected(reply, masters))
 }
 

@@ -4,7 +4,7 @@
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError};
 
-use http::{Request, StatusCode};
+use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -15,9 +15,9 @@ use shoal_agent_shell::runtime::user::Names;
 use shoal_agent_shell::runtime::{self, AgentHandle};
 use shoal_api::{ContainerId, FrameworkId, LaunchIndex, TaskId, TaskKey, Timestamp};
 use shoal_client::exec::PROTOCOL;
-use shoal_http::body;
 use shoal_http::query::query;
 use shoal_http::reply::{self, Reply};
+use shoal_http::{body, gzip};
 use shoal_peer::Stream;
 use shoal_serve_core::downloads::StagedFile;
 use shoal_serve_core::exec::Session;
@@ -101,7 +101,7 @@ impl Relayed {
                 let recorder = self.api.usage.get().expect("an agent has a history");
                 recorder.serve_tunnel(asked).await.unwrap_or_else(|it| *it)
             }
-            "/metrics" => basics::node_metrics(&self.api, request.headers()).await,
+            "/metrics" => self.metrics(request.headers()).await,
             "/pull" => self.pull(query(asked, "secret"), request).await,
             shoal_serve_core::blobs::PATH => {
                 shoal_serve_core::blobs::receive(&self.window, request)
@@ -130,6 +130,15 @@ impl Relayed {
                 "this agent is too old for this request",
             ),
         }
+    }
+
+    async fn metrics(&self, headers: &HeaderMap) -> Reply {
+        let mut reply = basics::node_metrics(&self.api, headers).await;
+        if !gzip::is_accepted(headers) {
+            return reply;
+        }
+        reply.extensions_mut().insert(gzip::Thorough);
+        gzip::packed(reply).await
     }
 
     async fn access_log(&self, asked: Option<String>) -> Reply {

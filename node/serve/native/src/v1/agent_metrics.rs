@@ -1,9 +1,9 @@
 //! Relays the `/metrics` of an agent through its tunnel, for agents that Prometheus cannot reach.
 
 use http::StatusCode;
-use http::header::{ACCEPT, CONTENT_TYPE};
+use http::header::{ACCEPT, ACCEPT_ENCODING, CONTENT_TYPE, HeaderValue};
 use http_body_util::{BodyExt, Limited};
-use shoal_http::reply;
+use shoal_http::{gzip, reply};
 use shoal_master::State;
 use shoal_v1::targets::ScrapeTarget;
 
@@ -29,6 +29,8 @@ impl Call<'_> {
             return Err(failed("it is not connected"));
         }
         let mut request = question("/metrics", &[]);
+        let coding = HeaderValue::from_static("gzip");
+        request.headers_mut().insert(ACCEPT_ENCODING, coding);
         if let Some(accept) = self.headers.get(ACCEPT) {
             request.headers_mut().insert(ACCEPT, accept.clone());
         }
@@ -41,7 +43,10 @@ impl Call<'_> {
         }
         let body = Limited::new(body, limits::HTTP_BODY_BYTES).collect().await;
         let body = body.map_err(|_| failed("its response was interrupted"))?;
-        let mut reply = reply::whole(parts.status, "text/plain", body.to_bytes());
+        // The scraper's own request decides about the encoding of the reply.
+        let body = gzip::unpacked(&parts.headers, body.to_bytes(), limits::HTTP_BODY_BYTES).await;
+        let body = body.map_err(|_| failed("its response is damaged or too large"))?;
+        let mut reply = reply::whole(parts.status, "text/plain", body);
         // The agent must not be able to serve a page from the master's origin.
         let kind = parts.headers.get(CONTENT_TYPE);
         if let Some(kind) = kind.filter(|it| it.to_str().is_ok_and(is_metrics)) {
