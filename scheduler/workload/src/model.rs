@@ -43,6 +43,7 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("tmpfs.noexec", Feature::DockerRules),
     ("update.check_start", Feature::StartChecks),
     ("update.max_error_rate", Feature::RouteOptions),
+    ("update.whole_batch", Feature::WholeBatches),
     ("volumes.anonymous", Feature::DockerRules),
     ("volumes.bundle", Feature::Bundles),
     ("volumes.external", Feature::DockerRules),

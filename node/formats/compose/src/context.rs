@@ -22,6 +22,8 @@ pub struct Context {
     pub local_volumes: BTreeSet<String>,
     /// Whether the cluster can store the key `expose`.
     pub stores_expose: bool,
+    /// Whether the cluster can store the key `update.whole_batch`.
+    pub stores_whole_batch: bool,
 }
 
 impl Context {

@@ -206,6 +206,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
                 || !after.expose.is_empty()
                 || after.restart.per_index
                 || after.update.max_error_rate.is_some()
+                || after.update.whole_batch
                 || after.all_ports().any(|(_, it)| {
                     it.issuer.is_some() || it.http != crate::model::HttpOptions::default()
                 })
@@ -214,7 +215,7 @@ pub fn keep_equivalent(id: &ServiceId, old: &ServiceSpec, new: &mut ServiceSpec)
             after.snapshots = None;
             (after.stay_on_agent, after.colocate) = (None, None);
             after.expose.clear();
-            after.update.max_error_rate = None;
+            (after.update.max_error_rate, after.update.whole_batch) = (None, false);
             let of_sidecars = after
                 .sidecars
                 .values_mut()

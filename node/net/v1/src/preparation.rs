@@ -72,6 +72,7 @@ impl ProjectPlan {
     pub fn context(&self, outline: &Outline) -> Context {
         Context {
             stores_expose: self.stores_expose,
+            stores_whole_batch: self.stores_whole_batch,
             ..outline.keeping(&self.earlier, &self.local_volumes)
         }
     }

@@ -47,6 +47,9 @@ pub struct ProjectPlan {
     /// Whether the cluster can store the key `expose`.
     #[serde(default)]
     pub stores_expose: bool,
+    /// Whether the cluster can store the key `update.whole_batch`.
+    #[serde(default)]
+    pub stores_whole_batch: bool,
     /// The keys to add to the other services, by id.
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
     /// The value of the key `digests`, by id.

@@ -52,6 +52,12 @@ pub(super) fn add_index_rules(root: &Key, service: &Service, spec: &mut ServiceS
     if service.update.check_start == Some(false) {
         spec.demands.push(Rule::NoStartCheck.into());
     }
+    if service.update.whole_batch {
+        let why = "needs `instances = \"all\"` and `update.batch`";
+        let lacks_batch = service.update.batch.is_none();
+        root.refuse_if(!is_system || lacks_batch, "update.whole_batch", why);
+        spec.demands.push(Rule::WholeBatch.into());
+    }
     if service.restart.per_index {
         let why = "cannot be combined with `site` or `instances = \"all\"`";
         root.refuse_if(

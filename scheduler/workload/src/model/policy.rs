@@ -28,6 +28,8 @@ table! {
         pub on_failure: Option<OnFailure>,
         /// Whether an update fails at once if no agent could start its instances. With false, it waits. Default: true.
         pub check_start: Option<bool>,
+        /// Whether a system service stops all instances of a `batch` at once, regardless of `min_healthy`. Default: false.
+        pub whole_batch: bool,
     }
 }
 

@@ -119,6 +119,38 @@ fn the_exposed_tcp_ports_of_a_pod_are_kept_if_the_cluster_can_store_them() {
 }
 
 #[test]
+fn the_parallelism_of_a_global_service_sets_its_pace() {
+    let context = crate::Context {
+        stores_whole_batch: true,
+        ..Default::default()
+    };
+    let global = |n| format!("deploy: {{mode: global, update_config: {{parallelism: {n}}}}}");
+    let with = |keys| format!("{}\n  x-shoal: {keys}", global(5));
+    for (keys, expected) in [
+        (global(5), "batch: 5, whole_batch: true, min_healthy: null"),
+        (global(0), "batch: 100%, whole_batch: true"),
+        (
+            with("{update: {min_healthy: 80%}}"),
+            "batch: 5, whole_batch: null",
+        ),
+        (
+            with("{update: {batch: null}}"),
+            "batch: null, whole_batch: null",
+        ),
+        (with("{instances: 3}"), "batch: 5, whole_batch: null"),
+        (
+            global(5).replace("global", "replicated"),
+            "batch: 5, whole_batch: null",
+        ),
+    ] {
+        let native = super::read_in(&context, &keys, &[]).native;
+        assert_has(&native["shop/a"]["update"], expected);
+    }
+    let not_finalized = read(&global(5), &[]).native;
+    assert_has(&not_finalized["shop/a"]["update"], "whole_batch: null");
+}
+
+#[test]
 fn under_the_earlier_rules_a_database_image_gets_a_volume_by_its_name() {
     let native = super::read_in(
         &crate::Context::earlier(),

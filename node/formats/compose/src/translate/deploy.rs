@@ -234,13 +234,10 @@ fn update(service: &mut Service<'_>, is_server: bool) {
             json!({ "surge": "0%", "min_healthy": if is_single { "0%" } else { "50%" } }),
         );
     }
-    service
-        .rest
-        .take_if("deploy.update_config.parallelism", |it| it == "0");
+    parallelism(service);
     service
         .rest
         .take_if("deploy.update_config.max_failure_ratio", |it| it == "0.0");
-    service.rename("deploy.update_config.parallelism", "update.batch");
     service.rename("deploy.update_config.monitor", "update.watch");
     if !service.native.has("update.watch") {
         service.rename("deploy.update_config.delay", "update.watch");
@@ -253,6 +250,32 @@ fn update(service: &mut Service<'_>, is_server: bool) {
         service.native.put("update.auto_rollback", false);
     }
     service.rename("deploy.update_config.failure_action", "update.on_failure");
+}
+
+/// A global service cannot surge, so `min_healthy` would set its pace. Changing that key would restart its instances.
+fn parallelism(service: &mut Service<'_>) {
+    const KEY: &str = "deploy.update_config.parallelism";
+    let extension = &service.extension;
+    let is_system = match extension.has("instances") {
+        true => extension.str("instances") == "all",
+        false => service.is_global(),
+    };
+    // `x-shoal` can also remove the batch, with a null.
+    let has_own_pace = extension.get("update").is_some_and(|it| {
+        !it.has("") || it.has("min_healthy") || it.get("batch").is_some_and(|it| !it.has(""))
+    });
+    let is_whole = is_system
+        && !has_own_pace
+        && service.rest.has(KEY)
+        && service.rules == Rules::Docker
+        && service.context.stores_whole_batch;
+    if service.rest.take_if(KEY, |it| it == "0").is_some() && is_whole {
+        service.native.put("update.batch", "100%");
+    }
+    service.rename(KEY, "update.batch");
+    if is_whole {
+        service.native.put("update.whole_batch", true);
+    }
 }
 
 /// The native field for a property of a Swarm node.

@@ -41,6 +41,8 @@ pub enum Rule {
     PerIndex,
     /// An update waits even if no agent could ever start its instances. Only masters read it.
     NoStartCheck,
+    /// A system service may have as many unavailable instances as its batch size. Only masters read it.
+    WholeBatch,
 }
 
 impl Rule {
@@ -58,6 +60,7 @@ impl Rule {
             Rule::StartsOnApply => Feature::DockerRules.level(),
             Rule::HighestIndex | Rule::PerIndex => Feature::Shards.level(),
             Rule::NoStartCheck => Feature::StartChecks.level(),
+            Rule::WholeBatch => Feature::WholeBatches.level(),
         }
     }
 }
@@ -124,7 +127,7 @@ impl Supervision<'_> {
                 Rule::Exclusive => all.is_exclusive = true,
                 Rule::Ordered(paths) => all.ordered = Some(paths),
                 Rule::StartsOnApply => (all.stays_finished, all.starts_on_apply) = (true, true),
-                Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck => {}
+                Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck | Rule::WholeBatch => {}
             }
         }
         all
@@ -171,7 +174,7 @@ impl TaskSpec {
 impl Demand {
     /// Whether it is a rule of the whole service, which no task carries.
     pub fn is_for_masters(&self) -> bool {
-        matches!(self, Demand::Supervision(it) if matches!(**it, Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck))
+        matches!(self, Demand::Supervision(it) if matches!(**it, Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck | Rule::WholeBatch))
     }
 }
 
@@ -185,6 +188,11 @@ impl ServiceSpec {
     /// Whether it lacks [`Rule::NoStartCheck`].
     pub fn checks_start(&self) -> bool {
         !self.has_rule(&Rule::NoStartCheck)
+    }
+
+    /// Whether it has [`Rule::WholeBatch`].
+    pub fn stops_whole_batch(&self) -> bool {
+        self.has_rule(&Rule::WholeBatch)
     }
 
     /// Whether it has [`Rule::PerIndex`].

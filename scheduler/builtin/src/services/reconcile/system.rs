@@ -21,6 +21,9 @@ use crate::services::{Consequence, Context, ServiceRow, Services};
 /// run the old and the new instance at once.
 pub(super) fn minimum_healthy(spec: &ServiceSpec, agents: usize) -> u32 {
     let agents = u32::try_from(agents).unwrap_or(u32::MAX);
+    if let Some(batch) = spec.trial.batch.filter(|_| spec.stops_whole_batch()) {
+        return agents.saturating_sub(batch.of(agents).max(1));
+    }
     let (least, _) = spec.upgrade.bounds(agents);
     least.min(agents.saturating_sub(1))
 }

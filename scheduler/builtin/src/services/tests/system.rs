@@ -263,3 +263,23 @@ fn the_hosts_pid_namespace_needs_an_agent_that_permits_it() {
         assert_eq!(used, [(0, 1), (3, 1)]);
     }
 }
+
+#[test]
+fn only_a_whole_batch_overrides_the_minimum_healthy_count() {
+    for (is_whole, serving) in [(true, 7), (false, 11)] {
+        let with = |config| {
+            let mut spec = system(config);
+            spec.trial.batch = Some(shoal_api::service::Share::Count(5));
+            let rule = shoal_api::supervision::Rule::WholeBatch;
+            spec.demands.extend(is_whole.then(|| rule.into()));
+            spec
+        };
+        let mut world = World::new(12);
+        world.deploy(with(1));
+        world.set(&[("/web", with(2))]).unwrap();
+        assert_eq!(world.by_agent().len(), serving);
+        world.converge();
+        assert!(world.is_deployed());
+        assert!(world.by_agent().iter().all(|(_, config)| *config == 2));
+    }
+}

@@ -102,6 +102,7 @@ pub fn plan(
 ) -> Result<ProjectPlan, Unplanned> {
     let (sight, mut plan) = (api.policy.sight(caller), ProjectPlan::default());
     plan.stores_expose = state.level().supports(Feature::NeighbourFailures);
+    plan.stores_whole_batch = state.level().supports(Feature::WholeBatches);
     let deployed = subject::deployed(state, &sight, request);
     let request = &nfs::keep_local(state, &sight, request, &deployed, &mut plan);
     let subjects = request.services.keys().map(|id| {
