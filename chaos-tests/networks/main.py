@@ -20,7 +20,7 @@ from testbed import CheckError, check, spawn, until
 from truth import Truth
 
 LAN_MTU = 1300
-RANGE = "10.213.0.0/16"
+RANGE = "10.72.0.0/13"
 SHOP = 'private_network = "default"\n'
 RESTARTS = 'restart.offline = "restart"\n'
 PUBLISHED, HOST_PORT, GOSSIP_PORT = 8000, 31500, 7946

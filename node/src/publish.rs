@@ -208,6 +208,14 @@ pub fn route(
     });
     let Channels { table, report } = masters;
     let (config, status) = dataplane.component::<shoal_dataplane::components::Networks>();
+    let (mut configured, router) = (config.subscribe(), feed.router.clone());
+    tokio::spawn(async move {
+        while configured.changed().await.is_ok() {
+            let own = (configured.borrow().as_ref())
+                .map(|it| if it.is_detached { 0 } else { it.gateway });
+            router.send_if_modified(|old| std::mem::replace(old, own) != own);
+        }
+    });
     let channels = private::Channels {
         table,
         report,

@@ -217,8 +217,17 @@ pub const SERVERSET_RETRY: Duration = Duration::from_secs(5);
 pub const NETWORK_PAUSE: Duration = Duration::from_millis(50);
 /// How long an agent stays a peer of private networks after its last task, so that frequent jobs find the tunnel up.
 pub const NETWORK_LINGER: Duration = Duration::from_secs(600);
-/// How long a subnet that an agent no longer needs is kept from other agents.
+/// How long a subnet that an agent no longer needs is kept from other agents, unless the range is full.
 pub const SUBNET_REUSE: Duration = Duration::from_secs(3_600);
+/// The least time from an agent's leaving the table to the reuse of its subnet. Peers delete its flows within 8 s, and
+/// the JVM caches a name for 30 s.
+pub const SUBNET_QUARANTINE: Duration = Duration::from_secs(60);
+/// After this time, an agent that is still unreachable has a weaker claim to its subnet.
+pub const LONG_ABSENCE: Duration = Duration::from_secs(3_600);
+/// If subnets are too few, how long an agent without a task waits for one, so that placement chooses first.
+pub const GATEWAY_WAIT: Duration = Duration::from_secs(5);
+/// Placement counts subnets unless this many more agents could join and get one.
+pub const SPARE_SUBNETS: usize = 16;
 /// Services and jobs with private networks in one scope. Later ones get no address, and `shoal status` reports that.
 pub const VIRTUAL_ADDRESSES: u32 = 4_096;
 

@@ -2,6 +2,8 @@
 
 use shoal_api::{AgentId, AgentInfo, InstanceId, Resources};
 
+use crate::placement::Subnets;
+
 /// The agents as the ledger knows them. Every answer is derived from ledger state, so apply may use it.
 pub trait Fleet {
     /// All known agents, ordered by id.
@@ -45,6 +47,11 @@ pub trait Fleet {
     /// Whether the format level keeps services with their host directories and their companions.
     fn has_host_directories(&self) -> bool {
         true
+    }
+
+    /// Which agents have a subnet for private networks, or can get one.
+    fn subnets(&self) -> Subnets {
+        Subnets::default()
     }
 
     /// Which agents have the named volumes.

@@ -15,18 +15,25 @@ use crate::plan::Node;
 /// The lowest launch index of the tasks that an agent starts by itself.
 const OWN_LAUNCH: u64 = 1 << 63;
 
-/// The ranges that a scope gets unless one is set, in order of preference. None is in Docker's default pools.
-pub const DEFAULT_RANGES: [Subnet; 4] = [
-    range(10, 213),
-    range(10, 215),
-    range(10, 87),
-    range(172, 16),
+/// The ranges that a scope gets unless one is set, in order of preference. They do not overlap, and none is in the
+/// default pools of Docker, Podman or the common Kubernetes distributions.
+pub const DEFAULT_RANGES: [Subnet; 7] = [
+    range(10, 72, 13),
+    range(10, 56, 13),
+    range(10, 216, 13),
+    range(10, 213, 16),
+    range(10, 215, 16),
+    range(10, 87, 16),
+    range(172, 16, 16),
 ];
 
-const fn range(first: u8, second: u8) -> Subnet {
+/// The [`DEFAULT_RANGES`] that hold 240 agents.
+pub const SMALL_RANGES: &[Subnet] = DEFAULT_RANGES.split_at(3).1;
+
+const fn range(first: u8, second: u8, prefix: u32) -> Subnet {
     Subnet {
         address: u32::from_be_bytes([first, second, 0, 0]),
-        prefix: 16,
+        prefix,
     }
 }
 
@@ -303,6 +310,12 @@ impl Subnet {
     /// Whether an address is in it.
     pub fn contains(self, address: u32) -> bool {
         (address ^ self.address) & self.mask() == 0
+    }
+
+    /// The block with this prefix length that contains an address.
+    pub fn around(address: u32, prefix: u32) -> Subnet {
+        let address = address & Subnet { address, prefix }.mask();
+        Subnet { address, prefix }
     }
 
     /// Whether they share an address.

@@ -1,8 +1,9 @@
-//! Source: docs/internals/networks.md: an address in a table has one owner, and a service keeps its virtual address.
+//! Source: docs/internals/networks.md: an address in a table has one owner, and a service keeps its virtual
+//! address, also when the range grows.
 
 use std::collections::BTreeSet;
 
-use shoal_api::Incarnation;
+use shoal_api::{Feature, Incarnation};
 use shoal_master::networks::CLUSTER;
 use shoal_site::network::Table;
 
@@ -46,7 +47,10 @@ impl Invariant for AddressesAreUnique {
             ));
         }
         let last = last.filter(|(incarnation, old)| {
-            *incarnation == state.incarnation() && old.range == table.range
+            let has_grown = state.level().supports(Feature::SubnetReuse)
+                && table.range.prefix < old.range.prefix
+                && table.range.overlaps(old.range);
+            *incarnation == state.incarnation() && (old.range == table.range || has_grown)
         });
         for old in last.iter().flat_map(|(_, old)| &old.services) {
             if table

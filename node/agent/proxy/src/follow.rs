@@ -19,6 +19,8 @@ pub struct Feed {
     pub masters: watch::Receiver<Vec<HostPort>>,
     /// The masters' table of private networks, at first the stored one.
     pub networks: watch::Sender<Networks>,
+    /// The address of the router through which the data plane forwards clients, or 0. `None` until it is known.
+    pub router: watch::Sender<Option<u32>>,
     report: watch::Sender<Greeting>,
     reconnect: Arc<Notify>,
 }
@@ -29,6 +31,7 @@ impl Feed {
         Feed {
             masters,
             networks: watch::Sender::default(),
+            router: watch::Sender::default(),
             report: watch::Sender::default(),
             reconnect: Arc::default(),
         }
@@ -53,6 +56,8 @@ impl Feed {
     }
 
     /// Runs until it is dropped. Without `routes` it only reports. Tables stay unchanged while no master answers.
+    ///
+    /// Routes that give this agent's subnet to another wait until the router has left it.
     pub async fn run(&self, masters: Masters, routes: Option<&watch::Sender<Routes>>) {
         let tables = routes.map(|it| {
             vec![
@@ -60,6 +65,10 @@ impl Feed {
                 Table::of(&*self.networks.borrow()),
             ]
         });
+        let (me, mut router) = (masters.me.node, self.router.subscribe());
+        let stored = (self.networks.borrow().table.as_ref())
+            .and_then(|it| Some(it.peer(me)?.subnet.address));
+        let (latest, mut received) = watch::channel(Routes::default());
         let mut follower = Follower::new(
             masters,
             tables.unwrap_or_default(),
@@ -70,12 +79,20 @@ impl Feed {
         report.mark_changed();
         loop {
             tokio::select! {
-                (position, table) = follower.changed() => match routes.filter(|_| position == ROUTES) {
-                    Some(routes) => deliver(&table, routes),
-                    None => deliver(&table, &self.networks),
+                (position, table) = follower.changed() => match position == ROUTES {
+                    true => deliver(&table, &latest),
+                    false => deliver(&table, &self.networks),
                 },
+                _ = router.changed() => {}
                 _ = report.changed() => follower.report(&*report.borrow_and_update()),
                 () = self.reconnect.notified() => follower.reconnect(),
+            }
+            let own = router.borrow().or(stored).unwrap_or(0);
+            if let Some(routes) = routes
+                && received.has_changed().is_ok_and(|it| it)
+                && !received.borrow().contradicts(me, own)
+            {
+                routes.send_replace(received.borrow_and_update().clone());
             }
         }
     }

@@ -20,6 +20,9 @@ pub struct Routes {
     /// The agents that take part in private networks. An agent without the feed then follows that table.
     #[prost(message, repeated, tag = "10")]
     pub network_nodes: Vec<shoal_site::plan::Node>,
+    /// The first address of each of those agents' subnets.
+    #[prost(fixed32, repeated, tag = "88")]
+    pub network_subnets: Vec<u32>,
     /// The routes of the ingress, oldest service first.
     #[prost(message, repeated, tag = "30")]
     pub http: Vec<shoal_ingress::config::Route>,
@@ -29,6 +32,16 @@ pub struct Routes {
     /// The agents that are drained or being drained. They hand over a floating address.
     #[prost(message, repeated, tag = "55")]
     pub drained: Vec<shoal_site::plan::Node>,
+}
+
+impl Routes {
+    /// Whether the subnet of a router's address belongs to another agent. Through that router, the backends in the
+    /// subnet would be the wrong tasks.
+    pub(crate) fn contradicts(&self, me: shoal_api::NodeId, router: u32) -> bool {
+        let subnet = shoal_site::network::Subnet::around(router, 24).address;
+        let mut holders = self.network_nodes.iter().zip(&self.network_subnets);
+        holders.any(|(node, own)| *own == subnet && *node != me.into())
+    }
 }
 
 /// One published port.

@@ -18,15 +18,15 @@ pub enum NetworksCommand {
     List,
     /// List the subnet, the tunnel and the problems of each agent.
     Agents,
-    /// Change the address range, which is 10.213.0.0/16 by default.
+    /// Change the address range. A range that contains the current one keeps all tasks running.
     SetRange {
-        /// A private IPv4 network from /13 to /22. Each agent takes a /24.
+        /// A private IPv4 network from /12 to /22. Each agent takes a /24.
         #[arg(value_name = "CIDR")]
         range: String,
         /// Change only the range of this remote site.
         #[arg(long)]
         site: Option<String>,
-        /// Kill the tasks that have addresses in the old range. Services restart.
+        /// Kill the tasks that have addresses in the old range, if they cannot keep them. Services restart.
         #[arg(long)]
         force: bool,
     },

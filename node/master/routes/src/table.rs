@@ -4,12 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use shoal_api::extension::Exposure;
-use shoal_api::{AgentId, HostPort, InstanceId, ServiceId, ServiceSpec};
+use shoal_api::{AgentId, HostPort, InstanceId, NodeId, ServiceId, ServiceSpec};
 use shoal_builtin::services::{Pace, ServiceRow};
+use shoal_master::networks::{Pool, SUBNET_PREFIX, scope_of};
 use shoal_master::{State, services_framework};
 use shoal_proxy::exposure::{Exposures, exposures};
 use shoal_proxy::http;
 use shoal_proxy::protocol::{Address, Listener, Route, Routes, Selector};
+use shoal_site::network::Subnet;
 use shoal_workload::Decoded;
 
 /// One port of a service that is published, has host names or is in a serverset.
@@ -65,6 +67,8 @@ pub struct Deriver {
     current: Parsed,
     /// The instances with a committed kill, on the agents that this call has examined.
     killed: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+    /// The holder of each subnet, in the scopes that this call has examined.
+    holders: BTreeMap<Arc<str>, BTreeMap<u32, NodeId>>,
     /// Whether the clients cannot reach private networks.
     is_external: bool,
 }
@@ -87,6 +91,7 @@ impl Deriver {
         }
         self.previous.clear();
         self.killed.clear();
+        self.holders.clear();
         all.sort_by_key(|endpoint| endpoint.number);
         all
     }
@@ -169,6 +174,9 @@ impl Deriver {
             let (address, port) = match spec.private_networks().filter(|_| !self.is_external) {
                 Some(own) => {
                     let address = shoal_api::private_network::address(&placed.networks)?;
+                    if self.is_misaddressed(state, placed.agent, address.into()) {
+                        return None;
+                    }
                     (Some(address.into()), own.ports.get(position).map(|it| it.1))
                 }
                 None => placed.place(spec, position),
@@ -187,6 +195,22 @@ impl Deriver {
                 || (old.hostnames.iter()).any(|name| wanted.hostnames.contains(name))
         })?;
         position(spec, name)
+    }
+
+    /// Whether an address leads to another agent, which got the subnet during an absence or after a restore.
+    fn is_misaddressed(&mut self, state: &State, agent: AgentId, address: u32) -> bool {
+        let Some(row) = state.offers.agent(agent) else {
+            return false;
+        };
+        let holders = self
+            .holders
+            .entry(scope_of(&row.info))
+            .or_insert_with_key(|scope| {
+                let leases = state.records.get::<Pool>(scope).unwrap_or_default().leases;
+                BTreeMap::from_iter(leases.iter().map(|it| (it.subnet.address, it.node.into())))
+            });
+        let holder = holders.get(&Subnet::around(address, SUBNET_PREFIX).address);
+        holder.is_some_and(|it| *it != row.info.node)
     }
 
     /// `shoal kill` and Mesos' drain mark the task, and the instance's row changes only when the task ends.

@@ -64,7 +64,7 @@ pub struct NetworkAgent {
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NetworkRange {
-    /// A private IPv4 network from /13 to /22.
+    /// A private IPv4 network from /12 to /22. If it contains the current range, all addresses stay valid.
     pub range: String,
     /// Changes only the range of this remote site.
     #[serde(default)]

@@ -25,7 +25,7 @@ pub struct Placement {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Reason {
     /// What it is about: `constraint`, `region`, `version`, `ports`, `volumes`, `occupied`, `agent_state`, `offered`,
-    /// `quota`, `permission`, or the name of a resource, such as `mem`.
+    /// `quota`, `permission`, `subnet`, or the name of a resource, such as `mem`.
     pub kind: String,
     /// Whether it would also apply to an idle cluster, so that waiting does not help.
     pub permanent: bool,

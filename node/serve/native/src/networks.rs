@@ -27,11 +27,9 @@ pub(crate) fn offer(api: &Api, state: &State, routes: &mut Routes) -> bool {
     let workloads = state.private_workloads().remove(CLUSTER);
     let table = state.network_table(CLUSTER, workloads.iter().flatten().copied());
     let is_in_use = workloads.is_some() || table.is_some();
-    routes.network_nodes = table
-        .iter()
-        .flat_map(|it| &it.peers)
-        .map(|it| it.node)
-        .collect();
+    let peers = table.iter().flat_map(|it| &it.peers);
+    (routes.network_nodes, routes.network_subnets) =
+        peers.map(|it| (it.node, it.subnet.address)).unzip();
     api.routes.networks.offer(table);
     is_in_use
 }

@@ -8,7 +8,7 @@ use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, host_ports};
 use super::search::Progress;
 use super::spread::Spread;
 use super::volumes::VolumeAffinity;
-use super::{Fit, Needs, Obstacle, Target};
+use super::{Fit, Needs, Obstacle, Subnets, Target};
 use crate::fleet::Fleet;
 use crate::services::supports_level;
 
@@ -29,6 +29,7 @@ pub struct Filter<'a> {
     pub(crate) spread: Spread<'a>,
     pub(crate) affinities: BTreeMap<InstanceId, Affinity>,
     pub(crate) volumes: VolumeAffinity,
+    pub(crate) subnets: Subnets,
     /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
     /// constraints that exclude that agent.
     follows_move: bool,
@@ -57,6 +58,10 @@ impl<'a> Filter<'a> {
             spread: Spread::new(needs.constraints).in_fleet(fleet),
             affinities: BTreeMap::new(),
             volumes: VolumeAffinity::new(&needs, fleet),
+            subnets: match needs.subnet {
+                true => fleet.subnets(),
+                false => Subnets::default(),
+            },
             follows_move: needs.service.is_some()
                 && needs.volumes.iter().any(|it| was_moved(&it.name)),
             is_system: (needs.service).is_some_and(|spec| spec.kind == ServiceKind::Everywhere),
@@ -151,6 +156,7 @@ impl<'a> Filter<'a> {
         let own = [
             (!supports_level(info, self.needs.level)).then_some(Obstacle::Outdated),
             (self.needs.host_pid && !info.permits_host_pid()).then_some(Obstacle::HostPid),
+            (!self.subnets.allows(agent)).then_some(Obstacle::NoSubnet),
             self.occupied.contains(&agent).then_some(Obstacle::Occupied),
             is_elsewhere.then_some(Obstacle::AssignedElsewhere),
             self.volumes.obstacle(agent),

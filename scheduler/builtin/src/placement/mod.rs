@@ -13,6 +13,7 @@ mod needs;
 mod obstacle;
 mod search;
 pub(crate) mod spread;
+mod subnets;
 #[cfg(test)]
 mod tests;
 mod volumes;
@@ -24,6 +25,7 @@ pub use needs::{Fit, Needs, role_in};
 pub use obstacle::{Cause, Obstacle, Scope, Unavailable, VolumeState};
 pub(crate) use search::Progress;
 pub use search::{Candidate, Search, Target};
+pub use subnets::Subnets;
 
 /// Stands for a task that is not a particular instance.
 pub const ANY_INSTANCE: shoal_api::InstanceId = shoal_api::InstanceId {

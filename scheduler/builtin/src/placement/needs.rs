@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use shoal_api::job::JobSpec;
 use shoal_api::named::{self, NamedMount};
 use shoal_api::network::Outside;
+use shoal_api::private_network::PrivateNetworks;
 use shoal_api::reservation::{Accepts, Holding};
 use shoal_api::service::Constraint;
 use shoal_api::task::Demand;
@@ -28,6 +29,8 @@ pub struct Needs<'a> {
     pub level: FormatLevel,
     /// Whether the agent must permit `pid = "host"`. Only services set it.
     pub host_pid: bool,
+    /// Whether the agent needs a subnet for private networks.
+    pub subnet: bool,
     /// Its service, which adds ports and volumes.
     pub service: Option<&'a ServiceSpec>,
     /// Whether the `ports` in `resources` may come from `host_ports`. Port grants do not cover runs and lanes.
@@ -66,6 +69,7 @@ impl<'a> Needs<'a> {
             role: Role::any(),
             level: FormatLevel::FIRST,
             host_pid: false,
+            subnet: false,
             service: None,
             draws_host_ports: false,
             volumes: Vec::new(),
@@ -79,6 +83,7 @@ impl<'a> Needs<'a> {
             role: spec.holding.role.clone(),
             level: spec.task_level(),
             host_pid: spec.needs_host_pid(),
+            subnet: spec.private_networks().is_some(),
             service: Some(spec),
             volumes: spec.named_volumes().collect(),
             ..Needs::new(&spec.task.resources, &spec.task.constraints)
@@ -100,6 +105,7 @@ impl<'a> Needs<'a> {
 
     fn with(mut self, demands: &'a [Demand]) -> Needs<'a> {
         self.volumes.extend(named::mounts(demands));
+        self.subnet = PrivateNetworks::among(demands).is_some();
         for demand in demands {
             if let Demand::Role(role) = demand {
                 self.role = role.clone();

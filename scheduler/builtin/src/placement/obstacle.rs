@@ -72,6 +72,8 @@ pub enum Obstacle {
     Outdated,
     /// The agent forbids `pid = "host"`.
     HostPid,
+    /// The agent has no subnet for private networks, and their range has none left.
+    NoSubnet,
     /// The agent accepts no new task, so it makes no offers.
     Unavailable(Unavailable),
     /// The other instances leave no room under the constraint at this position.
@@ -117,6 +119,7 @@ impl Obstacle {
             | Obstacle::VolumesElsewhere
             | Obstacle::NamedVolume(..)
             | Obstacle::HostDirectory
+            | Obstacle::NoSubnet
             | Obstacle::Offered => false,
         }
     }
@@ -147,6 +150,7 @@ impl Cause {
             | Obstacle::Occupied
             | Obstacle::AssignedElsewhere
             | Obstacle::HostDirectory
+            | Obstacle::NoSubnet
             | Obstacle::Offered => (0, Cause::Constraint),
             Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) => (1, Cause::Scarce("volumes")),
             Obstacle::NoDisk => (1, Cause::Scarce("disk")),

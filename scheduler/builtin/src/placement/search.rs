@@ -78,6 +78,8 @@ pub struct Search {
     next: usize,
     /// Requests that no candidate has room for, so that a long queue is not compared with every candidate.
     exhausted: Vec<(Role, Resources)>,
+    /// The agents that need one of the last free subnets for the tasks found so far, of any workload.
+    new_subnets: Vec<AgentId>,
     /// The candidates that scans have examined. A planner adds its other work.
     pub(crate) work: usize,
 }
@@ -99,6 +101,34 @@ impl Search {
 
     /// The position of the best candidate that passes `filter` and `admits`, and what the task would take from it.
     pub fn find<C: Candidate>(
+        &mut self,
+        all: &[C],
+        filter: &mut Filter<'_>,
+        instance: InstanceId,
+        admits: impl FnMut(&Filter<'_>, &C) -> bool,
+    ) -> Option<(usize, Fit)> {
+        self.share_subnets(filter);
+        let found = self.scan(all, filter, instance, admits)?;
+        self.take_subnet(filter, all[found.0].target().agent);
+        Some(found)
+    }
+
+    /// Reserves a subnet for an agent if the workload needs one there. Returns false if none is left.
+    pub(crate) fn take_subnet(&mut self, filter: &mut Filter<'_>, agent: AgentId) -> bool {
+        self.share_subnets(filter);
+        if filter.subnets.take(agent) {
+            self.new_subnets.push(agent);
+        }
+        filter.subnets.allows(agent)
+    }
+
+    fn share_subnets(&self, filter: &mut Filter<'_>) {
+        for agent in &self.new_subnets {
+            filter.subnets.take(*agent);
+        }
+    }
+
+    fn scan<C: Candidate>(
         &mut self,
         all: &[C],
         filter: &mut Filter<'_>,

@@ -12,8 +12,17 @@ use tokio::time::timeout;
 use crate::settings::Subnet;
 use crate::{Networks, limits, space};
 
-/// The private range and the router's namespace. A data plane process serves one agent.
-pub(super) static ROUTER: RwLock<Option<(Subnet, File)>> = RwLock::new(None);
+/// A data plane process serves one agent.
+pub(super) static ROUTER: RwLock<Option<Entrance>> = RwLock::new(None);
+
+/// The way into the private range.
+pub(super) struct Entrance {
+    pub range: Subnet,
+    /// The router's namespace.
+    pub namespace: File,
+    /// See [`super::Config::is_detached`].
+    pub is_detached: bool,
+}
 
 /// Connects to a backend, which may be on a private network.
 ///
@@ -85,7 +94,10 @@ pub fn udp_socket(to: SocketAddr) -> io::Result<UdpSocket> {
 fn open_towards<T>(to: SocketAddr, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     let router = ROUTER.read().unwrap_or_else(PoisonError::into_inner);
     match (&*router, to.ip()) {
-        (Some((range, router)), IpAddr::V4(ip)) if range.contains(ip) => space::visit(router, open),
+        (Some(router), IpAddr::V4(ip)) if router.range.contains(ip) => match router.is_detached {
+            true => Err(io::ErrorKind::NetworkUnreachable.into()),
+            false => space::visit(&router.namespace, open),
+        },
         _ => open(),
     }
 }

@@ -266,7 +266,7 @@ mod tests {
     fn routes_and_docker_pools_occupy_default_ranges() {
         let routes = [Subnet::around([10, 213, 7, 0].into(), 24)];
         let docker = r#"{"default-address-pools": [{"base": "10.214.0.0/15", "size": 24}]}"#;
-        assert_eq!(occupied(&routes, ""), DEFAULT_RANGES[..1]);
-        assert_eq!(occupied(&routes, docker), DEFAULT_RANGES[..2]);
+        assert_eq!(occupied(&routes, ""), DEFAULT_RANGES[3..4]);
+        assert_eq!(occupied(&routes, docker), DEFAULT_RANGES[3..5]);
     }
 }

@@ -27,6 +27,9 @@ pub struct Config {
     /// Absent while there is no other agent.
     #[prost(message, optional, tag = "8")]
     pub wireguard: Option<shoal_wireguard::Config>,
+    /// Whether the agent has left the table. Another agent may have its subnet, so no client is forwarded to the range.
+    #[prost(bool, tag = "88")]
+    pub is_detached: bool,
 }
 
 /// The names of one network.

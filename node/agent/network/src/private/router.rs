@@ -213,7 +213,9 @@ impl Router {
         let mut members = networks.leases.members();
         members.retain(|(lease, _)| space::path(&lease.space).exists());
         let latest = channels.table.borrow().clone();
-        match latest.filter(|table| table.peer(self.node).is_some()) {
+        let latest = latest.filter(|table| table.peer(self.node).is_some());
+        let is_detached = latest.is_none();
+        match latest {
             Some(table) => state.table = Some(table),
             None if members.is_empty() => return self.remove(networks, state, channels),
             None => {}
@@ -244,7 +246,7 @@ impl Router {
         let path = space::path(&self.space);
         config.namespace = path.display().to_string();
         let file = fs::metadata(&path).map_err(|error| format!("{}: {error}", path.display()));
-        config.inode = file?.ino();
+        (config.inode, config.is_detached) = (file?.ino(), is_detached);
         config.wireguard = identity.config(&table, self.node, &config, &lock(&self.hosts));
         let mut hasher = DefaultHasher::new();
         hasher.write(&config.encode_to_vec());
@@ -253,12 +255,13 @@ impl Router {
         Ok(())
     }
 
-    /// Creates the namespace and its uplink, unless they exist for these addresses.
+    /// Creates the namespace and its uplink, unless they exist for this subnet. A resized range keeps them.
     fn build(&self, networks: &Networks, state: &mut State, plan: &Plan) -> Result<(), String> {
         let container = ContainerId(self.node.0);
         let address = format!("{}/{}", gateway(plan.subnet), plan.range.prefix());
         if let Some(old) = networks.leases.get(container) {
-            if old.is_whole && old.hostname == address && space::path(&old.space).exists() {
+            let is_same = old.hostname.split('/').next() == address.split('/').next();
+            if old.is_whole && is_same && space::path(&old.space).exists() {
                 return Ok(());
             }
             networks.leases.remove(&old)?;

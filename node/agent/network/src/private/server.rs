@@ -38,6 +38,9 @@ impl Server {
             self.wireguard.apply(None);
             *dial::ROUTER.write().unwrap_or_else(PoisonError::into_inner) = None;
         }
+        if let Some(router) = &mut *dial::ROUTER.write().unwrap_or_else(PoisonError::into_inner) {
+            (router.range, router.is_detached) = (dns::range(config), config.is_detached);
+        }
         self.error.clear();
         if self.dns.is_none()
             && config.inode != 0
@@ -71,7 +74,11 @@ impl Server {
             dns::answer(&current.borrow(), from, query, transport)
         })?;
         self.dns = Some((forwarder, copies.into()));
-        *dial::ROUTER.write().unwrap_or_else(PoisonError::into_inner) = Some((range, router));
+        *dial::ROUTER.write().unwrap_or_else(PoisonError::into_inner) = Some(dial::Entrance {
+            range,
+            namespace: router,
+            is_detached: config.is_detached,
+        });
         Ok(())
     }
 

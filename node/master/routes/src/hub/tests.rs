@@ -248,3 +248,32 @@ fn an_oversized_table_is_reported_until_it_fits() {
     hub.networks.offer(None);
     assert!(hub.oversized().is_empty());
 }
+
+#[tokio::test]
+async fn routes_into_a_lost_subnet_wait_until_the_router_has_left_it() {
+    let (hub, address, _stop) = master().await;
+    let (mut routes, networks) = offer(&hub, 3, 1, 0);
+    (routes.network_nodes, routes.network_subnets) = (vec![NodeId(3).into()], vec![512]);
+    hub.offer(&routes);
+    let feed = Feed::new(watch::channel(vec![address]).1);
+    let (received, mut seen) = watch::channel(Routes::default());
+    feed.router.send_replace(Some(513));
+    let masters = Masters {
+        me: identity(PEER, 2),
+        addresses: feed.masters.clone(),
+        purpose: Purpose::Routes,
+    };
+    let script = async {
+        let mut tables = feed.networks.subscribe();
+        tables.wait_for(|it| *it == networks).await.unwrap();
+        hub.networks.offer(None);
+        tables.wait_for(|it| it.table.is_none()).await.unwrap();
+        assert!(!seen.has_changed().unwrap());
+        feed.router.send_replace(Some(0));
+        seen.wait_for(|it| *it == routes).await.unwrap();
+    };
+    tokio::select! {
+        () = feed.run(masters, Some(&received)) => unreachable!("it runs until it is dropped"),
+        done = timeout(Duration::from_secs(60), script) => done.unwrap(),
+    }
+}

@@ -13,6 +13,7 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Confined => "site",
         Obstacle::Outdated => "version",
         Obstacle::HostPid => "permission",
+        Obstacle::NoSubnet => "subnet",
         Obstacle::Unavailable(_) => "agent_state",
         Obstacle::Occupied => "occupied",
         Obstacle::Short(_, name, _) => name,
@@ -49,6 +50,9 @@ pub fn describe(
         Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
         Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
         Obstacle::HostPid => "`pid = \"host\"` needs an agent with `allow_privileged`".to_owned(),
+        Obstacle::NoSubnet => {
+            "the range of private networks has no subnet left for the agent; widen it with `shoal networks set-range`".to_owned()
+        }
         Obstacle::Unavailable(why) => format!("the agent is {}", why.as_str()),
         Obstacle::Occupied => "an instance already runs there".to_owned(),
         Obstacle::Short(scope, name, needed) => {

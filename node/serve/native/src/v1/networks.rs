@@ -1,5 +1,6 @@
 //! Lists private networks, and changes their address range.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use http::StatusCode;
@@ -35,7 +36,7 @@ impl Call<'_> {
         };
         let problems = self.api.routes.networks.problems.by_node();
         let mut list = NetworkList {
-            range: Range::of(&state.records, CLUSTER).all.to_string(),
+            range: Range::of(&state, CLUSTER).all.to_string(),
             ..NetworkList::default()
         };
         for (scope, table) in tables(&state) {
@@ -96,19 +97,14 @@ impl Call<'_> {
                 "other sites use the cluster's range",
             ));
         }
-        let tasks = renumbered(&state, scope, range).map_err(|why| invalid(&why))?;
-        if tasks > 0 && !change.force {
-            let error = format!(
-                "a new range kills all tasks that have an address in the old one, currently {tasks}"
-            );
-            return Err(problem(
-                StatusCode::CONFLICT,
-                error,
-                "stop them first, or pass --force (`\"force\": true` over HTTP); services then restart",
-            ));
+        let kept = kept_sites(&state, scope, range);
+        let harm = harm(&state, scope, range, &kept).map_err(|why| invalid(&why))?;
+        if let Some((error, hint)) = harm.filter(|_| !change.force) {
+            return Err(problem(StatusCode::CONFLICT, error, &hint));
         }
         let write = |_: &_, writes: &mut Transaction| {
             writes.put(scope, &range);
+            kept.iter().for_each(|(site, own)| writes.put(site, own));
             Ok(())
         };
         let written = records::update(self.master, write).await;
@@ -126,10 +122,40 @@ fn tables(state: &State) -> impl Iterator<Item = (&str, Table)> {
         .filter_map(|(scope, _)| Some((scope, state.network_table(scope, [])?)))
 }
 
-/// The number of tasks that lose their address if a scope gets this range, or why the range does not fit.
-fn renumbered(state: &State, scope: &str, range: Range) -> Result<usize, String> {
+/// Whether a scope keeps its addresses in this range.
+fn is_resize(state: &State, scope: &str, range: Range) -> bool {
+    let pool = state.records.get::<Pool>(scope);
+    state.level().supports(Feature::SubnetReuse) && pool.is_some_and(|it| range.holds(&it))
+}
+
+/// The remote sites that follow the cluster's range, with the range that each keeps while the cluster only resizes.
+fn kept_sites<'a>(state: &'a State, scope: &str, range: Range) -> BTreeMap<&'a str, Range> {
+    let resizes = scope == CLUSTER && is_resize(state, scope, range);
+    let pools = state.records.list::<Pool>();
+    let sites = pools.filter(|(site, pool)| {
+        resizes
+            && *site != CLUSTER
+            && pool.range != range.all
+            && state.records.get::<Range>(site).is_none()
+    });
+    sites
+        .map(|(site, pool)| (site, Range { all: pool.range }))
+        .collect()
+}
+
+/// What tasks lose if a scope gets this range, with a hint.
+///
+/// # Errors
+/// Why the range does not fit.
+fn harm(
+    state: &State,
+    scope: &str,
+    range: Range,
+    kept: &BTreeMap<&str, Range>,
+) -> Result<Option<(String, String)>, String> {
     let is_affected = |other: &str| {
-        other == scope || (scope == CLUSTER && state.records.get::<Range>(other).is_none())
+        let follows = || state.records.get::<Range>(other).is_none() && !kept.contains_key(other);
+        other == scope || (scope == CLUSTER && follows())
     };
     for (_, row) in state
         .offers
@@ -149,10 +175,18 @@ fn renumbered(state: &State, scope: &str, range: Range) -> Result<usize, String>
             ));
         }
     }
-    let mut tasks = 0;
-    for (_, table) in
+    let (mut tasks, mut outdated) = (0, Vec::new());
+    for (scope, table) in
         tables(state).filter(|(scope, it)| is_affected(scope) && it.range != range.all)
     {
+        if is_resize(state, scope, range) {
+            outdated.extend(table.peers.into_iter().filter(|it| {
+                let agent = state.offers.agent_of(it.node.into());
+                let row = agent.and_then(|it| state.offers.agent(it));
+                row.is_some_and(|it| it.is_connected() && !it.info.supports(Feature::SubnetReuse))
+            }));
+            continue;
+        }
         let (agents, services) = (range.agents(), range.services());
         if table.peers.len() > agents as usize || table.services.len() > services as usize {
             return Err(format!(
@@ -161,7 +195,26 @@ fn renumbered(state: &State, scope: &str, range: Range) -> Result<usize, String>
         }
         tasks += table.tasks.iter().filter(|it| it.address != 0).count();
     }
-    Ok(tasks)
+    const FORCE: &str = "pass --force (`\"force\": true` over HTTP)";
+    if tasks > 0 {
+        let error = format!(
+            "a new range kills all tasks that have an address in the old one, currently {tasks}"
+        );
+        let instead = match state.level().supports(Feature::SubnetReuse) {
+            true => "choose",
+            false => "run `shoal upgrade finalize`, and choose",
+        };
+        let old = Range::of(state, scope).all;
+        let hint = format!(
+            "to keep them, {instead} a range that contains {old}; otherwise stop them first, or {FORCE}; services then restart"
+        );
+        return Ok(Some((error, hint)));
+    }
+    Ok(outdated.first().map(|first| {
+        let (name, count) = (&first.name, outdated.len());
+        let error = format!("a new range resets the private connections of older agents, currently {count}, such as {name}");
+        (error, format!("upgrade them first, or {FORCE}; their tasks keep running"))
+    }))
 }
 
 fn members(table: &Table, service: &Service) -> impl Iterator<Item = NetworkMember> {

@@ -6,6 +6,7 @@ mod documents;
 #[path = "../../../consequences/src/tests/harness.rs"]
 mod harness;
 mod incidents;
+mod ranges;
 
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;

@@ -264,6 +264,7 @@ struct Matcher<'a> {
     spec: &'a ServiceSpec,
     fleet: &'a dyn Fleet,
     needs_host_pid: bool,
+    subnets: Option<crate::placement::Subnets>,
     newest: Spread<'a>,
     former: Option<Spread<'a>>,
 }
@@ -276,6 +277,7 @@ impl<'a> Matcher<'a> {
             spec: &row.goal.spec,
             fleet,
             needs_host_pid: fleet.checks_host_pid() && row.goal.spec.needs_host_pid(),
+            subnets: row.goal.spec.private_networks().map(|_| fleet.subnets()),
             newest: spread(&row.goal.spec),
             former: row.goal.former.as_ref().map(|former| spread(&former.spec)),
         }
@@ -302,7 +304,8 @@ impl<'a> Matcher<'a> {
         Some(if !is_schedulable {
             Readiness::Frozen
         } else if generation == Some(Generation::Newest)
-            || can_start(self.fleet, agent, (self.service, self.spec), replaced)
+            || self.subnets.as_ref().is_none_or(|it| it.allows(agent))
+                && can_start(self.fleet, agent, (self.service, self.spec), replaced)
         {
             Readiness::Ready
         } else {

@@ -161,6 +161,9 @@ impl Services {
             if filter.needs.host_pid && !target.info.permits_host_pid() {
                 return vec![(Obstacle::HostPid, Amount(0))];
             }
+            if !filter.subnets.allows(target.agent) {
+                return vec![(Obstacle::NoSubnet, Amount(0))];
+            }
             if let Some(obstacle) = filter.volumes.obstacle(target.agent) {
                 return vec![(obstacle, Amount(0))];
             }

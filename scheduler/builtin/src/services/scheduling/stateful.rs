@@ -71,6 +71,7 @@ pub(crate) fn place(
             Some(home) => {
                 let own = offered.get(&home).map(|at| &mut open[*at]);
                 let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
+                let own = own.filter(|it| search.take_subnet(&mut rules, it.target.agent));
                 own.is_some_and(|own| return_home(service, home, own, fixed).is_some())
             }
             None => {

@@ -9,8 +9,10 @@ use shoal_api::{
     AgentId, AgentInfo, Capability, Feature, FormatLevel, InstanceId, Resources, TaskKey,
     host_ports,
 };
+use shoal_builtin::placement::Subnets;
 use shoal_builtin::services::{Consequence, Context, Moment, NamedVolumes};
 use shoal_builtin::{Fleet, Services};
+use shoal_ledger::records::Records;
 use shoal_offers::{Offers, OffersCommand};
 
 use super::pins::{PINS_STREAM, pins_framework};
@@ -25,6 +27,7 @@ use crate::ledger::state::State;
 #[derive(Clone, Copy, Debug)]
 pub struct Agents<'a> {
     offers: &'a Offers,
+    records: &'a Records,
     volumes: &'a NamedVolumes,
     home_region: Option<&'a str>,
     level: FormatLevel,
@@ -107,6 +110,10 @@ impl Fleet for Agents<'_> {
             && (self.offers.agents()).all(|(_, row)| *row.info.http.host != *value)
     }
 
+    fn subnets(&self) -> Subnets {
+        crate::networks::subnets(self.offers, self.records)
+    }
+
     fn volumes(&self) -> Option<&NamedVolumes> {
         Some(self.volumes)
     }
@@ -121,6 +128,7 @@ impl State {
     pub fn fleet(&self) -> Agents<'_> {
         Agents {
             offers: &self.offers,
+            records: &self.records,
             volumes: &self.services.volumes.named,
             home_region: self.charter.region(),
             level: self.level(),
@@ -139,6 +147,7 @@ impl Applier<'_> {
         let fleet = Agents {
             volumes,
             offers: &self.state.offers,
+            records: &self.state.records,
             home_region: self.state.charter.region(),
             level: self.header.level(),
         };
@@ -168,6 +177,7 @@ impl Applier<'_> {
         let fleet = Agents {
             volumes,
             offers: &self.state.offers,
+            records: &self.state.records,
             home_region: self.state.charter.region(),
             level: self.header.level(),
         };

@@ -9,10 +9,11 @@ use std::sync::Arc;
 use shoal_api::job::JobName;
 use shoal_api::private_network::{self, PrivateNetworks};
 use shoal_api::service::InstanceId;
-use shoal_api::{AgentId, AgentInfo, ServiceId, TaskState};
+use shoal_api::{AgentId, AgentInfo, NodeId, ServiceId, TaskState};
+use shoal_builtin::placement::Subnets;
 use shoal_builtin::services::{INDEX_VARIABLE, ServiceRow};
-use shoal_ledger::records::Record;
-use shoal_offers::TaskRef;
+use shoal_ledger::records::{Record, Records};
+use shoal_offers::{Offers, TaskRef};
 use shoal_site::network::{Names, Peer, Service, Subnet, Table, Task, Tunnel};
 use shoal_site::plan::Node;
 
@@ -40,6 +41,9 @@ impl Record for Pool {
     const KIND: u32 = 24;
 }
 
+/// The prefix length of an agent's subnet.
+pub const SUBNET_PREFIX: u32 = 24;
+
 /// The subnet of one agent.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
 pub struct Lease {
@@ -57,6 +61,58 @@ pub struct Lease {
     /// Whether the agent has left the table. The lease then only delays the reuse of the subnet.
     #[prost(bool, tag = "5")]
     pub is_released: bool,
+}
+
+/// What placement needs to know about a scope, under its name. It exists only while the range is nearly full.
+///
+/// Apply reads it, so a new field is a format change.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Vacancies {
+    /// The number of subnets that agents can get now.
+    #[prost(uint32, tag = "1")]
+    pub free: u32,
+    /// The agents that need none of them.
+    #[prost(message, repeated, tag = "2")]
+    pub holders: Vec<Node>,
+}
+
+impl Record for Vacancies {
+    const KIND: u32 = 88;
+}
+
+/// The agents that lack a subnet. Those that already have a task get the free ones first.
+pub(crate) fn subnets(offers: &Offers, records: &Records) -> Subnets {
+    let mut subnets = Subnets::default();
+    let scopes = records.list::<Vacancies>().map(|(scope, it)| {
+        let holders = BTreeSet::from_iter(it.holders.into_iter().map(NodeId::from));
+        (scope, (it.free, holders, Vec::new()))
+    });
+    let mut scopes = BTreeMap::from_iter(scopes);
+    if scopes.is_empty() {
+        return subnets;
+    }
+    let mut served = Vec::new();
+    for (agent, row) in offers.agents() {
+        if let Some((_, holders, lacking)) = scopes.get_mut(&*scope_of(&row.info))
+            && !holders.contains(&row.info.node)
+        {
+            lacking.push(agent);
+            if row.is_connected() && offers.tasks_of_agent(agent).any(|it| is_private(&it)) {
+                served.push(agent);
+            }
+        }
+    }
+    for (free, _, lacking) in scopes.into_values() {
+        subnets.add_range(free, lacking);
+    }
+    for agent in served {
+        subnets.take(agent);
+    }
+    subnets
+}
+
+fn is_private(task: &TaskRef<'_>) -> bool {
+    !task.row.reported.is_terminal() && task.row.assignment.spec.private_networks().is_some()
 }
 
 /// The scope of an agent.
@@ -120,10 +176,7 @@ impl State {
 
     /// The tasks, standbys and pins with private networks on an agent.
     pub fn private_tasks(&self, agent: AgentId) -> impl Iterator<Item = TaskRef<'_>> {
-        let all = self.offers.tasks_of_agent(agent);
-        all.filter(|it| {
-            !it.row.reported.is_terminal() && it.row.assignment.spec.private_networks().is_some()
-        })
+        self.offers.tasks_of_agent(agent).filter(is_private)
     }
 
     /// The table of a scope. It admits no launch until all `workloads` have an address.

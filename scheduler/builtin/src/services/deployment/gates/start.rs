@@ -265,6 +265,7 @@ fn describe((obstacle, has): (Obstacle, Amount), spec: &ServiceSpec) -> String {
         | Obstacle::VolumesElsewhere
         | Obstacle::NamedVolume(..)
         | Obstacle::HostDirectory
+        | Obstacle::NoSubnet
         | Obstacle::Offered => "cannot take an instance; see `shoal plan`".into(),
     }
 }

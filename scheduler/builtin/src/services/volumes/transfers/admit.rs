@@ -189,6 +189,10 @@ fn objection((obstacle, has): (Obstacle, Amount), start: &Start) -> Option<Strin
         }
         Obstacle::Port(_, port) => format!("needs host port {port}, which is not available"),
         Obstacle::HostPid => "needs `pid = \"host\"`, which the agent forbids".to_owned(),
+        Obstacle::NoSubnet => {
+            "has a private network, and no subnet is left for the agent; see `shoal status`"
+                .to_owned()
+        }
         Obstacle::NoDisk => "has a volume that no free disk matches".to_owned(),
         Obstacle::VolumesElsewhere | Obstacle::NamedVolume(..) | Obstacle::HostDirectory => {
             return None;
