@@ -244,6 +244,11 @@ pub const INJECTIONS: &[Injection] = {
         injection(C, ConfirmUpdatesEarly, &[UPDATES_ARE_KEPT]),
         injection(C, Machine(ReportBeforeCheckpoint), &[REPORTS_ARE_DURABLE]),
         injection(C, Machine(StopBeforeReplacement), &[DRAINS_KEEP_MINIMUM]),
+        injection(
+            C,
+            Machine(Defect::ExpungeUnreplaced),
+            &[crate::invariants::UNREPLACED_INSTANCES_STAY],
+        ),
         injection(C, Machine(NewJobsCatchUp), &[PAST_TIMES_STAY_PAST]),
         injection(C, Machine(EditsRunPastTimes), &[PAST_TIMES_STAY_PAST]),
         injection(C, Machine(RestartStartedRuns), &[DELIVERY_IS_KEPT]),

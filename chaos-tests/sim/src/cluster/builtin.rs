@@ -82,10 +82,12 @@ fn spec(rng: &mut Prng) -> ServiceSpec {
         },
         unreachable: match rng.chance(300) {
             true => Unreachable::Wait,
-            false => Unreachable::Replace {
-                inactive: Duration::from_secs(rng.below(5)),
-                expunge: Duration::from_secs(5 + rng.below(5)),
-            },
+            false => {
+                let timers = [rng.below(5), 5 + rng.below(5)].map(Duration::from_secs);
+                let is_default = timers[0] < Duration::from_secs(3);
+                let [inactive, expunge] = timers.map(|it| it * u32::from(!is_default));
+                Unreachable::Replace { inactive, expunge }
+            }
         },
         victim: Victim::Youngest,
         dependencies: match rng.chance(200) {

@@ -109,6 +109,11 @@ impl Cluster {
                 } else {
                     Tuning::default().slice_tasks
                 },
+                // With so few agents, the default needs all of them to disconnect.
+                outage_agents: match seed.is_multiple_of(3) {
+                    true => Tuning::default().outage_agents,
+                    false => 2,
+                },
                 ..Tuning::default()
             },
             bugs: Bug::machine(self.bug),

@@ -71,6 +71,7 @@ mod tasks_have_owners;
 mod the_living_are_not_failed;
 mod times_are_told;
 mod times_run_once;
+mod unreplaced_instances_stay;
 mod updates_are_kept;
 mod updates_are_orderly;
 mod upgrades_keep_their_order;
@@ -161,6 +162,7 @@ pub use tasks_have_owners::NAME as TASKS_HAVE_OWNERS;
 pub use the_living_are_not_failed::NAME as THE_LIVING_ARE_NOT_FAILED;
 pub use times_are_told::NAME as TIMES_ARE_TOLD;
 pub use times_run_once::NAME as TIMES_RUN_ONCE;
+pub use unreplaced_instances_stay::NAME as UNREPLACED_INSTANCES_STAY;
 pub use updates_are_kept::NAME as UPDATES_ARE_KEPT;
 pub use updates_are_orderly::NAME as UPDATES_ARE_ORDERLY;
 pub use upgrades_keep_their_order::NAME as UPGRADES_KEEP_THEIR_ORDER;
@@ -606,6 +608,7 @@ impl Watch {
                 Box::new(instances_stay::InstancesStay::default()),
                 Box::new(drains_keep_minimum::DrainsKeepMinimum::default()),
                 Box::new(updates_are_orderly::UpdatesAreOrderly::default()),
+                Box::new(unreplaced_instances_stay::UnreplacedInstancesStay::default()),
                 Box::new(volumes_have_one_user::VolumesHaveOneUser),
                 Box::new(volumes_keep_their_index::VolumesKeepTheirIndex::default()),
                 Box::new(times_run_once::TimesRunOnce::default()),
