@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 
 use shoal_host::clock::next_tick;
 use shoal_host::stop::Stop;
@@ -25,17 +25,16 @@ const DOCKER_CONFIG: &str = "/etc/docker/daemon.json";
 /// Runs the agent's side of private networks until `stop` is set. The router stays as it is then.
 pub async fn follow(networks: Arc<Networks>, channels: Channels, mut stop: Stop) {
     let channels = networks.router.channels.get_or_init(|| channels);
-    let silent = Mutex::default();
     tokio::select! {
-        () = reconcile(&networks, channels, &silent) => {}
-        () = watch_tunnels(channels, &silent) => {}
+        () = reconcile(&networks, channels) => {}
+        () = watch_tunnels(&networks.router, channels) => {}
         () = probe_peers(&networks, channels) => {}
         () = resolve_hosts(&networks, channels) => {}
         () = stop.wanted() => {}
     }
 }
 
-async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex<Vec<PeerStatus>>) {
+async fn reconcile(networks: &Arc<Networks>, channels: &Channels) {
     let mut table = channels.table.clone();
     let mut next_check = Instant::now();
     loop {
@@ -62,8 +61,8 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
         let routes = outcome.clone().ok().flatten().or_else(host_routes);
         let unrepaired = lock(&networks.leases.failure).clone();
         let problems = unrepaired.into_iter().chain(outcome.err()).collect();
-        let silent = lock(silent).clone();
-        report(channels, &routes.unwrap_or_default(), problems, silent);
+        let silent = lock(&networks.router.silent).clone();
+        report(channels, &routes.unwrap_or_default(), problems, &silent);
         tokio::select! {
             changed = table.changed() => if changed.is_err() { return },
             () = networks.leases.changed.notified() => {}
@@ -73,20 +72,31 @@ async fn reconcile(networks: &Arc<Networks>, channels: &Channels, silent: &Mutex
     }
 }
 
-/// Keeps the peers of silent tunnels in `silent`. It sleeps while no counter changes.
-async fn watch_tunnels(channels: &Channels, silent: &Mutex<Vec<PeerStatus>>) {
+/// Keeps the router's list of silent tunnels. It sleeps while there are no tunnels.
+async fn watch_tunnels(router: &Router, channels: &Channels) {
     let (mut status, mut silence) = (channels.status.clone(), Silence::default());
-    while status.changed().await.is_ok() {
-        let tunnels = status
-            .borrow_and_update()
-            .as_ref()
-            .and_then(|it| it.wireguard.clone());
-        let found = silence.check(tunnels).await;
-        *lock(silent) = found.unwrap_or_default();
-        if !lock(silent).is_empty() {
-            status.mark_changed();
+    loop {
+        let current = status.borrow_and_update().clone();
+        let Some(tunnels) = current.and_then(|it| it.wireguard) else {
+            lock(&router.silent).clear();
+            match status.changed().await {
+                Ok(()) => continue,
+                Err(_) => break,
+            }
+        };
+        let (next, mut probes) = (next_tick(limits::ROUTER_CHECK), JoinSet::new());
+        for peer in silence.check(&tunnels) {
+            let space = router.space.clone();
+            probes.spawn(async move { (peer, super::dial::answers(&space, peer.into()).await) });
         }
-        sleep_until(next_tick(limits::ROUTER_CHECK)).await;
+        let answers = BTreeMap::from_iter(probes.join_all().await);
+        let lost = (tunnels.peers.iter()).filter(|it| answers.get(&it.address) == Some(&false));
+        let (silent, idle): (Vec<_>, Vec<_>) = lost.partition(|it| silence.is_suspect(it.address));
+        *lock(&router.silent) = silent.iter().map(|it| it.address.into()).collect();
+        for tunnel in idle {
+            lock(&router.reachability).record(tunnel, false);
+        }
+        sleep_until(next).await;
     }
     std::future::pending().await
 }
@@ -182,8 +192,9 @@ fn report(
     channels: &Channels,
     routes: &[Subnet],
     mut problems: Vec<String>,
-    mut down: Vec<PeerStatus>,
+    silent: &BTreeSet<Ipv4Addr>,
 ) {
+    let mut down = Vec::new();
     let range = channels
         .table
         .borrow()
@@ -201,9 +212,8 @@ fn report(
         if let Some(status) = &*channels.status.borrow() {
             problems.push(status.error.clone());
             problems.extend(status.wireguard.iter().map(|it| it.error.clone()));
-            let expired = status.peers().iter().filter(|it| it.down);
-            down.retain(|it| expired.clone().all(|other| other.address != it.address));
-            down.extend(expired.cloned());
+            let is_down = |it: &&PeerStatus| it.down || silent.contains(&it.address.into());
+            down.extend(status.peers().iter().filter(is_down).cloned());
         }
     }
     problems.retain(|problem| !problem.is_empty());

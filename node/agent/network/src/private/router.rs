@@ -53,6 +53,8 @@ pub struct Router {
     node: NodeId,
     pub(super) space: String,
     pub(super) reachability: Mutex<Reachability>,
+    /// The routers whose tunnels answer neither traffic nor probes.
+    pub(super) silent: Mutex<BTreeSet<Ipv4Addr>>,
     pub(super) channels: OnceLock<Channels>,
     /// The addresses of the peers that advertise a host name.
     pub(super) hosts: Mutex<BTreeMap<String, IpAddr>>,
@@ -83,6 +85,7 @@ impl Router {
             space: format!("{ROUTER_PREFIX}{node}"),
             channels: OnceLock::new(),
             hosts: Mutex::default(),
+            silent: Mutex::default(),
             reachability: Mutex::default(),
             state: Mutex::new(state),
         }
