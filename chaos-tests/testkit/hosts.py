@@ -19,10 +19,12 @@ import signal
 import ssl
 import subprocess
 import sys
+import time
 import tomllib
 import uuid
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Self
@@ -99,7 +101,7 @@ class Lan:
 
 
 class Host:
-    """On the default LAN, host N is called `hostN` and has the address 192.0.2.(10 + N)."""
+    """On the default LAN, host N is called `hostN` and has the address 192.0.2.(10 + N). `init` is its first process."""
 
     def __init__(self, binary: Path, directory: Path, number: int, environment: Mapping[str, str], lan: Lan) -> None:
         self.binary = binary
@@ -110,7 +112,7 @@ class Host:
         self.log.touch()
         self.environment = dict(environment)
         self.lan = lan
-        self._hardware = f"02:00:00:00:00:{number:02x}"
+        self.hardware = f"02:00:00:00:00:{number:02x}"
         self.power_on()
 
     def power_on(self) -> None:
@@ -120,8 +122,8 @@ class Host:
         self._machine = subprocess.Popen(unshare + boot, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         line = self._machine.stdout.readline() if self._machine.stdout else b""
         check(line == b"booted\n", f"{self.name} did not boot: {line!r}")
-        self._init = child_of(self._machine)
-        peer = f"eth0 mtu {self.lan.mtu} address {self._hardware} netns {self._init}"
+        self.init = child_of(self._machine)
+        peer = f"eth0 mtu {self.lan.mtu} address {self.hardware} netns {self.init}"
         self.lan.ip(f"link add {self.name} up mtu {self.lan.mtu} master lan type veth peer name {peer}")
         self.run("ip", "address", "add", f"{self.address}/24", "dev", "eth0")
         self.run("ip", "link", "set", "eth0", "up")
@@ -131,7 +133,7 @@ class Host:
         """Cuts the power: no process gets to send another packet."""
         if self._machine.poll() is None:
             self.lan.ip(f"link delete {self.name}")
-            os.kill(self._init, signal.SIGKILL)
+            os.kill(self.init, signal.SIGKILL)
             self._machine.wait()
             self._remove_cgroups()
 
@@ -143,7 +145,7 @@ class Host:
 
     def command(self, *command: str | Path) -> list[str | Path]:
         """The command line that runs a command on this host."""
-        return ["nsenter", "--target", str(self._init), "--net", "--mount", "--pid", "--ipc", "--uts", *command]
+        return ["nsenter", "--target", str(self.init), "--net", "--mount", "--pid", "--ipc", "--uts", *command]
 
     def run(self, *command: str | Path) -> str:
         return run(*self.command(*command), env=self.environment)
@@ -170,6 +172,16 @@ class Host:
     def enrol(self, roles: str, *verb: str, bind: str = "") -> None:
         flags = ["--bind", bind or self.address, "--name", self.name, "--roles", roles, "--foreground"]
         self.start_node(["cluster", *verb, *flags, "--dir", self.directory])
+
+
+def power_off_together(hosts: Sequence[Host]) -> float:
+    """Cuts the power of hosts on one LAN at the same moment, and returns its `time.monotonic`."""
+    unplug = "".join(f"link set {host.name} nomaster\n" for host in hosts)
+    subprocess.run([*hosts[0].lan.enter, "ip", "-batch", "-"], input=unplug, text=True, check=True)
+    moment = time.monotonic()
+    with ThreadPoolExecutor(len(hosts)) as pool:
+        list(pool.map(lambda host: host.power_off(), hosts))
+    return moment
 
 
 class BaseCluster(ABC):
@@ -316,7 +328,7 @@ class Cluster(BaseCluster):
         lan = Lan(mtu)
         lan.create()
         of_nodes = self.variables(settings)
-        self.hosts = [Host(self.binary, self.directory, n + 1, of_nodes, lan) for n in range(masters + agents)]
+        self.hosts = [self.new_host(n + 1, of_nodes, lan) for n in range(masters + agents)]
         self.masters = self.hosts[:masters]
         self.agents = self.hosts if "agent" in master_roles else self.hosts[masters:]
         first = self.hosts[0]
@@ -328,6 +340,9 @@ class Cluster(BaseCluster):
         for host in self.hosts[masters:]:
             host.enrol("agent", "join", agent_token)
         until("all agents have registered", self._has_all_agents)
+
+    def new_host(self, number: int, environment: Mapping[str, str], lan: Lan) -> Host:
+        return Host(self.binary, self.directory, number, environment, lan)
 
     def _has_all_agents(self) -> bool:
         return all("the session with a master is open" in host.log.read_text() for host in self.agents)

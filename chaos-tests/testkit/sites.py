@@ -11,7 +11,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from hosts import Cluster, Host, Lan, run
+from hosts import Cluster, Lan, run
 from testbed import CheckError, check, until
 from truth import Truth
 
@@ -45,7 +45,7 @@ class Site:
         self.run("sysctl", "-q", "net.ipv4.ip_forward=1")
         self.run("nft", RULES)
         environment = cluster.hosts[0].environment
-        self.boxes = [Host(cluster.binary, cluster.directory, n + 1, environment, self.lan) for n in range(boxes)]
+        self.boxes = [cluster.new_host(n + 1, environment, self.lan) for n in range(boxes)]
 
     def run(self, *command: str | Path) -> str:
         """Runs a command on the router, which is also a machine on the site's LAN."""
