@@ -149,13 +149,17 @@ impl<'a> Assessor<'a> {
         }
     }
 
+    /// Whether an instance is healthy and ready, and its agent is not lost. Every report of health uses this.
+    pub fn is_healthy(&self, row: &ServiceRow, placed: &Placed) -> bool {
+        placed.serves() && !self.is_lost(row, placed)
+    }
+
     /// Counts the healthy instances. A shard counts once, so that its second instance cannot hide a shard that is down.
     fn healthy(&self, row: &ServiceRow) -> u32 {
         let services = &self.view.state.services;
         let (has_shards, mut seen) = (row.goal.spec.has_dense_indexes(), BTreeSet::new());
         let healthy = services.instances_of(row.number).filter(|(id, one)| {
-            one.placed()
-                .is_some_and(|it| it.serves() && !self.is_lost(row, it))
+            one.placed().is_some_and(|it| self.is_healthy(row, it))
                 && (!has_shards || services.index_of(*id).is_none_or(|it| seen.insert(it)))
         });
         healthy.count() as u32
@@ -242,7 +246,9 @@ impl<'a> Assessor<'a> {
         });
         // The instances of a dark site most likely still run.
         let is_dark = || self.site_of(row).is_some_and(Site::is_dark);
-        placed.lost.is_some() || (away.contains(&placed.agent) && !is_dark())
+        placed.lost.is_some()
+            || placed.state == TaskState::Unreachable
+            || (away.contains(&placed.agent) && !is_dark())
     }
 }
 

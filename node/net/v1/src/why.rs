@@ -34,13 +34,19 @@ pub struct ServiceDiagnosis {
     pub instances: u32,
     /// The current target, which differs from `instances` during an unfinished or cancelled deployment.
     pub kept: InstanceTarget,
-    /// Instances that are healthy and ready.
+    /// Its state in `shoal status`. While it is `dark`, the counts are the last that its site has reported.
+    #[serde(default)]
+    pub state: String,
+    /// The wanted number of instances in `shoal status`.
+    #[serde(default)]
+    pub wanted: Option<u32>,
+    /// Instances that are healthy and ready, as `shoal status` counts them.
     pub serving: u32,
     /// Instances that run, but are unhealthy or not ready.
     pub not_serving: u32,
     /// Instances that are placed, but do not run yet.
     pub starting: u32,
-    /// Instances whose agent is unreachable.
+    /// Instances whose agent is disconnected or unreachable.
     pub unreachable: u32,
     /// Instances that are not placed.
     pub waiting: u32,

@@ -8,6 +8,7 @@ use shoal_builtin::Services;
 use shoal_builtin::services::{
     Action, ActionKind, DeploymentRow, Done, Fate, Placed, ServiceRow, ServicesCommand, Steer,
 };
+use shoal_controllers::health::Assessor;
 use shoal_http::reply::{self, Reply};
 use shoal_master::Request;
 use shoal_serve_core::authorization;
@@ -31,9 +32,10 @@ impl Call<'_> {
                 let id = id.to_string();
                 paging.matches(&Vec::from_iter(service_ids(row).chain([id.as_str()])))
             }));
+            let assessor = Assessor::new(view);
             let rows = page
                 .into_iter()
-                .map(|(id, row)| describe(services, id, row));
+                .map(|(id, row)| describe(services, &assessor, id, row));
             DeploymentList {
                 deployments: rows.collect(),
                 total,
@@ -51,7 +53,10 @@ impl Call<'_> {
             .deployment(id)
             .filter(|row| seen.deployment_row(row));
         let row = row.ok_or_else(|| unknown(&id.to_string()))?;
-        Ok(listing(&view, &describe(services, id, row)))
+        Ok(listing(
+            &view,
+            &describe(services, &Assessor::new(&view), id, row),
+        ))
     }
 
     pub(super) async fn steer(&self, id: &str, how: Steer) -> Outcome {
@@ -77,7 +82,12 @@ fn service_ids(row: &DeploymentRow) -> impl Iterator<Item = &str> {
     actions.map(|action| action.service.as_str())
 }
 
-pub(super) fn describe(services: &Services, id: DeploymentId, row: &DeploymentRow) -> Deployment {
+pub(super) fn describe(
+    services: &Services,
+    assessor: &Assessor<'_>,
+    id: DeploymentId,
+    row: &DeploymentRow,
+) -> Deployment {
     let gate = row.step().iter().find_map(|it| services.gate(it.number));
     let (state, why) = match &row.done {
         Done::Not if row.paused.is_some() => ("paused", row.paused.as_deref()),
@@ -87,7 +97,10 @@ pub(super) fn describe(services: &Services, id: DeploymentId, row: &DeploymentRo
         Done::Failed(why) => ("failed", Some(&**why)),
     };
     let touched: BTreeSet<&str> = service_ids(row).collect();
-    let under_way = row.step().iter().map(|action| progress(services, action));
+    let under_way = row
+        .step()
+        .iter()
+        .map(|action| progress(services, assessor, action));
     Deployment {
         id: id.to_string(),
         version: row.version.to_string(),
@@ -102,13 +115,15 @@ pub(super) fn describe(services: &Services, id: DeploymentId, row: &DeploymentRo
 }
 
 /// The progress of one service in the current step.
-fn progress(services: &Services, action: &Action) -> StepProgress {
+fn progress(services: &Services, assessor: &Assessor<'_>, action: &Action) -> StepProgress {
     let row = services.service(&action.service);
     let row = row.filter(|row| row.number == action.number);
     let (mut new, mut old, mut ending) = (0, 0, 0);
     let configured = row.map(|row: &ServiceRow| row.configured);
     for (_, one) in services.instances_of(action.number) {
-        let serves = one.placed().is_some_and(|placed| placed.serves());
+        let serves = row
+            .zip(one.placed())
+            .is_some_and(|(row, placed)| assessor.is_healthy(row, placed));
         let ends = |placed: &Placed| placed.fate == Fate::Ends;
         match configured == Some(one.configured) {
             true if one.placed().is_some_and(ends) => ending += 1,

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_api::{ServiceId, TaskState};
+use shoal_api::ServiceId;
 use shoal_builtin::placement::Cause;
 use shoal_builtin::services::{Fate, Moment, Placed, RoomGiven, RoomMade, ServiceRow, obstacles};
 use shoal_builtin::{Fleet, Services};
@@ -35,7 +35,7 @@ pub(super) fn diagnose(
         row.delay.is_for_ever(),
     );
     let awaited = services.awaited_check(row.number);
-    let counts = count_instances(services, row);
+    let counts = inspector.instance_counts(&id, row);
     Some(ServiceDiagnosis {
         service: id.to_string(),
         instances: services.indexes.unfinished(row),
@@ -44,7 +44,7 @@ pub(super) fn diagnose(
             .filter(|it| seen.service(it))
             .map(ToString::to_string),
         kept: target(services, row),
-        deployment: deployment(services, seen, &id),
+        deployment: deployment(inspector, &id),
         delay_seconds: (!left.is_zero() && !gave_up).then_some(left.as_secs_f64()),
         hold: services.hold().map(|hold| RestoreHold {
             agents: hold.agents as u32,
@@ -71,31 +71,20 @@ pub(super) fn diagnose(
     })
 }
 
-/// A diagnosis with only the instance counts.
-fn count_instances(services: &Services, row: &ServiceRow) -> ServiceDiagnosis {
-    let mut counts = ServiceDiagnosis::default();
-    for (_, one) in services.instances_of(row.number) {
-        match one.placed() {
-            None => counts.waiting += 1,
-            Some(placed) if placed.serves() => counts.serving += 1,
-            Some(placed) => match placed.state {
-                TaskState::Running => counts.not_serving += 1,
-                TaskState::Unreachable => counts.unreachable += 1,
-                _ => counts.starting += 1,
-            },
-        }
-    }
-    counts
-}
-
-fn deployment(services: &Services, seen: &Seen<'_>, service: &ServiceId) -> Option<Deployment> {
+fn deployment(inspector: &Inspector<'_>, service: &ServiceId) -> Option<Deployment> {
+    let (services, seen) = (&inspector.view.state.services, &inspector.seen);
     let all = services.deployments();
     let mut in_progress = all.filter(|(_, row)| row.runs() && seen.covers(row));
     let (id, row) = in_progress.find(|(_, row)| {
         let mut actions = row.steps.iter().flatten();
         actions.any(|action| action.service == *service)
     })?;
-    Some(deployments::describe(services, id, row))
+    Some(deployments::describe(
+        services,
+        &inspector.assessor,
+        id,
+        row,
+    ))
 }
 
 fn target(services: &Services, row: &ServiceRow) -> InstanceTarget {

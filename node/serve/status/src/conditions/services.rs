@@ -20,6 +20,7 @@ use shoal_v1::status::{
     InstanceStatus, Object, Problem, RolloutStatus, ServiceStatus, ServiceSummary, Severity,
     TaskFailure,
 };
+use shoal_v1::why::ServiceDiagnosis;
 
 use super::{Inspector, problem, sites, volumes};
 use crate::inspector::{Examined, blocker};
@@ -90,6 +91,30 @@ impl<'a> Inspector<'a> {
             volumes: volumes::volume_protection(self, id.as_str()),
             urls: crate::urls::of(&self.observed.agents, &self.view.state, &id, row),
         })
+    }
+
+    /// Counts the instances of a service as its status does. The other fields are empty.
+    pub fn instance_counts(&self, id: &ServiceId, row: &ServiceRow) -> ServiceDiagnosis {
+        let summary = self.summarizer()(id, row);
+        let mut counts = ServiceDiagnosis {
+            state: summary.state,
+            wanted: Some(summary.wanted),
+            serving: summary.healthy,
+            waiting: summary.pending,
+            ..ServiceDiagnosis::default()
+        };
+        let services = &self.view.state.services;
+        let is_suspended = services.is_suspended_locally(row);
+        let all = services.instances_of(row.number);
+        for placed in all.filter_map(|(_, one)| one.placed()) {
+            match () {
+                () if self.assessor.is_lost(row, placed) => counts.unreachable += 1,
+                () if placed.serves() && !is_suspended => {}
+                () if placed.state == TaskState::Running => counts.not_serving += 1,
+                () => counts.starting += 1,
+            }
+        }
+        counts
     }
 
     /// Where the next pending instance of the service with this name can start.
@@ -338,9 +363,10 @@ impl<'a> Inspector<'a> {
             Done::Failed(why) => ("failed", Some(&**why)),
         };
         let (mut updated, mut old) = (0, 0);
+        let is_healthy = |it: &Placed| self.assessor.is_healthy(row, it);
         for (_, one) in services.instances_of(row.number) {
             match one.configured == row.configured {
-                true => updated += u32::from(one.placed().is_some_and(Placed::serves)),
+                true => updated += u32::from(one.placed().is_some_and(is_healthy)),
                 false => old += 1,
             }
         }
@@ -379,9 +405,7 @@ impl<'a> Inspector<'a> {
         let check_failure = self.check_failure(service, id, placed);
         let is_unready = !placed.ready && spec.supervision().readiness.is_some();
         let word = match () {
-            () if self.assessor.is_lost(row, placed) || placed.state == TaskState::Unreachable => {
-                "unreachable"
-            }
+            () if self.assessor.is_lost(row, placed) => "unreachable",
             () if placed.fate == Fate::Ends => "stopping",
             () if placed.serves() => "healthy",
             () if placed.healthy == Some(false) => "unhealthy",

@@ -2,6 +2,7 @@
 
 mod cases;
 mod causes;
+mod counts;
 mod documents;
 #[path = "../../../consequences/src/tests/harness.rs"]
 mod harness;

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use http::StatusCode;
 use shoal_api::TaskState;
 use shoal_api::service::ServiceKind;
-use shoal_builtin::Services;
 use shoal_builtin::services::ServiceRow;
 use shoal_http::reply;
 use shoal_spec::export;
@@ -14,7 +13,7 @@ use shoal_v1::services::{STATES, ServiceDetails, ServiceEntry, ServiceList};
 use shoal_v1::status::ServiceSummary;
 
 use super::super::paging::Paging;
-use super::{Call, Outcome, listing, of_ledger};
+use super::{Call, Inspector, Outcome, listing, of_ledger};
 use crate::limits::LISTED_COMMAND_CHARS;
 
 impl Call<'_> {
@@ -29,7 +28,7 @@ impl Call<'_> {
         let (view, sight) = (self.best_view().await?, self.sight());
         self.written(view, move |view| {
             let inspector = of_ledger(view, &sight);
-            let (summarize, details) = (inspector.summarizer(), details(&view.state.services));
+            let (summarize, details) = (inspector.summarizer(), details(&inspector));
             let rows = view.state.services.services().filter_map(|(id, row)| {
                 let names = [id.as_str(), site(row).unwrap_or_default()];
                 if !inspector.seen.service(id) || !paging.matches(&names) {
@@ -57,8 +56,9 @@ impl Call<'_> {
     pub(super) async fn show_service(&self, name: &str) -> Outcome {
         let (view, sight) = (self.best_view().await?, self.sight());
         let (id, row) = self.visible_service(&view, name)?;
-        let summary = of_ledger(&view, &sight).summarizer()(&id, row);
-        let details = details(&view.state.services)(row);
+        let inspector = of_ledger(&view, &sight);
+        let summary = inspector.summarizer()(&id, row);
+        let details = details(&inspector)(row);
         Ok(listing(&view, &entry(row, summary, details)))
     }
 }
@@ -68,7 +68,8 @@ fn site(row: &ServiceRow) -> Option<&str> {
 }
 
 /// A function that returns the details of one service.
-fn details(services: &Services) -> impl Fn(&ServiceRow) -> ServiceDetails {
+fn details(inspector: &Inspector<'_>) -> impl Fn(&ServiceRow) -> ServiceDetails {
+    let services = &inspector.view.state.services;
     let actions = services
         .deployments()
         .flat_map(|(_, row)| row.steps.iter().flatten());
@@ -78,12 +79,13 @@ fn details(services: &Services) -> impl Fn(&ServiceRow) -> ServiceDetails {
         for placed in services
             .instances_of(row.number)
             .filter_map(|(_, one)| one.placed())
+            .filter(|it| !inspector.assessor.is_lost(row, it))
         {
-            use TaskState::{Staging, Starting, Unreachable};
-            running += u32::from(!matches!(placed.state, Staging | Starting | Unreachable));
-            passing += u32::from(
-                placed.state != Unreachable && placed.checked && placed.healthy == Some(true),
-            );
+            running += u32::from(!matches!(
+                placed.state,
+                TaskState::Staging | TaskState::Starting
+            ));
+            passing += u32::from(placed.checked && placed.healthy == Some(true));
         }
         let is_checked =
             !spec.health.is_empty() || spec.containers().iter().any(|it| it.health.is_some());
