@@ -205,10 +205,10 @@ tests:
               severity: warning
               job: "shoal"
               instance: "a"
-              cause: "ShoalMasterCutOff"
+              cause: "master_stalled"
             exp_annotations:
-              summary: "a has no known leader"
-              description: "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to another master."
+              summary: "a has no known leader, or receives no log entries"
+              description: "This master serves no current reads, and does not count towards the quorum. Without a leader, its frameworks are disconnected after 30 s and fail over to another master."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterCutOff"
   - name: ShoalMasterCutOff is quiet
     interval: 15s
@@ -537,7 +537,7 @@ tests:
               cause: "agent_disconnected"
             exp_annotations:
               summary: "many agents disconnected at once, and agent removal is paused"
-              description: "A network failure is more likely than the failure of all these machines. Their tasks are not marked unreachable for 10 minutes."
+              description: "A network failure is more likely than the failure of all these machines, so the masters wait up to 10 minutes before they mark the agents unreachable. Until then they replace only stateless instances of machines that gossip reports as failed."
               runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentRemovalPaused"
   - name: ShoalAgentRemovalPaused is quiet
     interval: 15s

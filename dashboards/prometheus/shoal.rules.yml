@@ -134,17 +134,18 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalVoterAbsent"
       - alert: ShoalMasterCutOff
         expr: |-
-          (shoal_raft_leader_known == 0 and on (job, instance) shoal_node_info{roles=~".*master.*"})
+          ((shoal_raft_leader_known == 0 and on (job, instance) shoal_node_info{roles=~".*master.*"})
+          or (shoal_raft_leader_known and on (job, instance) (shoal_node_info{roles=~".*master.*"} and on (job, name) label_replace(shoal_problem{condition="master_stalled"}, "name", "$1", "object", "(.*)"))))
           unless on (job) shoal:outage
           or (max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalMasterCutOff",alertstate="firing",effect=""}) and on (job, instance) shoal:unobserved)
         for: 1m
         keep_firing_for: 1m
         labels:
           severity: warning
-          cause: "ShoalMasterCutOff"
+          cause: "master_stalled"
         annotations:
-          summary: "{{ $labels.instance }} has no known leader"
-          description: "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to another master."
+          summary: "{{ $labels.instance }} has no known leader, or receives no log entries"
+          description: "This master serves no current reads, and does not count towards the quorum. Without a leader, its frameworks are disconnected after 30 s and fail over to another master."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalMasterCutOff"
   - name: shoal-ledger
     rules:
@@ -289,7 +290,7 @@ groups:
         expr: |-
           (sum by (job, instance) (increase(shoal_backups_total{result="failed"}[5m])) > 0)
           unless on (job, instance) (
-            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull",effect=""})
+            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff",effect=""})
             and on (job, cause) ALERTS{effect=""}
             unless on (job, instance) max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalBackupFailing",alertstate="firing",effect=""})
           )
@@ -308,7 +309,7 @@ groups:
         expr: |-
           (sum by (job, instance) (increase(shoal_backups_total{result="failed"}[5m])) > 0)
           * on (job, instance) group_left (cause) topk by (job, instance) (1, (
-            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull",effect=""})
+            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff",effect=""})
             and on (job, cause) ALERTS{effect="",alertstate="firing"}
             unless on (job, instance) max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalBackupFailing",alertstate="firing",effect=""})
           ))
@@ -324,7 +325,7 @@ groups:
         expr: |-
           (time() - (shoal_backup_last_success_timestamp_seconds > 0 or process_start_time_seconds) > 2 * (shoal_backup_interval_seconds > 0))
           unless on (job, instance) (
-            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalBackupFailing",effect=""})
+            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff|ShoalBackupFailing",effect=""})
             and on (job, cause) ALERTS{effect=""}
             unless on (job, instance) max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalBackupOld",alertstate="firing",effect=""})
           )
@@ -343,7 +344,7 @@ groups:
         expr: |-
           (time() - (shoal_backup_last_success_timestamp_seconds > 0 or process_start_time_seconds) > 2 * (shoal_backup_interval_seconds > 0))
           * on (job, instance) group_left (cause) topk by (job, instance) (1, (
-            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalBackupFailing",effect=""})
+            (ALERTS{alertname=~"ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff|ShoalBackupFailing",effect=""})
             and on (job, cause) ALERTS{effect="",alertstate="firing"}
             unless on (job, instance) max without (alertname, alertstate, severity, cause) (ALERTS{alertname="ShoalBackupOld",alertstate="firing",effect=""})
           ))
@@ -408,7 +409,7 @@ groups:
           cause: "agent_disconnected"
         annotations:
           summary: "many agents disconnected at once, and agent removal is paused"
-          description: "A network failure is more likely than the failure of all these machines. Their tasks are not marked unreachable for 10 minutes."
+          description: "A network failure is more likely than the failure of all these machines, so the masters wait up to 10 minutes before they mark the agents unreachable. Until then they replace only stateless instances of machines that gossip reports as failed."
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalAgentRemovalPaused"
       - alert: ShoalAgentDisconnected
         expr: |-
@@ -1378,7 +1379,7 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalCriticalProblem"
       - alert: ShoalProblem
         expr: |-
-          (max by (job, condition, object) (shoal_problem{condition!~"no_leader|master_missing|master_disk_full|backup_failing|certificate_expiring|ca_expiring|agent_disconnected|agent_disk_full|agent_cordoned|site_dark|standbys_missing|service_down|service_degraded|service_unplaceable|rollout_waiting|job_failed|job_unplaceable|jobs_paused"}))
+          (max by (job, condition, object) (shoal_problem{condition!~"no_leader|master_missing|master_stalled|master_disk_full|backup_failing|certificate_expiring|ca_expiring|agent_disconnected|agent_removal_paused|agent_disk_full|agent_cordoned|site_dark|standbys_missing|service_down|service_degraded|service_unplaceable|rollout_waiting|job_failed|job_unplaceable|jobs_paused"}))
           unless on (job, condition, object) (
             ((shoal_problem unless on (job, condition, object, cause) label_replace(max by (job, condition, object) (shoal_problem), "cause", "$1", "condition", "(.*)"))
             or ALERTS{alertname=~"ShoalCriticalProblem",effect=""})
@@ -1398,7 +1399,7 @@ groups:
           runbook_url: "http://127.0.0.1:5050/runbooks#ShoalProblem"
       - alert: ShoalProblem
         expr: |-
-          (max by (job, condition, object) (shoal_problem{condition!~"no_leader|master_missing|master_disk_full|backup_failing|certificate_expiring|ca_expiring|agent_disconnected|agent_disk_full|agent_cordoned|site_dark|standbys_missing|service_down|service_degraded|service_unplaceable|rollout_waiting|job_failed|job_unplaceable|jobs_paused"}))
+          (max by (job, condition, object) (shoal_problem{condition!~"no_leader|master_missing|master_stalled|master_disk_full|backup_failing|certificate_expiring|ca_expiring|agent_disconnected|agent_removal_paused|agent_disk_full|agent_cordoned|site_dark|standbys_missing|service_down|service_degraded|service_unplaceable|rollout_waiting|job_failed|job_unplaceable|jobs_paused"}))
           * on (job, condition, object) group_left (cause) topk by (job, condition, object) (1, (
             ((shoal_problem unless on (job, condition, object, cause) label_replace(max by (job, condition, object) (shoal_problem), "cause", "$1", "condition", "(.*)"))
             or ALERTS{alertname=~"ShoalCriticalProblem",effect=""})

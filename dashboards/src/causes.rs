@@ -191,12 +191,12 @@ fn candidates(name: &str) -> Option<Explanation> {
         "ShoalReplicaStale" => ("job, instance", vec![active("ShoalMasterCutOff")]),
         "ShoalBackupFailing" => (
             "job, instance",
-            vec![active("ShoalAgentDiskFull|ShoalDiskFull")],
+            vec![active("ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff")],
         ),
         "ShoalBackupOld" => (
             "job, instance",
             vec![active(
-                "ShoalAgentDiskFull|ShoalDiskFull|ShoalBackupFailing",
+                "ShoalAgentDiskFull|ShoalDiskFull|ShoalMasterCutOff|ShoalBackupFailing",
             )],
         ),
         "ShoalSiteStandbysMissing" => ("job", vec![only_effects("standbys_missing")]),

@@ -31,11 +31,13 @@ pub const NOT_ESCALATED: &[&str] = &[
 pub const OWN_ALERTS: &[(&str, Option<&str>)] = &[
     ("no_leader", Some("ShoalNoLeader")),
     ("master_missing", Some("ShoalVoterAbsent")),
+    ("master_stalled", Some("ShoalMasterCutOff")),
     ("master_disk_full", Some("ShoalDiskFull")),
     ("backup_failing", Some("ShoalBackupFailing")),
     ("certificate_expiring", Some("ShoalCertificateExpiring")),
     ("ca_expiring", Some("ShoalCaExpiring")),
     ("agent_disconnected", Some("ShoalAgentsUnreachable")),
+    ("agent_removal_paused", Some("ShoalAgentRemovalPaused")),
     ("agent_disk_full", Some("ShoalAgentDiskFull")),
     ("agent_cordoned", None),
     ("site_dark", Some("ShoalSiteDark")),

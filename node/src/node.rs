@@ -407,9 +407,10 @@ impl Node {
         let (advertised, started) = (self.config.advertised(), self.api.board.started());
         let tags = tags::of(&advertised, self.me.raft, Some(cluster), started);
         let tags = tags.map_err(|error| refused(&error))?;
-        let (gossip, disk_full) = (self.gossip.clone(), self.api.board.watch_disk_full());
-        let controllers = self.api.board.watch_failing_controllers();
-        let publish = master_tags::publish(gossip, tags, disk_full, backup_error, controllers);
+        let (gossip, board) = (self.gossip.clone(), &self.api.board);
+        let (disk, crashed) = (board.watch_disk_full(), board.watch_failing_controllers());
+        let stalled = board.watch_stalled_voters();
+        let publish = master_tags::publish(gossip, tags, disk, backup_error, crashed, stalled);
         tokio::spawn(publish);
         tokio::select! {
             ended = running.until_stopped(&self.config.data, stop) => ended,

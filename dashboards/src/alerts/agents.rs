@@ -54,12 +54,20 @@ fn removal_paused() -> Alert {
     )
     .says(
         "many agents disconnected at once, and agent removal is paused",
-        "A network failure is more likely than the failure of all these machines. Their tasks are not marked \
-         unreachable for 10 minutes.",
+        "A network failure is more likely than the failure of all these machines, so the masters wait up to 10 \
+         minutes before they mark the agents unreachable. Until then they replace only stateless instances of \
+         machines that gossip reports as failed.",
     )
     .steps(
-        &["`shoal members --status failed`: what do these nodes have in common?"],
-        &["Repair the network within 10 minutes; otherwise their tasks become UNREACHABLE."],
+        &[
+            "`shoal status`: which services are affected, and when does the wait end?",
+            "`shoal members --status failed`: what do these nodes have in common?",
+        ],
+        &[
+            "If the network has failed, repair it. The agents reconnect and keep their healthy instances.",
+            "If the machines are down, run `shoal agents --end-wait` to replace their other work now. `--dry-run` \
+             shows the consequences first.",
+        ],
     )
     .fires(
         &[(

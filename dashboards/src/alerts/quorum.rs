@@ -263,22 +263,25 @@ fn voter_absent() -> Alert {
 
 fn cut_off() -> Alert {
     let known = select(&catalogue::RAFT_LEADER_KNOWN, &[]);
-    Alert::warning(
-        "ShoalMasterCutOff",
-        "1m",
+    let stalled = select(&catalogue::PROBLEM, &[("condition", "master_stalled")]);
+    let named = format!("label_replace({stalled}, \"name\", \"$1\", \"object\", \"(.*)\")");
+    let expression = format!(
+        "({})\nor ({known} and on (job, instance) ({} and on (job, name) {named}))",
         of_masters(&format!("{known} == 0")),
-    )
+        masters()
+    );
+    Alert::warning("ShoalMasterCutOff", "1m", expression)
     .says(
-        "{{ $labels.instance }} has no known leader",
-        "This master serves neither reads nor writes. Its frameworks are disconnected after 30 s and fail over to \
-         another master.",
+        "{{ $labels.instance }} has no known leader, or receives no log entries",
+        "This master serves no current reads, and does not count towards the quorum. Without a leader, its frameworks \
+         are disconnected after 30 s and fail over to another master.",
     )
     .steps(
         &[
             "Alert *ShoalNoLeader*: if it is also firing, resolve it first.",
             "The master's log: which peer addresses does it fail to reach?",
         ],
-        &["Repair this master's network. It then catches up automatically."],
+        &["Open the peer port between this master and the others. It then catches up automatically."],
     )
     .fires(
         &[

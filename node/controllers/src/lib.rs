@@ -29,6 +29,7 @@ pub mod restarts;
 pub mod rollouts;
 pub mod serversets;
 pub mod snapshots;
+pub mod stalls;
 pub mod transfers;
 pub mod updates;
 pub mod upgrades;

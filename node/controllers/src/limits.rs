@@ -81,6 +81,8 @@ pub const STATUS_OUTAGE: Duration = Duration::from_secs(30);
 /// How long the instances of a disconnected agent still count as healthy, unless it announced a restart. Ours: an agent
 /// moves to another master sooner.
 pub const STATUS_RECONNECT: Duration = Duration::from_secs(3);
+/// How long a live voter may store no log entries before the status reports it. Ours: several election timeouts.
+pub const STATUS_STALLED_VOTER: Duration = Duration::from_secs(10);
 
 /// Services whose events are committed in one round. More: they wait for the next. Ours.
 pub const WATCH_CHANGES: usize = 100;

@@ -95,6 +95,22 @@ tests:
           - {labels: '{alertname="ShoalProblem",object="db"}', value: 1}
           - {labels: '{alertname="ShoalAgentDiskFull"}', value: 1}
           - {labels: '{alertname="ShoalClusterDown"}', value: 1}
+  - name: A stalled voter is one alert although it knows the leader, and so is a paused rollout of sites
+    interval: 30s
+    input_series:
+      - {series: 'up{job="shoal",instance="m2",node="m2"}', values: 1x24}
+      - {series: 'shoal_node_info{job="shoal",instance="m2",name="m2",roles="master"}', values: 1x24}
+      - {series: 'shoal_raft_leader_known{job="shoal",instance="m2"}', values: 1x24}
+      - {series: 'shoal_problem{job="shoal",instance="m1",condition="master_stalled",severity="warning",object="m2",cause="master_stalled"}', values: 1x24}
+      - {series: 'shoal_problem{job="shoal",condition="site_rollout_paused",severity="warning",object="/till",cause="site_rollout_paused"}', values: 1x24}
+      - {series: 'shoal_problem{job="shoal",condition="rollout_failed",severity="warning",object="/till/a",cause="site_rollout_paused"}', values: 1x24}
+    promql_expr_test:
+      - eval_time: 12m
+        expr: *now
+        exp_samples:
+          - {labels: '{alertname="ShoalMasterCutOff"}', value: 1}
+          - {labels: '{alertname="ShoalProblem",object="/till"}', value: 1}
+          - {labels: '{alertname="ShoalProblem",effect="true",object="/till/a"}', value: 1}
   - name: A full disk is one alert
     interval: 30s
     input_series:

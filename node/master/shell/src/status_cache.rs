@@ -37,6 +37,7 @@ pub struct Board {
     snapshot_bytes: AtomicUsize,
     disk_full: watch::Sender<bool>,
     failing_controllers: watch::Sender<BTreeSet<&'static str>>,
+    stalled_voters: watch::Sender<BTreeSet<shoal_api::RaftId>>,
     records: watch::Sender<AppliedRecords>,
     has_leader: watch::Sender<bool>,
     leading: watch::Sender<Option<shoal_api::Term>>,
@@ -59,6 +60,7 @@ impl Board {
             snapshot_bytes: AtomicUsize::new(0),
             disk_full: watch::Sender::new(false),
             failing_controllers: watch::Sender::default(),
+            stalled_voters: watch::Sender::default(),
             records: watch::Sender::default(),
             has_leader: watch::Sender::new(false),
             leading: watch::Sender::new(None),
@@ -108,6 +110,17 @@ impl Board {
     pub(crate) fn controller_recovered(&self, name: &'static str) {
         self.failing_controllers
             .send_if_modified(|names| names.remove(name));
+    }
+
+    /// Follows the live voters that store no log entries. Empty unless the master on this node leads.
+    pub fn watch_stalled_voters(&self) -> watch::Receiver<BTreeSet<shoal_api::RaftId>> {
+        self.stalled_voters.subscribe()
+    }
+
+    pub(crate) fn set_stalled_voters(&self, voters: BTreeSet<shoal_api::RaftId>) {
+        if *self.stalled_voters.borrow() != voters {
+            self.stalled_voters.send_replace(voters);
+        }
     }
 
     /// Follows the records as the master on this node applies them. They can lag behind the leader's.

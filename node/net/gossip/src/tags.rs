@@ -34,6 +34,8 @@ pub const DISK_FULL: &str = shoal_api::member::DISK_FULL_TAG;
 pub const BACKUP_FAILED: &str = "shoal_backup_failed";
 /// The tag that names a controller that has recently crashed on a master.
 pub const CONTROLLER_FAILED: &str = "shoal_crashed";
+/// The leader's tag with the Raft ids of the live voters that store no log entries, separated by commas.
+pub const STALLED_VOTERS: &str = "shoal_stalled";
 
 /// Keys that the node itself says.
 pub const OWN: &[&str] = &[
@@ -50,6 +52,7 @@ pub const OWN: &[&str] = &[
     DISK_FULL,
     BACKUP_FAILED,
     CONTROLLER_FAILED,
+    STALLED_VOTERS,
     TLS,
     LANES,
     FLOATING,

@@ -86,8 +86,8 @@ pub struct Problem {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[schemars(rename = "ProblemObject")]
 pub struct Object {
-    /// `master`, `agent`, `member`, `site`, `service`, `job`, `volume`, `image`, `host`, `address` or `upgrade`. Later
-    /// releases add kinds.
+    /// `master`, `agent`, `member`, `site`, `service`, `job`, `volume`, `image`, `host`, `address`, `upgrade` or
+    /// `rollout`. Later releases add kinds.
     #[schemars(with = "String")]
     pub kind: ObjectKind,
     /// The absolute id of a service or a volume, or else the name.
@@ -120,6 +120,8 @@ pub enum ObjectKind {
     Address,
     /// The upgrade to a version.
     Upgrade,
+    /// A definition with `sites`: the absolute id of a service, or the name of a job.
+    Rollout,
     /// A kind of a later release.
     #[serde(other)]
     Other,
@@ -140,6 +142,7 @@ impl ObjectKind {
             Self::Host => "host",
             Self::Address => "address",
             Self::Upgrade => "upgrade",
+            Self::Rollout => "rollout",
             Self::Other => "other",
         }
     }

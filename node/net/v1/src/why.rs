@@ -81,6 +81,22 @@ pub struct ServiceDiagnosis {
     /// Why an instance waits for the lease of an exclusive service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_wait: Option<String>,
+    /// Set while Shoal waits for many disconnected agents, and keeps instances of this service on them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage: Option<OutageWait>,
+}
+
+/// The wait for agents that disconnected together, as it affects one service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct OutageWait {
+    /// The number of awaited agents.
+    pub agents: u32,
+    /// The service's instances on them that have no replacement.
+    pub instances: u32,
+    /// Whether the service is stateless, so that its instances can be replaced during the wait.
+    pub stateless: bool,
+    /// When the wait ends at the latest.
+    pub until: f64,
 }
 
 /// The instances that the scheduler maintains for a service.

@@ -10,6 +10,7 @@ use shoal_api::{AgentId, ServiceId};
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs};
 use shoal_builtin::services::{Moment, ServiceRow};
 use shoal_controllers::images::record::ImageRecord;
+use shoal_controllers::rollouts::record::Rollout;
 use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_controllers::volumes::subjects;
 use shoal_master::State;
@@ -28,6 +29,20 @@ type Rule = fn(&Inspector<'_>, &Problem) -> Vec<Suspect>;
 /// The conditions that can be effects, each with its rule.
 const RULES: &[(&[Condition], Rule)] = &[
     (&[NO_LEADER], lost_majority),
+    (&[NO_LEADER], |inspector, _| {
+        let all = inspector.observed.voters.iter();
+        all.map(|it| {
+            (
+                MASTER_STALLED.name,
+                Object::new(ObjectKind::Master, &it.name),
+            )
+        })
+        .collect()
+    }),
+    (&[AGENT_REMOVAL_PAUSED], |inspector, _| {
+        let agents = inspector.wait().into_iter().flat_map(|it| it.agents.keys());
+        of_agents(inspector, agents.copied())
+    }),
     (&[MASTER_MISSING], |inspector, it| {
         same_nodes(inspector, it, AGENT_DISCONNECTED)
     }),
@@ -35,7 +50,7 @@ const RULES: &[(&[Condition], Rule)] = &[
         same_nodes(inspector, it, AGENT_DISK_FULL)
     }),
     (&[BACKUP_FAILING], |_, it| {
-        same_object(it, &[MASTER_DISK_FULL])
+        same_object(it, &[MASTER_DISK_FULL, MASTER_STALLED])
     }),
     (
         &[SERVICE_DOWN, SERVICE_DEGRADED, SERVICE_UNPLACEABLE],
@@ -58,6 +73,7 @@ const RULES: &[(&[Condition], Rule)] = &[
         ],
         |_, it| same_object(it, &[SERVICE_DOWN]),
     ),
+    (&[ROLLOUT_FAILED], rollout_of_site),
     (&[SERVICE_DOWN, SERVICE_DEGRADED], lost_volumes),
     (&[SERVICE_DOWN, SERVICE_DEGRADED], |_, it| {
         same_object(it, &[LEASE_WAITING])
@@ -223,6 +239,19 @@ fn missing_instances(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspec
         all.extend(of_agents(inspector, inspector.capacity().awaited(diagnose)));
     }
     all
+}
+
+/// The rollout across sites that has failed to update this site's service.
+fn rollout_of_site(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {
+    let found = || {
+        let (name, site) = problem.object.as_ref()?.rsplit_once('/')?;
+        let rollout = inspector.view.state.records.get::<Rollout>(name)?;
+        let has_failed = rollout.sites.get(site)?.has_failed(rollout.target.number);
+        has_failed.then(|| Object::new(ObjectKind::Rollout, name))
+    };
+    let conditions = [SITE_ROLLOUT_PAUSED, SITE_ROLLOUT_FAILED];
+    let all = found().map(|object| conditions.map(|it| (it.name, object.clone())));
+    all.into_iter().flatten().collect()
 }
 
 fn lost_volumes(inspector: &Inspector<'_>, problem: &Problem) -> Vec<Suspect> {

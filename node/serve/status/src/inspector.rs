@@ -22,6 +22,7 @@ use shoal_v1::status::{JobSummary, Object, Problem, ServiceSummary};
 
 use crate::limits::STATUS_ANALYSES;
 use crate::observed::Observed;
+use crate::wait::Wait;
 
 /// Reads the health of what one caller can see.
 #[derive(Debug)]
@@ -43,6 +44,7 @@ pub struct Inspector<'a> {
     snapshots: OnceCell<Vec<SnapshotRecord>>,
     inventory: OnceCell<Option<Inventory>>,
     cluster: OnceCell<Cluster<'a>>,
+    wait: OnceCell<Option<Wait<'a>>>,
     analyses: Cell<usize>,
 }
 
@@ -80,6 +82,7 @@ impl<'a> Inspector<'a> {
             snapshots: OnceCell::new(),
             inventory: OnceCell::new(),
             cluster: OnceCell::new(),
+            wait: OnceCell::new(),
             analyses: Cell::new(0),
         }
     }
@@ -116,6 +119,13 @@ impl<'a> Inspector<'a> {
         let name = &row.goal.spec.site()?.site;
         let (name, site) = self.sites().get_key_value(name)?;
         Some((name, site))
+    }
+
+    /// The wait for agents that disconnected together, if there is one.
+    pub fn wait(&self) -> Option<&Wait<'a>> {
+        self.wait
+            .get_or_init(|| Wait::of(self.view, self.observed.now))
+            .as_ref()
     }
 
     pub(crate) fn snapshots(&self) -> &[SnapshotRecord] {

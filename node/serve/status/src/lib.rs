@@ -24,6 +24,9 @@ mod report;
 mod tests;
 mod urls;
 pub mod volumes;
+mod wait;
 
+pub use conditions::site_rollouts::sees_rollout;
 pub use inspector::{Examined, Inspector, blocker};
 pub use observed::{AgentReports, Expiries, Observed, Voter};
+pub use wait::Wait;

@@ -69,12 +69,21 @@ pub struct Voter {
     pub is_alive: bool,
     /// Whether it leads.
     pub is_leader: bool,
+    /// Whether the leader reports that it stores no log entries.
+    pub is_stalled: bool,
     /// Whether it cannot write its log.
     pub is_disk_full: bool,
     /// Whether its last scheduled backup failed.
     pub has_failed_backup: bool,
     /// The controller that has crashed recently.
     pub failing_controller: Option<Arc<str>>,
+}
+
+impl Voter {
+    /// Whether it is stalled, and neither a failure nor a full disk explains that.
+    pub(crate) fn is_only_stalled(&self) -> bool {
+        self.is_stalled && self.is_alive && !self.is_disk_full
+    }
 }
 
 /// When a master's credentials expire, in seconds since 1970.

@@ -6,7 +6,7 @@ use shoal_api::ServiceId;
 use shoal_v1::status::{Detail, Object, Overview, Problem};
 
 use crate::causes;
-use crate::conditions::{self, NO_LEADER};
+use crate::conditions::{self, AGENT_REMOVAL_PAUSED, NO_LEADER};
 use crate::floating::Reported;
 use crate::inspector::{Inspector, Only, job_name};
 
@@ -48,8 +48,12 @@ impl Inspector<'_> {
             return None;
         }
         let (own, mut problems) = (self.own_objects(name), self.problems());
+        let is_delayed = (self.wait().zip(self.find_service(name)))
+            .is_some_and(|(wait, (_, row))| wait.for_service(row).is_some());
         let is_own = |it: &Problem| {
-            it.condition == NO_LEADER.name || it.objects.first().is_some_and(|it| own.contains(it))
+            it.condition == NO_LEADER.name
+                || (is_delayed && it.condition == AGENT_REMOVAL_PAUSED.name)
+                || it.objects.first().is_some_and(|it| own.contains(it))
         };
         let causes = BTreeSet::from_iter(
             problems

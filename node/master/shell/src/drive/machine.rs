@@ -11,6 +11,7 @@ use metrics::{Counter, Gauge, Histogram};
 use shoal_api::notice::Notice;
 use shoal_api::session::MasterMessage;
 use shoal_api::{Instant, RaftId};
+use shoal_controllers::stalls::Stalls;
 use shoal_failpoint::{Point, pass};
 use shoal_host::clock;
 use shoal_host::telemetry::metrics::{catalogue, counter, gauge, histogram};
@@ -67,6 +68,7 @@ pub struct Machine {
     counts: Counts,
     export: Export,
     export_at: Instant,
+    stalls: Stalls,
     end: Option<End>,
 }
 
@@ -165,6 +167,7 @@ impl Machine {
             counts: Counts::new(),
             export: Export::new(),
             export_at: Instant::ZERO,
+            stalls: Stalls::default(),
             end: None,
         }
     }
@@ -192,6 +195,8 @@ impl Machine {
             if started >= self.export_at {
                 self.export_at = started + limits::EXPORT;
                 self.export.show(&self.master);
+                let stalled = self.stalls.check(started, &self.master.view());
+                self.board.set_stalled_voters(stalled);
                 let kv = &self.master.state().kv;
                 self.counts.kv_nodes.set(kv.node_count() as f64);
                 self.counts.kv_bytes.set(kv.bytes() as f64);

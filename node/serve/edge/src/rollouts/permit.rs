@@ -37,15 +37,7 @@ pub(super) fn samples(wanted: &MultiSite) -> Result<Vec<Member>, Box<Reply>> {
 }
 
 pub(crate) fn sees(sight: &Sight, wanted: &MultiSite) -> bool {
-    let sees = |member: &Member| match member {
-        Member::Service(app) => sight.service(&app.id, &app.spec),
-        Member::Job(job) => sight.built_in(job.spec.task.user.as_deref()),
-    };
-    let is_covered = match wanted.kind {
-        Kind::Service => sight.covers(&wanted.name),
-        Kind::Job => sight.covers_name(&wanted.name),
-    };
-    !sight.is_limited() || is_covered && samples(wanted).is_ok_and(|all| all.iter().all(sees))
+    shoal_status::sees_rollout(sight, wanted, clock::calendar())
 }
 
 /// One caller.

@@ -21,6 +21,7 @@ mod paths;
 mod projects;
 mod routes;
 mod services;
+pub(crate) mod site_rollouts;
 mod sites;
 mod standing;
 mod upgrade;
@@ -95,6 +96,8 @@ table! {
     [nodes::masters], Cluster, Operators {
         MASTER_MISSING = "master_missing", "masters",
             "A voting master is not alive.";
+        MASTER_STALLED = "master_stalled", "masters",
+            "A voting master is alive, but has not answered the leader or stored its log entries for 10 seconds.";
         MASTER_DISK_FULL = "master_disk_full", "masters",
             "A master cannot write its log.";
         BACKUP_FAILING = "backup_failing", "masters",
@@ -111,6 +114,10 @@ table! {
             "An agent accepts no tasks because its disk is full or read-only.";
         AGENT_CORDONED = "agent_cordoned", "agents",
             "An agent is cordoned, draining, drained or shutting down.";
+    }
+    [nodes::awaited_agents], Workloads, Owners {
+        AGENT_REMOVAL_PAUSED = "agent_removal_paused", "agents",
+            "Many agents disconnected together, and the masters wait for them before they replace most of their work.";
     }
     [nodes::failed_members], Cluster, Operators {
         MEMBER_FAILED = "member_failed", "members",
@@ -241,6 +248,12 @@ table! {
             "An agent of a site cannot connect to a healthy instance behind a port that it publishes.";
         SITE_JOB_UNPREPARED = "site_job_unprepared", "site",
             "An agent cannot download the image or the files of a site job.";
+    }
+    [site_rollouts::problems], Workloads, Owners {
+        SITE_ROLLOUT_PAUSED = "site_rollout_paused", "rollout",
+            "A rollout across sites is paused by failures or by an operator, or waits to be promoted.";
+        SITE_ROLLOUT_FAILED = "site_rollout_failed", "rollout",
+            "A rollout across sites has ended, and has failed at some of them.";
     }
     [services::problems, jobs::problems], Workloads, Owners {
         SERVICE_DOWN = "service_down", "service",

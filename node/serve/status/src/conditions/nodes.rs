@@ -12,7 +12,14 @@ use shoal_consequences::limits::NAMED_AGENTS;
 use shoal_consequences::placement::{Unavailable, unavailable};
 
 pub(super) fn no_leader(inspector: &Inspector<'_>) -> Option<Problem> {
-    let message = "the cluster has no leader: tasks keep running, changes are refused, and this status may be stale";
+    let message = match inspector.observed.voters.iter().any(|it| it.is_leader) {
+        true => {
+            "the master that answers cannot reach the leader: it refuses changes, and this status may be stale"
+        }
+        false => {
+            "the cluster has no leader: tasks keep running, changes are refused, and this status may be stale"
+        }
+    };
     let found = || {
         problem(
             Severity::Error,
@@ -46,7 +53,8 @@ pub(crate) fn count(inspector: &Inspector<'_>) -> Nodes {
 pub(super) fn masters(inspector: &Inspector<'_>) -> impl Iterator<Item = Problem> {
     let voters = &inspector.observed.voters;
     let all = missing_masters(voters).into_iter().chain(of_disks(voters));
-    all.chain(of_controllers(voters))
+    all.chain(stalled_masters(voters))
+        .chain(of_controllers(voters))
 }
 
 /// Reads only the ledger, so every master reports the same, whatever its own gossip has learned.
@@ -93,6 +101,22 @@ fn missing_masters(voters: &[Voter]) -> Option<Problem> {
     })
 }
 
+fn stalled_masters(voters: &[Voter]) -> Option<Problem> {
+    let (subject, objects) = masters_that(voters, Voter::is_only_stalled)?;
+    let current = voters.iter().filter(|it| it.is_alive && !it.is_stalled);
+    let message = format!(
+        "{subject} alive but not receiving log entries from the leader: {} of {} voters replicate, and {} are required",
+        current.count(),
+        voters.len(),
+        voters.len() / 2 + 1
+    );
+    let next = "shoal quorum list  # the masters must reach each other's peer addresses".to_owned();
+    Some(Problem {
+        objects,
+        ..problem(Severity::Warning, conditions::MASTER_STALLED, message, next)
+    })
+}
+
 /// The subject of a sentence about some voters, and their objects. `None` if there are none.
 fn masters_that(voters: &[Voter], has: fn(&Voter) -> bool) -> Option<(String, Vec<Object>)> {
     let names = Vec::from_iter(
@@ -136,6 +160,36 @@ pub(super) fn agents(inspector: &Inspector<'_>) -> Vec<Problem> {
         .into_iter()
         .map(|(why, names)| of_agents(why, names))
         .collect()
+}
+
+/// A token with a prefix sees the wait only if it delays one of its services.
+pub(super) fn awaited_agents(inspector: &Inspector<'_>) -> Option<Problem> {
+    let wait = inspector.wait()?;
+    let mut services = inspector.services();
+    if !inspector.sees_nodes() && !services.any(|(_, it)| wait.for_service(it).is_some()) {
+        return None;
+    }
+    let until = wait.until.to_string();
+    let until = until.split('.').next().unwrap_or_default();
+    let left = (wait.until.as_seconds() - inspector.observed.now.as_seconds()).max(0.0) as u64;
+    let agents = match wait.agents.len() {
+        1 => "1 agent".to_owned(),
+        count => format!("{count} agents"),
+    };
+    let next = "shoal agents --end-wait";
+    let message = format!(
+        "Shoal is waiting for {agents} until {until}Z (in {}m{}s), in case the network has failed, and replaces only \
+         stateless instances of failed machines; `{next}` ends the wait",
+        left / 60,
+        left % 60
+    );
+    let condition = conditions::AGENT_REMOVAL_PAUSED;
+    Some(problem(
+        Severity::Error,
+        condition,
+        message,
+        next.to_owned(),
+    ))
 }
 
 /// Full disks and failing backups.

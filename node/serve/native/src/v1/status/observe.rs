@@ -39,10 +39,22 @@ fn expiries(api: &Api) -> Option<Expiries> {
 /// The voters, as this master's gossip sees them.
 fn voters(api: &Api, view: &View) -> Vec<Voter> {
     let (masters, members) = (api.board.masters(), api.board.members());
+    let info = |raft| masters.iter().find(|info| info.raft == raft);
+    let alive = |raft| {
+        let node = info(raft)?.node;
+        members
+            .iter()
+            .find(|it| it.id == node && it.status == MemberStatus::Alive)
+    };
+    // A master that is cut off knows no leader, but gossip still brings it the leader's report.
+    let all = view.membership.voters.iter().copied();
+    let report = all
+        .filter(|raft| view.leader.is_none_or(|it| it == *raft))
+        .find_map(|raft| Some((raft, alive(raft)?.tags.get(tags::STALLED_VOTERS)?)));
+    let leader = view.leader.or(report.map(|(raft, _)| raft));
+    let stalled = Vec::from_iter(report.iter().flat_map(|(_, ids)| ids.split(',')));
     let voters = view.membership.voters.iter().map(|raft| {
-        let info = masters.iter().find(|info| info.raft == *raft);
-        let member = info.and_then(|info| members.iter().find(|member| member.id == info.node));
-        let alive = member.filter(|member| member.status == MemberStatus::Alive);
+        let (info, alive) = (info(*raft), alive(*raft));
         let has_tag = |tag| alive.is_some_and(|member| member.tags.contains_key(tag));
         Voter {
             is_disk_full: has_tag(tags::DISK_FULL),
@@ -50,7 +62,8 @@ fn voters(api: &Api, view: &View) -> Vec<Voter> {
             failing_controller: alive.and_then(|it| it.tags.get(tags::CONTROLLER_FAILED).cloned()),
             name: info.map_or_else(|| raft.to_string(), |info| info.name.to_string()),
             is_alive: alive.is_some(),
-            is_leader: view.leader == Some(*raft),
+            is_leader: leader == Some(*raft),
+            is_stalled: stalled.contains(&raft.to_string().as_str()),
         }
     });
     voters.collect()

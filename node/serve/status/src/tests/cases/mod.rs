@@ -33,6 +33,7 @@ macro_rules! cases {
 
 cases! {
     nodes(""): no_leader master_missing master_disk_full backup_failing controller_failing no_agents agent_disconnected
+        master_stalled agent_removal_paused
         agent_disk_full agent_cordoned member_failed upgrade_halted upgrade_stalled private_network_failing
         forwarding_failing forwarding_dropping nfs_failing floating_address_failed;
     cluster(""): certificate_expiring ca_expiring token_expiring sso_unavailable orphans_running framework_disconnected
@@ -44,7 +45,7 @@ cases! {
     services(""): service_down service_degraded service_unplaceable host_directory_left rollout_unmeasured
         rollout_waiting rollout_failed definition_unreadable image_unavailable project_incomplete data_at_risk;
     sites("site:shop"): site_dark site_instance_unreachable site_job_unprepared standbys_missing lease_waiting
-        local_override neighbour_cut_off;
+        local_override neighbour_cut_off site_rollout_paused site_rollout_failed;
     jobs(""): job_failed job_unplaceable job_blocked jobs_paused schedules_stalled clock_behind;
 }
 

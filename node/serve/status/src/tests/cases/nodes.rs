@@ -4,16 +4,20 @@ use std::sync::Arc;
 
 use shoal_api::Room;
 use shoal_api::session::AgentMessage;
+use shoal_auth::authorize::Sight;
+use shoal_auth::prefix::Prefix;
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::OutageCommand;
 use shoal_controllers::members::KnownMember;
 use shoal_controllers::upgrades::record::{Binary, NodeRecord, Upgrade};
-use shoal_master::Request;
+use shoal_master::{Input, Request};
 use shoal_offers::AgentOrder;
 use shoal_proxy::floating;
 use shoal_proxy::protocol::Forwarding;
 use shoal_v1::status::Severity::{Error, Warning};
 
 use super::Case;
-use crate::tests::node;
+use crate::tests::{VOLUME, node, service};
 
 pub(super) fn no_leader(case: &mut Case) {
     case.is_quiet();
@@ -28,6 +32,25 @@ pub(super) fn master_missing(case: &mut Case) {
     case.fires(Warning, &["master a"]);
     case.observe_voters(|all| (all[0].is_alive, all[1].is_alive) = (false, false));
     case.fires(Error, &["master a", "master b"]);
+}
+
+pub(super) fn master_stalled(case: &mut Case) {
+    case.observe_voters(|all| (all[0].is_stalled, all[0].is_alive) = (true, false));
+    case.is_quiet();
+    case.observe_voters(|all| (all[0].is_stalled, all[0].is_disk_full) = (true, true));
+    case.is_quiet();
+    case.observe_voters(|all| (all[0].is_stalled, all[0].has_failed_backup) = (true, true));
+    case.fires(Warning, &["master a"]);
+    assert!(
+        case.problems()
+            .iter()
+            .all(|it| it.cause == "master_stalled")
+    );
+
+    case.has_leader = false;
+    let on_itself = &case.problems()[0];
+    assert!(on_itself.message.contains("cannot reach the leader"));
+    assert_eq!(on_itself.cause, "master_stalled");
 }
 
 pub(super) fn master_disk_full(case: &mut Case) {
@@ -66,6 +89,40 @@ pub(super) fn agent_disconnected(case: &mut Case) {
     case.kill("b");
     case.fires(Error, &["agent b"]);
     case.revive("b");
+    case.is_quiet();
+}
+
+pub(super) fn agent_removal_paused(case: &mut Case) {
+    let others = ["b", "c", "d", "e"];
+    case.apply(&service("db", VOLUME));
+    for agent in others {
+        case.add(agent);
+    }
+    case.add("f");
+    case.apply(&service("web", "instances = 0"));
+    for agent in others {
+        let conn = case.agents.remove(agent).unwrap();
+        case.step(Input::SessionClosed(conn));
+    }
+    case.run(1);
+    case.is_quiet();
+    case.kill("a");
+    case.fires(Error, &[]);
+
+    let (view, all) = (case.current_view(), Sight::default());
+    let owner = Sight::from(Prefix::parse("/db").unwrap());
+    let wait_of = |sight, name| {
+        let problems = case.inspector(&view, sight).detail(name).unwrap().problems;
+        problems
+            .into_iter()
+            .find(|it| it.condition == "agent_removal_paused")
+    };
+    let wait = wait_of(&all, "db").unwrap();
+    assert!(wait.message.contains("for 5 agents until"), "{wait:?}");
+    assert_eq!(wait.cause, "agent_disconnected");
+    assert!(wait_of(&owner, "db").is_some() && wait_of(&all, "web").is_none());
+
+    case.command(ServicesCommand::Outage(OutageCommand::End));
     case.is_quiet();
 }
 

@@ -3,9 +3,13 @@
 use shoal_api::TaskState;
 use shoal_api::overrides::Override;
 use shoal_api::site::LEASE_WAIT;
+use shoal_auth::authorize::Sight;
+use shoal_auth::prefix::Prefix;
 use shoal_builtin::ServicesCommand;
+use shoal_controllers::rollouts::record::{Pause, Phase, Rollout, Site};
 use shoal_ledger::Proto;
 use shoal_site::fault::{Fault, Kind};
+use shoal_spec::read::{self, MultiSite};
 use shoal_v1::status::Severity::Warning;
 
 use super::Case;
@@ -99,4 +103,55 @@ pub(super) fn neighbour_cut_off(case: &mut Case) {
     case.is_quiet();
     case.apply(&member("app/web", "env.URL = 'postgres://db:5432/x'"));
     case.fires(Warning, &["service /app/db"]);
+}
+
+/// Stores the rollout of `/till`, which has passed the site `shop`, after an edit.
+fn put_rollout(case: &mut Case, edit: impl Fn(&mut Rollout, &mut Site)) {
+    let definition = serde_json::json!({ "command": "x", "sites": { "match": "*" } });
+    let wanted = MultiSite {
+        kind: read::Kind::Service,
+        name: "/till".to_owned(),
+        definition: serde_json::from_value(definition).unwrap(),
+    };
+    let mut rollout = Rollout::default();
+    rollout.define(serde_json::to_string(&wanted).unwrap());
+    rollout.is_complete = true;
+    let mut site = Site {
+        is_selected: true,
+        version: 1,
+        attempt: 1,
+        ..Site::default()
+    };
+    edit(&mut rollout, &mut site);
+    rollout.sites.insert("shop".to_owned(), site);
+    case.put("/till", &rollout);
+}
+
+pub(super) fn site_rollout_paused(case: &mut Case) {
+    put_rollout(case, |running, _| running.is_complete = false);
+    case.is_quiet();
+    for pause in [Pause::Failures, Pause::Operator, Pause::Promotion] {
+        put_rollout(case, |it, _| it.set_pause(pause));
+        case.fires(Warning, &["rollout /till"]);
+    }
+    let (view, owner) = (
+        case.current_view(),
+        Sight::from(Prefix::parse("/till").unwrap()),
+    );
+    assert_eq!(case.inspector(&view, &owner).problems().len(), 1);
+    put_rollout(case, |it, _| {
+        it.set_pause(Pause::Failures);
+        it.is_removing = true;
+    });
+    case.is_quiet();
+}
+
+pub(super) fn site_rollout_failed(case: &mut Case) {
+    put_rollout(case, |_, _| {});
+    case.is_quiet();
+    put_rollout(case, |_, site| {
+        site.version = 0;
+        site.set_phase(Phase::Failed);
+    });
+    case.fires(Warning, &["rollout /till"]);
 }
