@@ -256,7 +256,14 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         ],
     ),
     (&["offers"], &["shoal offers --agent AGENT"]),
-    (&["agents"], &["shoal agents", "shoal agents --gone"]),
+    (
+        &["agents"],
+        &[
+            "shoal agents",
+            "shoal agents --gone",
+            "shoal agents --end-wait --dry-run",
+        ],
+    ),
     (&["frameworks"], &["shoal frameworks"]),
     (
         &["mesos-gateway"],

@@ -5,13 +5,18 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
-use shoal_v1::agents::{AgentList, AgentSummary, GoneAgent, OrderedAgent, PATH, PlainAgentOrder};
+use shoal_v1::agents::{
+    AgentList, AgentSummary, END_WAIT_PATH, EndedWait, GoneAgent, OrderedAgent, PATH,
+    PlainAgentOrder,
+};
 use shoal_v1::drain::Phase;
 
 use crate::agents_flags::{AgentsFlags, GoneFlags, UndrainFlags};
 use crate::ask;
+use crate::foreign::old_master::lacks_route;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, printable, sums};
+use crate::placement::counted;
 use crate::response::{parse, read, to_json};
 
 /// `shoal agents`.
@@ -21,6 +26,9 @@ use crate::response::{parse, read, to_json};
 pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<(), Failure> {
     if flags.gone {
         return list_gone(client, form);
+    }
+    if flags.end_wait {
+        return end_wait(client, form, flags);
     }
     let column = |heading, cell| ColumnOf::<AgentSummary> { heading, cell };
     let mut columns = vec![
@@ -39,6 +47,28 @@ pub fn agents(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<
         columns.insert(3, column("DOMAIN", |row| optional(row.domain.as_ref())));
     }
     print_rows(form, &document, &rows, &columns)
+}
+
+fn end_wait(client: &Client, form: OutputForm, flags: &AgentsFlags) -> Result<(), Failure> {
+    let body = PlainAgentOrder {};
+    if flags.review.ends(client, form, END_WAIT_PATH, &body)? {
+        return Ok(());
+    }
+    let document = match client.post(END_WAIT_PATH, &to_json(&body)) {
+        Err(failure) if lacks_route(&failure) => {
+            let error = "this master is too old for --end-wait";
+            return Err(Failure::too_old(error, "upgrade the masters"));
+        }
+        response => response?,
+    };
+    let line = match read::<EndedWait>(&document)?.agents.len() {
+        0 => "Shoal is not waiting for any agent\n".to_owned(),
+        count => format!(
+            "the wait for {} has ended; they can still reconnect\n",
+            counted(count as u32, "agent", "agents")
+        ),
+    };
+    confirm(form, &document, &line)
 }
 
 fn list_gone(client: &Client, form: OutputForm) -> Result<(), Failure> {

@@ -9,10 +9,20 @@ use crate::review::ReviewFlags;
 
 /// `shoal agents`.
 #[derive(Args, Clone, Debug)]
+#[command(mut_args(|it| match it.get_id().as_str() {
+    "dry_run" | "classes" => it.requires("end_wait"),
+    _ => it,
+}))]
 pub struct AgentsFlags {
     /// List only the agents that were marked gone.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["end_wait", "dry_run", "classes"])]
     pub gone: bool,
+    /// Stop waiting for agents that disconnected together, and replace their work. Tasks that still run there can get a second copy.
+    #[arg(long)]
+    pub end_wait: bool,
+    /// What to do about the consequences of `--end-wait`.
+    #[command(flatten)]
+    pub review: ReviewFlags,
 }
 
 /// `shoal gone`.

@@ -39,9 +39,11 @@ impl Group {
             .iter()
             .filter(|it| is_own(it) && !it.cause.is_empty());
         let causes = BTreeSet::from_iter(own.map(|it| it.cause.clone()));
+        let is_wait =
+            |it: &Problem| it.condition == "agent_removal_paused" && causes.contains(&it.cause);
         status
             .problems
-            .retain(|it| is_own(it) || causes.contains(&it.id));
+            .retain(|it| is_own(it) || causes.contains(&it.id) || is_wait(it));
         rollouts.retain(|it| contains(&path, &it.wanted.name));
         let exists = !status.services.is_empty()
             || rollouts.iter().any(|it| it.wanted.kind == Kind::Service);

@@ -243,3 +243,13 @@ pub struct OrderedAgent {
     /// The number of its tasks that had not ended.
     pub tasks: usize,
 }
+
+/// `POST` ends the wait for agents that disconnected together, and returns an [`EndedWait`].
+pub const END_WAIT_PATH: &str = "/shoal/v1/outage/end-wait";
+
+/// The response to the end of the wait for agents that disconnected together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct EndedWait {
+    /// The names of the agents that Shoal was waiting for. Empty if there was no wait.
+    pub agents: Vec<String>,
+}

@@ -9,7 +9,7 @@ use crate::warning::Warning;
 pub const ALLOW_SECOND_WRITER: &str = "allow_second_writer";
 
 /// The `POST` routes whose responses have `findings`, and that have a dry run at [`dry_run_path`].
-pub const REVIEWED: [&str; 23] = [
+pub const REVIEWED: [&str; 24] = [
     "agents/{agent}/drain",
     "agents/{agent}/gone",
     "agents/{agent}/migrate",
@@ -20,6 +20,7 @@ pub const REVIEWED: [&str; 23] = [
     "ingress/disable",
     "ingress/enable",
     "named-volumes/{volume}/remove",
+    "outage/end-wait",
     "projects/{project}/apply",
     "projects/{project}/restart",
     "projects/{project}/resume",

@@ -312,6 +312,7 @@ apiTest("tokens, secrets, certificates and drains", secureCluster, async (cluste
 
   for (const route of ["agents/agent1/migrate", "agents/agent1/drain", "agents/agent1/gone", "cluster/nodes/agent1/evict"]) await cluster.post(`dry-run/${route}`);
   assert.equal((await cluster.get("agents/agent1")).agent.state, "ready");
+  await reviewed(cluster, "outage/end-wait");
   for (const verb of ["deactivate", "migrate", "drain"]) {
     await cluster.post(`agents/agent1/${verb}`);
     for (const route of ["migrations", "agents", "agents/agent1"]) await cluster.get(route);

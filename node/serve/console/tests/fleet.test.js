@@ -53,3 +53,17 @@ browserTest("a rollout across sites is rolled back", async ({ page, cluster, ope
   await page.getByText("Rollout of version 3 of this job, which restores version 1").waitFor();
   await cluster.post("site-rollouts/fleet-close/remove");
 });
+
+browserTest("the wait for many agents has a banner that ends it", async ({ page, cluster, open, checkViews }) => {
+  const message = "Shoal is waiting for 30 agents";
+  const wait = { severity: "error", kind: "agents", condition: "agent_removal_paused", message, next: "", id: "wait", cause: "wait" };
+  const json = { ...(await cluster.get("overview")), problems: [wait], problem_count: 1, cause_count: 1 };
+  await page.route("**/shoal/v1/overview*", (route) => route.fulfill({ json }));
+  await open("#/agents");
+  await page.getByText(message).waitFor();
+  await page.getByRole("button", { name: "End the wait" }).click();
+  await page.getByRole("dialog").getByText("No consequences found.").waitFor();
+  await checkViews();
+  await page.getByRole("dialog").getByRole("button", { name: "End the wait" }).click();
+  await page.getByText("The wait has ended").waitFor();
+});

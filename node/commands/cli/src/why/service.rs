@@ -1,29 +1,17 @@
 //! The text of `shoal why` for a service.
 
-use shoal_v1::why::{AgentObstacles, RestoreHold, ServiceDiagnosis};
+use shoal_v1::why::{AgentObstacles, OutageWait, RestoreHold, ServiceDiagnosis};
 
 use crate::output::{calendar, printable};
+use crate::page::Page;
 use crate::placement::{self, counted};
 use crate::services::deployments::how_far;
 use crate::services::scaling;
+use crate::style::Style;
 
 pub(super) fn describe(service: &ServiceDiagnosis) -> String {
-    let mut text = format!(
-        "{}: {} of {} instances are healthy\n",
-        printable(&service.service),
-        service.serving,
-        service.instances
-    );
-    for (count, state) in [
-        (service.not_serving, "running but not healthy or not ready"),
-        (service.starting, "starting"),
-        (service.unreachable, "unreachable"),
-        (service.waiting, "pending"),
-    ] {
-        if count > 0 {
-            text += &format!("  {count} {state}\n");
-        }
-    }
+    let mut text = counts(service);
+    text.extend(service.outage.map(outage));
     text.extend(service.hold.map(hold));
     text.extend(
         service
@@ -78,6 +66,30 @@ pub(super) fn describe(service: &ServiceDiagnosis) -> String {
     text
 }
 
+fn counts(service: &ServiceDiagnosis) -> String {
+    let health = match service.state.as_str() {
+        "dark" => "were healthy before its site went dark",
+        _ => "are healthy",
+    };
+    let mut text = format!(
+        "{}: {} of {} instances {health}\n",
+        printable(&service.service),
+        service.serving,
+        service.wanted.unwrap_or(service.instances)
+    );
+    for (count, state) in [
+        (service.not_serving, "running but not healthy or not ready"),
+        (service.starting, "starting"),
+        (service.unreachable, "unreachable"),
+        (service.waiting, "pending"),
+    ] {
+        if count > 0 {
+            text += &format!("  {count} {state}\n");
+        }
+    }
+    text
+}
+
 /// What a master of release 0.1.0 reports: the first reason of each connected agent.
 fn agent_counts(agents: &AgentObstacles) -> String {
     let connected = counted(agents.connected, "agent is", "agents are");
@@ -98,6 +110,23 @@ fn agent_counts(agents: &AgentObstacles) -> String {
         }
     }
     text
+}
+
+fn outage(wait: OutageWait) -> String {
+    let rule = match wait.stateless {
+        true => {
+            "; a replacement starts earlier only if gossip reports the machine as failed, and most agents are \
+                 connected or most instances are down"
+        }
+        false => ", because the service is not stateless",
+    };
+    format!(
+        "  Shoal is waiting for {} until {}\n    not replaced yet: {}{rule}\n    \
+         `shoal agents --end-wait` ends the wait\n",
+        counted(wait.agents, "disconnected agent", "disconnected agents"),
+        Page::new(Style::PLAIN).moment(wait.until),
+        counted(wait.instances, "instance", "instances"),
+    )
 }
 
 fn hold(RestoreHold { agents, seconds }: RestoreHold) -> String {
@@ -134,6 +163,19 @@ mod tests {
 
     use super::*;
     use crate::response::parse;
+
+    #[test]
+    fn the_counts_of_a_dark_site_are_not_presented_as_current() {
+        let service = ServiceDiagnosis {
+            service: "/till".to_owned(),
+            state: "dark".to_owned(),
+            wanted: Some(3),
+            serving: 2,
+            ..ServiceDiagnosis::default()
+        };
+        let expected = "/till: 2 of 3 instances were healthy before its site went dark\n";
+        assert_eq!(describe(&service), expected);
+    }
 
     #[test]
     fn an_old_master_gives_counts_without_figures() {

@@ -2,7 +2,7 @@
 
 use super::Operation;
 use crate::agents::{
-    AgentDetail, AgentList, AgentMap, ImmediateDrain, OrderedAgent, PlainAgentOrder,
+    AgentDetail, AgentList, AgentMap, EndedWait, ImmediateDrain, OrderedAgent, PlainAgentOrder,
 };
 use crate::consequences::Loss;
 use crate::drain::{DrainRequest, DrainStatus, Migrations, RebalancePlan, RebalanceRequest};
@@ -44,6 +44,12 @@ pub(super) fn operations() -> Vec<Operation> {
             "Predict the loss of machines, a site or a rack",
         )
         .returns::<Loss>(),
+        Operation::post(
+            "outage/end-wait",
+            "End the wait for agents that disconnected together",
+        )
+        .takes::<PlainAgentOrder>()
+        .returns::<EndedWait>(),
         Operation::get("migrations", "List drains and moves").returns::<Migrations>(),
         Operation::post("rebalance", "Spread the instances of services evenly")
             .takes::<RebalanceRequest>()

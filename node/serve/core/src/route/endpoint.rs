@@ -214,6 +214,8 @@ pub enum Ours {
     AgentMap,
     /// Order something of an agent.
     AgentOrder(AgentVerb, String),
+    /// End the wait for agents that disconnected together.
+    EndWait,
     /// The metrics of an agent, through its tunnel.
     AgentMetrics(String),
     /// Start a migrating drain of an agent.

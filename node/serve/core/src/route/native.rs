@@ -103,6 +103,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         POST "agents/{agent}/reactivate" ADMIN    all(ReactivateAgents)    Method Writes Node All "agents"     id => Ours::AgentOrder(AgentVerb::Reactivate, id);
         POST "agents/{agent}/migrate"    ADMIN    all(DrainAgents)         Method Writes Node All "migrations" id => Ours::Migrate(id);
         GET  "agents/{agent}/metrics"    METRICS  get("/metrics/snapshot") Method Writes Node All "metrics"    id => Ours::AgentMetrics(id);
+        POST "outage/end-wait"           ADMIN    all(MarkAgentsGone)      Method Writes Node All "agents"     => Ours::EndWait;
         GET  "loss/{selector}"           VIEW_ALL READ                     Method Writes Node All "agents"     id => Ours::Loss(id);
         GET  "migrations"                VIEW_ALL READ                     Method Writes Node All "migrations" => Ours::Migrations;
         POST "rebalance"                 DEPLOY   some(RunTasks)           Method Writes Node All "migrations" => Ours::Rebalance;

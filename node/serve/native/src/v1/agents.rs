@@ -1,17 +1,21 @@
-//! Cordons, drains and reactivates an agent, or marks it gone.
+//! Cordons, drains and reactivates an agent, or marks it gone. Ends the wait for many disconnected agents.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use http::StatusCode;
-use shoal_api::AgentId;
-use shoal_consequences::{Change, Exit};
+use shoal_api::{AgentId, Feature};
+use shoal_builtin::ServicesCommand;
+use shoal_builtin::services::OutageCommand;
+use shoal_consequences::{Change, Departure, Exit};
 use shoal_http::reply;
 use shoal_master::{Answer, Refused, Request};
 use shoal_offers::{AgentOrder, Refusal};
 use shoal_serve_core::authorization;
 use shoal_serve_core::review::made;
 use shoal_serve_core::route::AgentVerb;
-use shoal_v1::agents::{ImmediateDrain, OrderedAgent, PlainAgentOrder};
+use shoal_status::Wait;
+use shoal_v1::agents::{EndedWait, ImmediateDrain, OrderedAgent, PlainAgentOrder};
 
 use super::drains::check_unscheduled;
 use super::{Call, Outcome, allowed, done, names};
@@ -59,6 +63,40 @@ impl Call<'_> {
             }
             answer => done(&answer),
         }
+    }
+
+    pub(super) async fn end_wait(&self) -> Outcome {
+        let PlainAgentOrder {} = self.json()?;
+        let view = self.view().await?;
+        if !view.state.level().supports(Feature::MassOutages) {
+            return Err(Box::new(reply::coded(
+                reply::ErrorCode::NeedsFinalize,
+                StatusCode::CONFLICT,
+                "the wait for agents cannot be ended until the upgrade is finalized",
+                "",
+                "upgrade every master, then run `shoal upgrade finalize`",
+            )));
+        }
+        let wait = Wait::of(&view, shoal_host::clock::calendar());
+        let awaited = wait.map(|it| it.agents).unwrap_or_default();
+        // The masters then treat these agents as machines that have lost their power.
+        let departure = (!awaited.is_empty()).then(|| Departure {
+            agents: awaited.keys().copied().collect(),
+            nodes: BTreeSet::new(),
+            exit: Exit::Outage,
+        });
+        let change = Change {
+            departure,
+            ..Change::default()
+        };
+        let findings = self.check(&view, change).await?;
+        let mut agents = Vec::from_iter(awaited.values().map(|it| it.info.name.to_string()));
+        agents.sort_unstable();
+        if !agents.is_empty() {
+            let command = ServicesCommand::Outage(OutageCommand::End);
+            done(&self.master.ask(Request::ChangeServices(command)).await)?;
+        }
+        Ok(made(EndedWait { agents }, findings))
     }
 
     fn order(&self, verb: AgentVerb, agent: AgentId) -> Result<AgentOrder, Box<reply::Reply>> {

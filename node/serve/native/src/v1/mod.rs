@@ -181,6 +181,7 @@ impl Call<'_> {
             Ours::Migrate(agent) => self.migrate(&agent).await,
             Ours::Loss(selectors) => self.loss(&selectors).await,
             Ours::Migrations => self.migrations().await,
+            Ours::EndWait => self.end_wait().await,
             Ours::Rebalance => self.rebalance().await,
             Ours::Maintenance => self.maintenance().await,
             Ours::Maintain(verb, machine) => self.maintain(verb, &machine).await,

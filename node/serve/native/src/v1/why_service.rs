@@ -64,6 +64,7 @@ pub(super) fn diagnose(
             time: failure.at.as_seconds(),
         }),
         lease_wait: shoal_edge_shell::site::lease::of_service(state, &id, row),
+        outage: inspector.wait().and_then(|it| it.for_service(row)),
         scaling: scaling::describe(view, &id, row),
         agents: (counts.waiting > 0).then(|| agents(state, &id)),
         placement: inspector.placement_of_service(name),

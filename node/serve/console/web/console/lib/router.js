@@ -30,6 +30,8 @@ export const link = {
   agent: (nameOrId, query) => href(path`agents/${nameOrId}`, query),
   /** @type {(name: string, query?: Query) => string} */
   site: (name, query) => href(path`sites/${name}`, query),
+  /** @type {(name: string) => string} Only the id of a service begins with a slash. */
+  rollout: (name) => href(path`site-rollouts/${name.replace(/^\//, "")}`, { kind: name.startsWith("/") ? null : "job" }),
   /** @type {(name: string) => string} */
   secret: (name) => href(path`secrets/${name.slice(1)}`),
 };

@@ -3,6 +3,7 @@ import { number, sentence } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { address, href, link } from "../lib/router.js";
 import { can } from "../lib/session.js";
+import { Action } from "./actions.js";
 import { Icon } from "./icon.js";
 import { Message, Notice } from "./layout.js";
 
@@ -11,14 +12,19 @@ const FIRST_OBJECTS = 20;
 
 /** @typedef {Api<"Problem">} Problem */
 
+/** @param {Problem} problem */
+const isWait = ({ condition }) => condition === "agent_removal_paused";
+
 /** @param {Problem} problem Older masters send neither field. */
 const isRoot = ({ id, cause }) => id === cause;
 
 /**
  * One list for each cause: the root problem, then its effects. An effect whose cause is not listed stands alone.
- * @param {Problem[]} problems
+ * The wait for agents is left to `WaitNotice`.
+ * @param {Problem[]} all
  */
-export function byCause(problems) {
+export function byCause(all) {
+  const problems = all.filter((it) => !isWait(it));
   const roots = Map.groupBy(problems.filter(isRoot), ({ id }) => id);
   const groups = Map.groupBy(problems, (it) => (isRoot(it) ? it : (roots.get(it.cause)?.[0] ?? it)));
   return [...groups.values()].map((group) => group.sort((a, b) => Number(isRoot(b)) - Number(isRoot(a))));
@@ -34,6 +40,7 @@ const textOf = ({ message }) => html`<${Message} text=${sentence(message)} />`;
 function urlOf({ kind, name }) {
   if (kind === "service" || kind === "job" || kind === "task") return link[kind](name);
   if (kind === "agent" || kind === "site") return can(`GET ${kind}s`) ? link[kind](name) : null;
+  if (kind === "rollout") return link.rollout(name);
   if (kind === "host") return can("GET ingress") ? href("ingress") : null;
   return kind === "master" && can("GET quorum") ? href("masters") : null;
 }
@@ -91,6 +98,18 @@ export function ProblemList({ groups }) {
       `)}
     </ul>
   `;
+}
+
+/** @param {{problems?: Problem[]}} props The wait for many disconnected agents, if it is among them. */
+export function WaitNotice({ problems }) {
+  const wait = problems?.find(isWait);
+  const end = html`
+    <${Action} label="End the wait" needs="POST outage/end-wait" confirm="Stop waiting for the agents?"
+      change=${() => ({ route: "outage/end-wait" })} done="The wait has ended">
+      <p>Their work is replaced where possible, and they can still reconnect. Tasks that still run there can get a second copy.</p>
+    <//>
+  `;
+  return wait && html`<${Notice} tone="warning" title="Many agents disconnected at once" actions=${end}><p>${textOf(wait)}</p><//>`;
 }
 
 /** @param {{problems: Problem[]}} props For the page of the object that has them. A cause elsewhere is a link. */

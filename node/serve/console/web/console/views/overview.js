@@ -6,7 +6,7 @@ import { href, link, setQuery, useQuery } from "../lib/router.js";
 import { can } from "../lib/session.js";
 import { Icon } from "../ui/icon.js";
 import { Card, Empty, Loaded, Notice, Page } from "../ui/layout.js";
-import { byCause, ProblemList } from "../ui/problems.js";
+import { byCause, ProblemList, WaitNotice } from "../ui/problems.js";
 import { Table } from "../ui/table.js";
 import { Badge, Bar, Meter, Time, toneOf } from "../ui/values.js";
 import { ActiveFaults } from "./chaos/faults.js";
@@ -38,6 +38,7 @@ export function Overview() {
     <${Page} title="Overview" actions=${deploy}>
       <${ActiveFaults} hideIfEmpty />
       <${Loaded} resource=${summary}>${(/** @type {Api<"ClusterSummary">} */ data) => html`
+        <${WaitNotice} problems=${data.problems} />
         <${Problems} ...${data} />
         <${Counts} ...${data} />
         <div class="columns">

@@ -5,6 +5,7 @@ import { useResource } from "../../lib/live.js";
 import { href, useQuery } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
+import { WaitNotice } from "../../ui/problems.js";
 import { AgentTable } from "./agent-table.js";
 import { LoadedImages } from "./images.js";
 import { FleetMap } from "./map.js";
@@ -16,12 +17,15 @@ export function Agents() {
   const { site, status } = useQuery();
   /** @type {Resource<Api<"AgentMap">>} */
   const map = useResource("agent-map", {}, { every: MAP_POLL_MS });
+  /** @type {Resource<Api<"ClusterSummary">>} */
+  const summary = useResource("overview", {}, { every: MAP_POLL_MS });
   const none = html`
     <${Card}><${Empty} title="No agents"><p>Add a machine with <code>shoal cluster join</code>.</p><//><//>
   `;
   return html`
     <${Page} title="Agents" summary=${map.data && html`<${Counts} ...${map.data} />`}
       actions=${can("POST cluster/join-tokens/create") && html`<a class="button" href=${href("join")}>Add a machine</a>`}>
+      <${WaitNotice} problems=${summary.data?.problems} />
       <${Loaded} resource=${map}>${(/** @type {Api<"AgentMap">} */ { sites }) => (
         sites.length > 0 ? html`<${FleetMap} sites=${sites} />` : none
       )}<//>

@@ -1,8 +1,7 @@
 // The list of definitions that are deployed to many sites.
-import { path } from "../../lib/api.js";
 import { number } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
-import { href } from "../../lib/router.js";
+import { href, link } from "../../lib/router.js";
 import { Card, Empty, Loaded, Page } from "../../ui/layout.js";
 import { Pager, SearchBox, Table, usePage } from "../../ui/table.js";
 import { Badge, Bar } from "../../ui/values.js";
@@ -17,9 +16,7 @@ const COLUMNS = [
   {
     title: "Definition",
     class: "wide",
-    cell: ({ wanted: { name, kind } }) => html`
-      <a href=${href(path`site-rollouts/${name.replace(/^\//, "")}`, { kind: kind === "job" ? kind : null })}>${name}</a>
-    `,
+    cell: ({ wanted: { name } }) => html`<a href=${link.rollout(name)}>${name}</a>`,
   },
   { title: "Kind", class: "optional", cell: ({ wanted }) => wanted.kind },
   { title: "Version", class: "number", cell: ({ version }) => version },

@@ -6,7 +6,7 @@ import { useResource } from "../../lib/live.js";
 import { href } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Notice, Page, Tabs } from "../../ui/layout.js";
-import { ProblemNotices } from "../../ui/problems.js";
+import { ProblemNotices, WaitNotice } from "../../ui/problems.js";
 import { Badge } from "../../ui/values.js";
 import { ServiceHistory } from "../fleet/history.js";
 import { TaskTable } from "../tasks/table.js";
@@ -57,6 +57,7 @@ function Service({ service, problems }) {
   return html`
     <${Page} title=${id} parent=${PARENT} status=${html`<${Badge} state=${service.state} />`}
       actions=${html`<${ServiceActions} service=${service} scaling=${entry.data?.scaling} />`}>
+      <${WaitNotice} problems=${own} />
       <${ProblemNotices} problems=${own} />
       ${parent && html`
         <${Notice}>

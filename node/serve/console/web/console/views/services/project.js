@@ -4,7 +4,7 @@ import { useResource } from "../../lib/live.js";
 import { href, link } from "../../lib/router.js";
 import { can } from "../../lib/session.js";
 import { Card, Empty, Loaded, Page, Tabs } from "../../ui/layout.js";
-import { byCause, ProblemList } from "../../ui/problems.js";
+import { byCause, ProblemList, WaitNotice } from "../../ui/problems.js";
 import { Table } from "../../ui/table.js";
 import { Badge, None, Time } from "../../ui/values.js";
 import { MergedLogs } from "../tasks/merged-logs.js";
@@ -66,6 +66,7 @@ function Project({ name, status }) {
     can("GET tasks/{task}/logs") && { id: "logs", title: "Logs", content: () => html`<${MergedLogs} names=${names} />` },
   ];
   return html`
+    ${groups.length > 0 && html`<${WaitNotice} problems=${status.problems} />`}
     ${groups.length > 0 && html`<${Card} title="Problems" flush><${ProblemList} groups=${groups} /><//>`}
     <${Tabs} tabs=${tabs} />
   `;
