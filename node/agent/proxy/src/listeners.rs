@@ -21,6 +21,7 @@ use tokio::task::JoinHandle;
 use crate::exposure::Selection;
 use crate::metrics::{self, Event};
 use crate::pool::Pool;
+use crate::probes::{Probes, Reason};
 use crate::protocol::{Address, Failure, Route, Routes};
 use crate::udp::Forwarder;
 use crate::{limits, relay};
@@ -76,6 +77,14 @@ impl Config {
     pub(crate) fn with_floating(self, address: Option<Ipv4Addr>) -> Config {
         let floating = address.filter(|_| !self.routes.is_empty()).map(u32::from);
         Config { floating, ..self }
+    }
+
+    fn probes(&self) -> [(&Vec<String>, Reason); 3] {
+        [
+            (&self.suspected, Reason::Suspected),
+            (&self.on_failed_agents, Reason::AgentFailed),
+            (&self.probed, Reason::New),
+        ]
     }
 
     fn bindings(&self, route: &Route) -> Vec<Binding> {
@@ -250,7 +259,7 @@ pub struct Listeners {
     flows: Slots,
     listening: usize,
     failures: Vec<Failure>,
-    probes: crate::probes::Probes,
+    probes: Probes,
     silent: SilentInstances,
 }
 
@@ -287,7 +296,7 @@ impl Listeners {
     pub fn update(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
         let mut old = std::mem::take(&mut self.sockets);
         self.failures.clear();
-        self.probes.set(config, &self.silent);
+        self.probes.set(config.probes(), &self.silent);
         let mut open =
             |this: &mut Listeners, binding: Binding, route: &Route| -> Result<(), String> {
                 let socket = if this.sockets.contains_key(&binding) {

@@ -13,7 +13,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::limits;
-use crate::listeners::Config;
 
 /// `None` before the first success and the second failure.
 type Outcome = Option<Result<(), String>>;
@@ -22,8 +21,9 @@ type Outcome = Option<Result<(), String>>;
 #[derive(Debug, Default)]
 pub(crate) struct Probes(BTreeMap<(String, Reason), watch::Receiver<Outcome>>);
 
+/// Why an address is probed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Reason {
+pub(crate) enum Reason {
     New,
     Suspected,
     /// Its outcome is not reported, because the masters know about failed agents.
@@ -31,13 +31,9 @@ enum Reason {
 }
 
 impl Probes {
-    /// Probes the suspected addresses while they are listed, and the others until their first success.
-    pub fn set(&mut self, config: &Config, silent: &SilentInstances) {
-        let lists = [
-            (&config.suspected, Reason::Suspected),
-            (&config.on_failed_agents, Reason::AgentFailed),
-            (&config.probed, Reason::New),
-        ];
+    /// Probes the suspected addresses while they are listed, and the others until their first success. Beyond the
+    /// limit, the earlier lists win.
+    pub fn set(&mut self, lists: [(&Vec<String>, Reason); 3], silent: &SilentInstances) {
         let all = lists
             .into_iter()
             .flat_map(|(list, reason)| list.iter().map(move |it| (it.clone(), reason)));

@@ -315,12 +315,9 @@ fn a_udp_client_leaves_an_instance_that_refuses_or_is_removed() {
     }
 }
 
-fn await_that(condition: impl Fn() -> bool) {
-    let began = std::time::Instant::now();
-    while !condition() {
-        assert!(began.elapsed().as_secs() < 60, "the condition never held");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+fn await_that(what: &str, condition: impl Fn() -> bool) {
+    let look = || condition().then_some(()).ok_or_else(String::new);
+    shoal_fixture::wait::until(what, Duration::from_secs(60), look);
 }
 
 #[test]
@@ -342,7 +339,9 @@ fn an_instance_of_a_failed_agent_is_avoided_only_while_it_is_silent() {
     let _entered = listeners.1.enter();
     listeners.0.update(&config, &mut BTreeMap::new());
 
-    await_that(|| silent.contains(&config.on_failed_agents[0]));
+    await_that("it is avoided", || {
+        silent.contains(&config.on_failed_agents[0])
+    });
     assert_eq!([(); 3].map(|()| ask(port, b"")), ["a0"; 3]);
     assert_eq!(listeners.0.unreachable(), BTreeMap::new());
 
@@ -352,7 +351,7 @@ fn an_instance_of_a_failed_agent_is_avoided_only_while_it_is_silent() {
             let _closed = (&stream).write_all(b"back");
         }
     });
-    await_that(|| silent.count() == 0);
+    await_that("it is used again", || silent.count() == 0);
     assert_eq!([(); 2].map(|()| ask(port, b"")), ["back", "a0"]);
 }
 
@@ -365,8 +364,11 @@ fn a_udp_client_leaves_a_silent_instance_unless_all_are_silent() {
     let mark = |at: usize| silent.mark(&format!("localhost:{}", backends[at].port));
     let client = udp_client(port);
     assert_eq!(exchange(&client, 1), "a1");
+    // The reply is lost if its flow ends meanwhile.
+    let patience = Some(Duration::from_millis(200));
+    client.set_read_timeout(patience).unwrap();
     let _first = mark(0);
-    await_that(|| exchange(&client, 1) == "b1");
+    await_that("the client has moved", || exchange(&client, 1) == "b1");
     let _second = mark(1);
     assert_eq!(exchange(&udp_client(port), 1), "a1");
 }
