@@ -78,8 +78,9 @@ pub async fn dial(me: &Identity, to: &HostPort, purpose: Purpose) -> Result<Conn
             dial.open(anchor).await
         }
     };
+    let is_unreachable = |it: &DialError| matches!(it, DialError::Unreachable { .. });
     let preferred = uplink.last_reached.borrow().clone();
-    let race = (uplink.gateways).race((to, purpose), preferred.as_ref(), attempt);
+    let race = (uplink.gateways).race((to, purpose), preferred.as_ref(), attempt, is_unreachable);
     within(REMOTE_DIAL, to, Box::pin(race)).await
 }
 

@@ -11,7 +11,6 @@ use shoal_auth::purpose::Purpose;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
-use crate::dialer::DialError;
 use crate::limits;
 
 /// The gateways of a node, and what it has learned about the paths to masters.
@@ -99,14 +98,15 @@ impl Gateways {
     ///
     /// # Errors
     /// That of the direct attempt, once all have failed.
-    pub async fn race<T: Send + 'static, F>(
+    pub async fn race<T: Send + 'static, E: Send + 'static, F>(
         &self,
         (to, purpose): (&HostPort, Purpose),
         preferred: Option<&HostPort>,
         attempt: impl Fn(HostPort) -> F,
-    ) -> Result<T, DialError>
+        is_unreachable: fn(&E) -> bool,
+    ) -> Result<T, E>
     where
-        F: Future<Output = Result<T, DialError>> + Send + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
     {
         let mut waiting = VecDeque::from(self.hops(to, purpose, preferred));
         let mut head_start = self.known_hop(to).map(|_| limits::RELAY_HEAD_START);
@@ -126,7 +126,7 @@ impl Gateways {
                         (_, Ok(opened)) => return Ok(opened),
                         (hop, Err(error)) if hop == *to => direct_error = Some(error),
                         // A gateway that restarts returns long before a dropped attempt times out.
-                        (hop, Err(DialError::Unreachable { .. })) => {
+                        (hop, Err(error)) if is_unreachable(&error) => {
                             waiting.extend(direct_error.is_none().then_some(hop));
                         }
                         (_, Err(_)) => self.set(to.to_string(), Path::Refused(Instant::now())),
@@ -143,7 +143,6 @@ impl Gateways {
 
 #[cfg(test)]
 mod tests {
-    use std::io::ErrorKind;
     use std::time::Duration;
 
     use super::*;
@@ -152,8 +151,8 @@ mod tests {
         HostPort::new(host, 1)
     }
 
-    /// Dials the master `m`. A hop succeeds with `+`, is unreachable with `x`, refuses with `!`, and `.` drops packets. Returns the attempts
-    /// with their start in seconds, and whether one succeeded.
+    /// Dials the master `m`. A hop succeeds (`+`), is unreachable (`x`), refuses (`!`) or drops packets (`.`).
+    /// Returns the attempts with their start in seconds, and whether one succeeded.
     async fn dial(
         gateways: &Gateways,
         purpose: Purpose,
@@ -163,18 +162,16 @@ mod tests {
         let attempt = |to: HostPort| {
             let second = start.elapsed().as_secs();
             *tried.lock().unwrap() += &format!("{}{second} ", to.host);
-            let (outcome, why) = (behaviour(&to.host, second), String::new());
-            let error = ErrorKind::ConnectionRefused.into();
+            let outcome = behaviour(&to.host, second);
             async move {
                 match outcome {
                     '+' => Ok(to),
-                    'x' => Err(DialError::Unreachable { to, error }),
-                    '!' => Err(DialError::Refused { to, why }),
-                    _ => std::future::pending().await,
+                    '.' => std::future::pending().await,
+                    failure => Err(failure),
                 }
             }
         };
-        let race = gateways.race((&master, purpose), None, attempt);
+        let race = gateways.race((&master, purpose), None, attempt, |it| *it == 'x');
         let won = tokio::time::timeout(Duration::from_secs(15), race).await;
         let won = won.ok().and_then(Result::ok);
         match &won {
@@ -196,7 +193,7 @@ mod tests {
         assert_eq!(through("b").await, ("m0 a1 b2".into(), true));
         assert_eq!(through("b").await, ("b0".into(), true));
         assert_eq!(through("a").await, ("b0 m3 a4".into(), true));
-        tokio::time::sleep(limits::RELAY_MEMORY).await;
+        tokio::time::advance(limits::RELAY_MEMORY).await;
         assert_eq!(through("m").await, ("m0".into(), true));
     }
 
@@ -223,7 +220,7 @@ mod tests {
         assert_eq!(tried(Purpose::Routes).await, "m0 a0");
         assert_eq!(tried(Purpose::Routes).await, "m0");
         assert_eq!(tried(Purpose::Tunnel).await, "m0 a0");
-        tokio::time::sleep(limits::RELAY_PAUSE).await;
+        tokio::time::advance(limits::RELAY_PAUSE).await;
         assert_eq!(tried(Purpose::Routes).await, "m0 a0");
     }
 }
