@@ -100,9 +100,7 @@ pub fn plan(
     request: &ProjectRequest,
     freshness: Freshness,
 ) -> Result<ProjectPlan, Unplanned> {
-    let (sight, mut plan) = (api.policy.sight(caller), ProjectPlan::default());
-    plan.stores_expose = state.level().supports(Feature::NeighbourFailures);
-    plan.stores_whole_batch = state.level().supports(Feature::WholeBatches);
+    let (sight, mut plan) = (api.policy.sight(caller), empty_plan(state));
     let deployed = subject::deployed(state, &sight, request);
     let request = &nfs::keep_local(state, &sight, request, &deployed, &mut plan);
     let subjects = request.services.keys().map(|id| {
@@ -162,4 +160,13 @@ pub fn plan(
     additions::inherit(&subjects, request, &mut plan);
     orphans::plan(state, request, (&subjects, &deployed), &mut plan);
     Ok(plan)
+}
+
+/// A plan that only says which keys the cluster can store.
+fn empty_plan(state: &State) -> ProjectPlan {
+    ProjectPlan {
+        stores_expose: state.level().supports(Feature::NeighbourFailures),
+        stores_whole_batch: state.level().supports(Feature::WholeBatches),
+        ..ProjectPlan::default()
+    }
 }
