@@ -67,9 +67,8 @@ pub fn look(
     streams(id.as_deref(), &members, findings);
     findings.extend(full_disks(&members));
     findings.extend(confinement(client));
-    match config.site {
-        Some(_) => findings.push(super::uplink::look(config)),
-        None => quorum(client, own, &members, findings),
+    if config.site.is_none() {
+        quorum(client, own, &members, findings);
     }
     clocks(client, id.as_deref(), &members, findings);
     Ok(())

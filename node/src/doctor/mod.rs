@@ -111,6 +111,7 @@ pub fn examine(flags: &NodeFlags, target: &Target) -> Result<Vec<Finding>, Failu
         keys::look(config, &mut findings);
         networks::look(config, &mut findings);
         tunnels::look(config, &mut findings);
+        findings.extend(config.site.is_some().then(|| uplink::look(config)));
         let target = own_cluster(target, config, file.as_deref());
         cluster::look(config, running, &target, &mut findings)?;
     }
