@@ -32,10 +32,10 @@ TILL_PORT = 8080
 MAX_IDLE_BYTES_PER_SECOND = 4000
 MAX_IDLE_GROWTH = 1.2
 MAX_RECOVERY_SECONDS = 45
-# A partition outlasts the agents' sessions. A quarter of the hosts beyond it are also cut off from the rest, for longer.
-CUT_SECONDS, LATE_SECONDS = 40, 5
+# A partition outlasts the agents' sessions.
+CUT_SECONDS = 40
 
-# The delay lets the observer see a replacement before it is healthy.
+# The delay lets the observer see a container that stops before its replacement serves.
 SERVE = '#!/bin/sh\ntrap exit TERM\necho "$1" >/srv/index.html\nsleep 1\nhttpd -f -p 8000 -h /srv &\nwait\n'
 PAGE = "#!/bin/sh\necho\nexec timeout 4 wget -qO- http://api:8000/\n"
 IMAGE = Image("fleet:1", "fleet", [], {f"/bin/{SERVER}": SERVE, "/srv/cgi-bin/page": PAGE}, {})
@@ -210,10 +210,11 @@ class Scenario:
         self.record("The third boots, until its containers run", self.power_on(victims), "s")
 
     def cut_and_heal(self, label: str, side: Sequence[Host]) -> None:
-        """A container may stop only while enough others of its service have been running."""
+        """A container may stop only if enough others of its service serve. Three isolated agents return after all others."""
         previous, harmed = self.fleet.containers(), set[Container]()
-        others = [it for it in self.fleet.hosts if it not in side]
-        early, late = others[: -(len(others) // 4)], others[-(len(others) // 4) :]
+        load = Counter(it.host for it in previous)
+        late = sorted((it for it in self.live if it not in side), key=lambda it: load[it])[-3:]
+        early = [it for it in self.fleet.hosts if it not in side and it not in late]
 
         def observe(seconds: float, is_done: Callable[[], bool] = lambda: False) -> None:
             nonlocal previous
@@ -221,12 +222,15 @@ class Scenario:
             while time.monotonic() < deadline and not is_done():
                 time.sleep(0.25)
                 current = self.fleet.containers()
-                short = self.wanted() - Counter(it.service for it in previous & current)
-                harmed.update(it for it in previous - current if it.service in short)
+                short = self.wanted() - Counter(it.service for it in current if it.is_serving)
+                harmed.update(it for it in previous - current if it.is_serving and it.service in short)
                 previous = current
 
+        def until_reconnected(but: int) -> None:
+            until(f"all agents but {but} are connected", lambda: self.disconnected() <= but, pause=0.5)
+
         def reconnected() -> float:
-            until("all agents are connected", lambda: self.disconnected() == 0, pause=1)
+            until_reconnected(0)
             moment = time.monotonic()
             # Whatever the masters stop because of the cut has stopped by then.
             time.sleep(10)
@@ -237,10 +241,12 @@ class Scenario:
             with self.fleet.partition(late, [*side, *early], self.fleet.sites):
                 with self.fleet.partition(side, early, self.fleet.sites):
                     observe(CUT_SECONDS)
-                observe(LATE_SECONDS)
+                returned = pool.submit(until_reconnected, len(late))
+                observe(math.inf, returned.done)
+                returned.result()
             healed, settled = time.monotonic(), pool.submit(reconnected)
             observe(math.inf, settled.done)
-        self.record(f"{label}: all agents reconnect after the heal", settled.result() - healed, "s")
+        self.record(f"{label}: the last agents reconnect after their heal", settled.result() - healed, "s")
         for container in harmed:
             step(f"{container.service} on {container.host.name} was stopped")
         self.record(f"{label}: containers stopped without a replacement", len(harmed), "", 0)

@@ -5,7 +5,7 @@ import os
 import subprocess
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from hosts import LAN_ADDRESS, Cluster, Host, Lan, run
@@ -47,6 +47,7 @@ class Container:
     service: str
     host: Host
     pid: int
+    is_serving: bool = field(compare=False)
 
 
 def check_kernel_limits() -> None:
@@ -130,6 +131,7 @@ class Fleet(Cluster):
 
     def containers(self) -> set[Container]:
         table, hosts, found = process_table(), self._hosts_by_namespace(), set()
+        serving = {it.parent for it in table.values() if it.name == "httpd"}
         for pid, process in table.items():
             if process.name == SERVER and process.parent in table and table[process.parent].name != SERVER:
                 # A process may exit at any point here.
@@ -137,7 +139,7 @@ class Fleet(Cluster):
                     service, ancestor = Path(f"/proc/{pid}/cmdline").read_text().split("\0")[2], process.parent
                     while not (host := hosts.get(os.readlink(f"/proc/{ancestor}/ns/pid"))):
                         ancestor = table[ancestor].parent
-                    found.add(Container(service, host, pid))
+                    found.add(Container(service, host, pid, pid in serving))
         return found
 
     def cpu_milliseconds(self) -> Counter[Host]:
