@@ -1,6 +1,6 @@
 """A full range: placement, the reuse of an unreachable agent's subnet, its return, and growth under open connections.
 
-Usage: ranges.py SHOAL. Needs root and five minutes.
+Usage: ranges.py SHOAL. Needs root and two minutes.
 """
 
 import re
@@ -40,6 +40,8 @@ def fill(cluster: Cluster) -> None:
     keys = f'private_network = "default"\nports.echo = {{{{ container = {echo.PORT}, publish = {{}} }}}}'
     pairs = zip(PORTS.items(), cluster.agents, strict=True)
     text = "".join(service(cluster, name, host.address, keys.format(port)) for (name, port), host in pairs)
+    # A task with an old address then runs for its whole grace period.
+    text = text.replace("exec ", "trap '' TERM; exec ")
     (cluster.directory / "spec.toml").write_text(text)
     plan = cluster.attempt("plan", cluster.directory / "spec.toml")
     check("no subnet left" in plan.stdout + plan.stderr, f"the plan has no warning: {plan}")

@@ -238,6 +238,7 @@ impl Agent<'_> {
             found.extend(is_held.then_some((Obstacle::Offered, Amount(0))));
         }
         found.extend((self.unavailable).map(|why| (Obstacle::Unavailable(why), Amount(0))));
+        let is_ruled_out = is_excluded || self.unavailable.is_some();
         let has_several = found.len() > 1;
         found.retain(|(it, _)| {
             let is_shortage = matches!(
@@ -246,6 +247,7 @@ impl Agent<'_> {
             );
             let is_implied = (is_occupied && is_shortage)
                 || (is_excluded && *it == Obstacle::Confined)
+                || (is_ruled_out && *it == Obstacle::NoSubnet)
                 || (has_several && *it == Obstacle::AssignedElsewhere);
             !is_implied
         });

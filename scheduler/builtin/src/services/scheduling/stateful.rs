@@ -27,15 +27,9 @@ pub(crate) fn place(
     (most, plan): (usize, &mut Plan<Claim>),
 ) -> usize {
     let mut rules = filter(services, (row, definition.spec), open, now);
-    let mut homes = waiting_homes(services, row, now.fleet);
+    let homes = waiting_homes(services, row, now.fleet);
     let offered = BTreeMap::from_iter(offered(&homes, open, definition.spec));
-    // At format level 1 nothing has an index, and an instance takes any home: an offered one first.
-    homes.sort_by_key(|(home, _)| offered.contains_key(home));
-    let mut by_index: BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> = BTreeMap::new();
-    for (home, agent) in homes {
-        let index = services.volumes.index_of_home(home);
-        by_index.entry(index).or_default().push((home, agent));
-    }
+    let mut by_index = homes_by_index(services, homes, &offered);
     let occupied = services.indexes_with_volumes(row.number, now.fleet);
     let (mut returning, mut new, mut placed) = (Vec::new(), Vec::new(), 0);
     for (instance, definition) in services.pending(row, definition) {
@@ -68,12 +62,12 @@ pub(crate) fn place(
         }
         let is_placed = match home {
             Some(home) if services.volumes.transfers.locks(home) => false,
-            Some(home) => {
-                let own = offered.get(&home).map(|at| &mut open[*at]);
-                let own = own.filter(|it| rules.volumes.obstacle(it.target.agent).is_none());
-                let own = own.filter(|it| search.take_subnet(&mut rules, it.target.agent));
-                own.is_some_and(|own| return_home(service, home, own, fixed).is_some())
-            }
+            Some(home) => offered.get(&home).is_some_and(|at| {
+                let agent = open[*at].target.agent;
+                rules.volumes.obstacle(agent).is_none()
+                    && search.take_subnet(&mut rules, agent)
+                    && return_home(service, home, &mut open[*at], fixed).is_some()
+            }),
             None => {
                 services.prefer((service.2, service.1), &mut rules, open, &[], now);
                 let found =
@@ -89,6 +83,21 @@ pub(crate) fn place(
         plan.unplaced += usize::from(!is_placed);
     }
     placed
+}
+
+/// At format level 1 nothing has an index, and an instance takes any home. The offered ones are last, and taken first.
+fn homes_by_index(
+    services: &Services,
+    mut homes: Vec<(InstanceId, AgentId)>,
+    offered: &BTreeMap<InstanceId, usize>,
+) -> BTreeMap<Option<u32>, Vec<(InstanceId, AgentId)>> {
+    homes.sort_by_key(|(home, _)| offered.contains_key(home));
+    let mut by_index = BTreeMap::<_, Vec<_>>::new();
+    for (home, agent) in homes {
+        let index = services.volumes.index_of_home(home);
+        by_index.entry(index).or_default().push((home, agent));
+    }
+    by_index
 }
 
 /// The filter of a definition, including the instances that the plan has placed for the service's other definition.
