@@ -50,10 +50,14 @@ impl StatusUpdates {
             if let Some(last) = updates.last() {
                 reported.push((key.clone(), last.sequence));
             } else {
-                // A restored ledger lacks a job's progress, or a suspension. Any other ledger ignores the repeated update.
+                // A restored ledger lacks a job's progress, a suspension, or a container's addresses. Any other ledger
+                // ignores the repeated update.
                 let is_overridden = is_overridden(key);
                 let last = stored.durable.iter();
-                let last = last.filter(|it| is_overridden || matches!(it.source, Source::Ran(_)));
+                let last = last.filter(|it| {
+                    let has_addresses = !it.state.is_terminal() && !it.source.networks().is_empty();
+                    is_overridden || has_addresses || matches!(it.source, Source::Ran(_))
+                });
                 updates.extend(last.cloned());
             }
             raw_bytes += stored.spec().raw.len();
