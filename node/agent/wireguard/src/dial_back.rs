@@ -6,8 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Read as _};
-use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::{Arc, Mutex};
+use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
 
 use socket2::{Domain, Protocol, SockFilter, Socket, Type};
@@ -16,18 +15,9 @@ use crate::backend::Observed;
 use crate::config::Peer;
 use crate::key::{Key, generate_key};
 use crate::limits;
-use crate::probe::{PROBE_PORT, REQUEST};
-use crate::worker::lock;
+use crate::probe::{MAGIC, PROBE_PORT, REQUEST, Requests, Token};
 
-/// Precedes the token in both directions. No WireGuard message starts with it.
-const MAGIC: [u8; 4] = *b"SHDB";
 const UDP_HEADER_BYTES: u32 = 8;
-
-type Token = [u8; 32];
-
-/// The tokens that peers have sent, by their address in the tunnel.
-#[derive(Clone, Default)]
-pub struct Requests(Arc<Mutex<BTreeMap<u32, Token>>>);
 
 /// Both sides of the exchange, for all peers of a device.
 #[derive(Default)]
@@ -53,19 +43,6 @@ struct Round {
     listeners: Vec<Socket>,
     /// Takes the responders' echoes.
     _sender: UdpSocket,
-}
-
-impl Requests {
-    /// Keeps the token of a probe that has one.
-    pub fn note(&self, source: SocketAddr, probe: &[u8]) {
-        let token = probe.strip_prefix(&MAGIC).and_then(|it| it.try_into().ok());
-        let mut all = lock(&self.0);
-        if let (SocketAddr::V4(source), Some(token)) = (source, token)
-            && all.len() < limits::PEERS
-        {
-            all.insert(source.ip().to_bits(), token);
-        }
-    }
 }
 
 impl DialBacks {
@@ -127,7 +104,7 @@ impl DialBacks {
 
     /// Returns the tokens of peers. One whose packets come from another endpoint than its own is behind NAT.
     pub fn answer(&self, peers: &BTreeMap<Key, Peer>, observed: &BTreeMap<Key, Observed>) {
-        let requests = std::mem::take(&mut *lock(&self.requests.0));
+        let requests = self.requests.take();
         for (key, peer) in peers {
             if let Some(token) = requests.get(&peer.address)
                 && let Some(endpoint) = observed.get(key).and_then(|it| it.endpoint)

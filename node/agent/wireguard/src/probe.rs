@@ -6,22 +6,24 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd as _;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::{Domain, Socket, Type};
 
-use crate::dial_back::Requests;
 use crate::limits;
 use crate::namespace::Namespace;
 use crate::status::{PeerStatus, Status};
-use crate::worker::Worker;
+use crate::worker::{Worker, lock};
 
 /// The UDP port that answers probes. It is reachable only through a tunnel.
 pub const PROBE_PORT: u16 = 7949;
 /// The first byte of a packet. Replies differ from requests, so that two responders cannot loop.
 pub const REQUEST: u8 = b'?';
 const REPLY: u8 = b'!';
+/// Precedes a [`Token`] in both directions. No WireGuard message starts with it.
+pub const MAGIC: [u8; 4] = *b"SHDB";
 /// The IPv4 and UDP headers.
 const HEADER_BYTES: u32 = 28;
 /// The packet sizes to try after the full size has failed.
@@ -79,6 +81,30 @@ fn collect(socket: &UdpSocket, largest: &mut BTreeMap<SocketAddr, Option<u32>>) 
     while let Ok((length, source)) = socket.recv_from(&mut reply) {
         if let Some(size) = largest.get_mut(&source) {
             *size = Some(length as u32 + HEADER_BYTES).max(*size);
+        }
+    }
+}
+
+/// What a peer asks to get back outside the tunnel.
+pub type Token = [u8; 32];
+
+/// The tokens that peers have sent, by their address in the tunnel.
+#[derive(Clone, Default)]
+pub struct Requests(Arc<Mutex<BTreeMap<u32, Token>>>);
+
+impl Requests {
+    pub fn take(&self) -> BTreeMap<u32, Token> {
+        std::mem::take(&mut *lock(&self.0))
+    }
+
+    /// Keeps the token of a probe that has one.
+    fn note(&self, source: SocketAddr, probe: &[u8]) {
+        let token = probe.strip_prefix(&MAGIC).and_then(|it| it.try_into().ok());
+        let mut all = lock(&self.0);
+        if let (SocketAddr::V4(source), Some(token)) = (source, token)
+            && all.len() < limits::PEERS
+        {
+            all.insert(source.ip().to_bits(), token);
         }
     }
 }

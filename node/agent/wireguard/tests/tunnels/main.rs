@@ -266,6 +266,12 @@ fn a_host_behind_nat_or_a_stateful_firewall_keeps_its_keepalives() {
             return;
         };
         filter(&b, hook, rule);
+        // A handshake from outside would create a second mapping, which changes the source port of `a`.
+        filter(
+            &b,
+            "filter hook prerouting",
+            "udp sport 7948 ct state new drop",
+        );
         // The gateway's mapping exists only if the host behind it sends first.
         b.apply();
         a.apply();
