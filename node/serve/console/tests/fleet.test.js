@@ -56,7 +56,7 @@ browserTest("a rollout across sites is rolled back", async ({ page, cluster, ope
 
 browserTest("the wait for many agents has a banner that ends it", async ({ page, cluster, open, checkViews }) => {
   const message = "Shoal is waiting for 30 agents";
-  const wait = { severity: "error", kind: "agents", condition: "agent_removal_paused", message, next: "", id: "wait", cause: "wait" };
+  const wait = { severity: "error", kind: "agents", condition: "agent_removal_paused", message, next: "", object: null, objects: [], id: "w", cause: "w" };
   const json = { ...(await cluster.get("overview")), problems: [wait], problem_count: 1, cause_count: 1 };
   await page.route("**/shoal/v1/overview*", (route) => route.fulfill({ json }));
   await open("#/agents");
