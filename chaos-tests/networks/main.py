@@ -335,7 +335,9 @@ def dark_site(cluster: Cluster) -> None:
 
 
 def leftovers(host: Host) -> str:
-    return host.run("sh", "-c", "ls /run/netns; nft list tables; ip -o link | grep shoal; pgrep -af ' [d]ataplane'; true")
+    # If the agent has turned forwarding on, the table that restricts it must stay as long as that setting.
+    tables = "nft list tables | grep -v shoal_forwarding"
+    return host.run("sh", "-c", f"ls /run/netns; {tables}; ip -o link | grep shoal; pgrep -af ' [d]ataplane'; true")
 
 
 def clean_up(cluster: Cluster) -> None:
