@@ -1,6 +1,7 @@
-//! `shoal status` and the metrics report a full store, failing backups, a lost host and a crashed controller.
+//! `shoal status` and the metrics report a full store, failing backups, a lost host, a stalled voter and a crashed controller.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -79,5 +80,44 @@ fn a_crashed_controller_is_reported_by_every_master_until_it_recovers() {
 
     fs::remove_file(&fault).unwrap();
     until_reported(|| http::json(cluster.api(), "/shoal/v1/status"), &[]);
+    cluster.end();
+}
+
+#[test]
+fn a_voter_behind_a_blocked_peer_port_is_reported_by_every_master() {
+    if !crate::namespace::enter() {
+        return shoal_testkit::skip("needs root");
+    }
+    if !shoal_testkit::require_tool("nft") {
+        return;
+    }
+    let nft = |rules: &str| assert!(Command::new("nft").arg(rules).status().unwrap().success());
+    let cluster = Cluster::start(3, 1);
+    let voter = cluster.followers().remove(0);
+    let (host, port) = voter.peer.rsplit_once(':').unwrap();
+    nft(&format!(
+        "add table ip cut; add chain ip cut input {{ type filter hook input priority 0; }}; \
+         add rule ip cut input ip daddr {host} tcp dport {port} drop"
+    ));
+    let is_reported = |master: &str, expected: bool| {
+        let status = http::json(master, "/shoal/v1/status")?;
+        let mut problems = status["problems"].as_array().into_iter().flatten();
+        let found = problems.any(|it| {
+            it["condition"] == "master_stalled" && it["objects"][0]["name"] == *voter.name
+        });
+        check(found == expected, || status.to_string())
+    };
+    for master in cluster.having("master") {
+        until("the voter is reported", 2 * SOON, || {
+            is_reported(&master.http, true)
+        });
+    }
+
+    nft("delete table ip cut");
+    for master in cluster.having("master") {
+        until("the voter has recovered", 2 * SOON, || {
+            is_reported(&master.http, false)
+        });
+    }
     cluster.end();
 }
