@@ -260,10 +260,8 @@ pub enum Ours {
     TaskFiles(String),
     /// A file of a task's sandbox.
     TaskFile(String),
-    /// What a task uses.
-    TaskUsage(String),
-    /// What all tasks use.
-    Usage,
+    /// What one task uses, or all of them.
+    Usage(Option<String>),
     /// The past usage of an agent's host.
     AgentHistory(String),
     /// The past usage of a service.

@@ -130,13 +130,13 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "tasks/{task}/logs"         VIEW   some(AccessSandboxes) Method Writes Both All "logs"     id => Ours::TaskLogs(id);
         GET  "tasks/{task}/files"        VIEW   some(AccessSandboxes) Method Writes Node All "files"    id => Ours::TaskFiles(id);
         GET  "tasks/{task}/file"         VIEW   some(AccessSandboxes) Method Writes Node All "files"    id => Ours::TaskFile(id);
-        GET  "tasks/{task}/usage"        VIEW   some(ViewContainers)  Method Writes Node All "usage"    id => Ours::TaskUsage(id);
+        GET  "tasks/{task}/usage"        VIEW   some(ViewContainers)  Method Writes Node All "usage"    id => Ours::Usage(Some(id));
         POST "tasks/{task}/exec"         DEPLOY some(EnterTasks)      Method Writes Both All "exec"     id => Ours::TaskExec(id);
         GET  "tasks/{task}/terminal"     DEPLOY some(EnterTasks)      Write  Always Node All "exec"     id => Ours::TaskTerminal(id);
         POST "tasks/{task}/port-forward" DEPLOY some(EnterTasks)      Method Writes Node All "exec"     id => Ours::TaskPortForward(id);
         GET  "resolve"                   VIEW   READ                  Method Writes Both All "tasks"    => Ours::Resolve;
         GET  "names"                     VIEW   READ                  Method Writes Node All "tasks"    => Ours::Names;
-        GET  "usage"                     VIEW   some(ViewContainers)  Method Writes Node All "usage"    => Ours::Usage;
+        GET  "usage"                     VIEW   some(ViewContainers)  Method Writes Node All "usage"    => Ours::Usage(None);
         POST "tasks/{task}/kill"         DEPLOY some(RunTasks)        Method Writes Node All "kill"     id => Ours::TaskKill(id);
     }
     Endpoint::Ours => {
