@@ -49,6 +49,8 @@ pub const RECOVERY: Duration = Duration::from_secs(1);
 pub const RELAY: Duration = Duration::from_secs(30);
 /// Above this rate, a sender of handshakes must prove its address with a cookie.
 pub const HANDSHAKES_PER_SECOND: u64 = 1000;
+/// How long a peer's handshake may wait in the socket. Longer: dropped and counted, and the peer repeats it.
+pub const HANDSHAKE_DELAY: Duration = Duration::from_millis(1500);
 /// Each buffer of the UDP socket. A full buffer drops packets.
 pub const SOCKET_BYTES: usize = 4 << 20;
 /// Packets that one read or write of the TUN device handles.

@@ -6,8 +6,9 @@ use std::fs::File;
 use std::io;
 use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use boringtun::noise::{Packet, Tunn};
 use tun_rs::{GROTable, VIRTIO_NET_HDR_LEN as HEADROOM};
 
 use super::peers::{BUFFER_BYTES, Peers};
@@ -99,11 +100,15 @@ impl Forwarder {
     fn receive(&mut self) {
         let (mut count, mut total) = (0, 0);
         while total < BATCH / 2
-            && let Some((path, datagrams)) = self.transport.receive(&mut self.input)
+            && let Some((path, delay, datagrams)) = self.transport.receive(&mut self.input)
         {
             total += datagrams.len().max(1);
             let mut peers = lock(&self.peers);
             for datagram in datagrams {
+                if is_outdated(datagram, delay) {
+                    self.transport.count_drop();
+                    continue;
+                }
                 if count == self.decrypted.len() && count < BATCH {
                     self.decrypted.push(Vec::with_capacity(COALESCED_BYTES));
                 }
@@ -126,5 +131,31 @@ impl Forwarder {
         if tun::write(&self.tun, &mut self.flows, packets).is_err() {
             self.transport.count_drop();
         }
+    }
+}
+
+/// Whether a datagram starts a handshake that its sender is about to repeat.
+///
+/// On an overloaded host, answering those would keep the queue so long that every answer comes too late.
+fn is_outdated(datagram: &[u8], delay: Duration) -> bool {
+    // A much longer delay is a step of the clock.
+    (delay > limits::HANDSHAKE_DELAY && delay < limits::DOWN)
+        && matches!(
+            Tunn::parse_incoming_packet(datagram),
+            Ok(Packet::HandshakeInit(_))
+        )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_handshake_that_has_waited_too_long_is_dropped() {
+        let [mut initiation, mut data] = [[0; 148]; 2];
+        (initiation[0], data[0]) = (1, 4);
+        let late = 2 * limits::HANDSHAKE_DELAY;
+        assert!(is_outdated(&initiation, late));
+        assert!(!is_outdated(&initiation, limits::HANDSHAKE_DELAY) && !is_outdated(&data, late));
     }
 }

@@ -3,6 +3,7 @@
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, UNIX_EPOCH};
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use rustix::net::sockopt::{self, Ipv4PathMtuDiscovery};
@@ -59,8 +60,11 @@ impl Transport {
         })
     }
 
-    /// Reads the waiting datagrams of one sender.
-    pub fn receive<'a>(&self, buffer: &'a mut [u8]) -> Option<(Path, std::slice::Chunks<'a, u8>)> {
+    /// Reads the waiting datagrams of one sender, with the time that they have spent in the socket.
+    pub fn receive<'a>(
+        &self,
+        buffer: &'a mut [u8],
+    ) -> Option<(Path, Duration, std::slice::Chunks<'a, u8>)> {
         let mut meta = [RecvMeta::default()];
         let socket = (&self.socket).into();
         self.state
@@ -72,6 +76,7 @@ impl Transport {
                 len,
                 stride,
                 dst_ip,
+                timestamp,
                 ..
             },
         ] = meta;
@@ -80,7 +85,12 @@ impl Transport {
             remote: addr,
             local: dst_ip.map(|it| it.to_canonical()),
         };
-        Some((path, buffer[..len].chunks(stride.max(1))))
+        let delay = timestamp.and_then(|it| (UNIX_EPOCH + it).elapsed().ok());
+        Some((
+            path,
+            delay.unwrap_or_default(),
+            buffer[..len].chunks(stride.max(1)),
+        ))
     }
 
     /// Sends consecutive datagrams of `stride` bytes. The last one may be shorter.
