@@ -77,6 +77,8 @@ pub const IDLE_TUNNEL_CHECKS: u64 = 3;
 pub const PEER_MISSES: u32 = 4;
 /// Checks from one listing of the router's open flows to the next. Ours: a listing takes milliseconds of CPU time.
 pub const FLOW_CHECKS: u64 = 2;
+/// The time between two such listings while the router forwards no packet.
+pub const IDLE_FLOWS: Duration = Duration::from_secs(60);
 /// Checks between two probes of a lost peer that gossip and the masters have given up too. Ours.
 pub const ABSENT_PEER_CHECKS: u64 = 10;
 /// Peers that one check probes. More: they take turns. Ours.

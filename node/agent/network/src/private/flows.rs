@@ -15,6 +15,7 @@ use crate::settings::Subnet;
 use crate::{Leases, limits, space};
 
 const FLOW_COUNT_FILE: &str = "/proc/sys/net/netfilter/nf_conntrack_count";
+const COUNTERS_FILE: &str = "/proc/thread-self/net/snmp";
 
 /// The task addresses that have left the plan, and when. They get a grace period, because a table can lack a live
 /// task for a moment.
@@ -61,16 +62,47 @@ impl Departures {
     }
 }
 
-/// The addresses at both ends of the open flows in this thread's namespace, as client and server.
-pub fn open_ends() -> io::Result<BTreeSet<[Ipv4Addr; 2]>> {
-    let mut ends = BTreeSet::new();
-    // A listing walks the hash table of the whole machine, even for a namespace without flows.
-    if !fs::read_to_string(FLOW_COUNT_FILE).is_ok_and(|it| it.trim() == "0") {
-        shoal_netlink::conntrack::each_open(|flow| {
-            ends.insert([*flow.original.source.ip(), *flow.reply.source.ip()]);
-        })?;
+/// The open flows of a router.
+///
+/// A listing walks the hash table of the whole machine, even for a namespace without flows. So it is repeated only if the
+/// router has forwarded a packet, or if a flow may have expired.
+#[derive(Clone, Debug, Default)]
+pub struct OpenFlows {
+    /// The addresses at both ends, as client and server.
+    pub ends: BTreeSet<[Ipv4Addr; 2]>,
+    /// The number of forwarded packets before the last listing, and its time.
+    listed: Option<(u64, Instant)>,
+}
+
+impl OpenFlows {
+    /// The flows in this thread's namespace.
+    pub fn refreshed(self) -> io::Result<OpenFlows> {
+        let counters = fs::read_to_string(COUNTERS_FILE).unwrap_or_default();
+        let (forwarded, now) = (forwarded_packets(&counters), Instant::now());
+        if self.is_current(forwarded, now) {
+            return Ok(self);
+        }
+        let mut ends = BTreeSet::new();
+        if !fs::read_to_string(FLOW_COUNT_FILE).is_ok_and(|it| it.trim() == "0") {
+            shoal_netlink::conntrack::each_open(|flow| {
+                ends.insert([*flow.original.source.ip(), *flow.reply.source.ip()]);
+            })?;
+        }
+        let listed = forwarded.map(|it| (it, now));
+        Ok(OpenFlows { ends, listed })
     }
-    Ok(ends)
+
+    fn is_current(&self, forwarded: Option<u64>, now: Instant) -> bool {
+        (self.listed)
+            .is_some_and(|(count, at)| Some(count) == forwarded && now < at + limits::IDLE_FLOWS)
+    }
+}
+
+/// Reads `ForwDatagrams` from the first two lines of `/proc/net/snmp`, which have the names and the values.
+fn forwarded_packets(counters: &str) -> Option<u64> {
+    let mut lines = counters.lines().map(str::split_whitespace);
+    let mut pairs = lines.next()?.zip(lines.next()?);
+    pairs.find(|it| it.0 == "ForwDatagrams")?.1.parse().ok()
 }
 
 /// Aborts this agent's ends of deleted TCP flows. A task that only waits sends no segment that the router could reset.
@@ -89,5 +121,23 @@ pub fn abort_sockets(leases: &Leases, flows: &[Flow]) {
         {
             tracing::warn!(%error, "cannot reset the idle connections of a task; the kernel needs CONFIG_INET_DIAG_DESTROY");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flows_are_listed_again_after_traffic_or_a_minute() {
+        let counters = "Ip: Forwarding InReceives ForwDatagrams\nIp: 1 90 7\nIcmp: InMsgs\n";
+        let (forwarded, now) = (forwarded_packets(counters), Instant::now());
+        let flows = OpenFlows {
+            ends: BTreeSet::new(),
+            listed: Some((7, now)),
+        };
+        assert!(flows.is_current(forwarded, now));
+        assert!(!flows.is_current(forwarded, now + limits::IDLE_FLOWS));
+        assert!(!flows.is_current(Some(8), now) && !flows.is_current(None, now));
     }
 }

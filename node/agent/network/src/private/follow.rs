@@ -103,16 +103,17 @@ async fn watch_tunnels(router: &Router, channels: &Channels) {
 
 /// Probes peers while there are tunnels. The next check of the router acts on the results.
 async fn probe_peers(networks: &Networks, channels: &Channels) {
+    let mut flows: Option<super::flows::OpenFlows> = None;
     let (router, mut status) = (&networks.router, channels.status.clone());
     let has_peers =
         |status: &Option<Status>| status.as_ref().is_some_and(|it| !it.peers().is_empty());
     while status.wait_for(has_peers).await.is_ok() {
         let (next, mut probes) = (next_tick(limits::ROUTER_CHECK), JoinSet::new());
         if lock(&router.reachability).needs_flows() {
-            let name = router.space.clone();
-            let listing = move || space::within(&name, super::flows::open_ends).ok();
-            let flows = tokio::task::spawn_blocking(listing).await.ok().flatten();
-            lock(&router.reachability).set_flows(flows.as_ref());
+            let (name, last) = (router.space.clone(), flows.unwrap_or_default());
+            let listing = move || space::within(&name, || last.refreshed()).ok();
+            flows = tokio::task::spawn_blocking(listing).await.ok().flatten();
+            lock(&router.reachability).set_flows(flows.as_ref().map(|it| &it.ends));
         }
         let (current, members) = (status.borrow().clone(), channels.members.borrow().clone());
         let tunnels = current.as_ref().map_or(&[][..], Status::peers);

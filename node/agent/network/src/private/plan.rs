@@ -77,6 +77,15 @@ impl Plan {
         }
     }
 
+    /// Whether a virtual address is new, or has lost a task since the `old` plan. A further task affects no flow.
+    pub fn invalidates_flows_of(&self, old: &Plan) -> bool {
+        !self.services.keys().eq(old.services.keys())
+            || (self.services.values().zip(old.services.values())).any(|(new, old)| {
+                old.is_empty() != new.is_empty()
+                    || !BTreeSet::from_iter(old).is_subset(&BTreeSet::from_iter(new))
+            })
+    }
+
     /// Leaves the tasks in these subnets out of each virtual address and each name that has other tasks too.
     pub fn avoid(&mut self, subnets: &[Subnet], names: &mut Config) {
         fn thin<T: Copy + Into<Ipv4Addr>>(addresses: &mut Vec<T>, subnets: &[Subnet]) {

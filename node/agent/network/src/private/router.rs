@@ -315,7 +315,7 @@ impl Router {
         }
         let now = Instant::now();
         let gone = state.departures.advance(old, &plan, now);
-        if !gone.is_empty() || old.is_none_or(|old| old.services != plan.services) {
+        if !gone.is_empty() || old.is_none_or(|old| plan.invalidates_flows_of(old)) {
             let mut broken = Vec::new();
             let is_stale = |transport: Transport, flow: conntrack::Flow| {
                 let is_stale = state
