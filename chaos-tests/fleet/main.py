@@ -32,6 +32,8 @@ TILL_PORT = 8080
 MAX_IDLE_BYTES_PER_SECOND = 4000
 MAX_IDLE_GROWTH = 1.2
 MAX_RECOVERY_SECONDS = 45
+# The deployment opens every tunnel. WireGuard renews such a session once after 120 s, and that one expires after 180 s.
+TUNNEL_EXPIRY_SECONDS = 300
 # A partition outlasts the agents' sessions.
 CUT_SECONDS = 40
 
@@ -164,8 +166,7 @@ class Scenario:
 
     def idle(self) -> None:
         """no client and no change"""
-        # The connections of the last requests expire.
-        time.sleep(self.idle_seconds / 2)
+        time.sleep(0 if self.fleet.size == SMOKE else TUNNEL_EXPIRY_SECONDS)
         before, began = list(map(link_bytes, self.live)), time.monotonic()
         with self.cpu("Idle"):
             time.sleep(self.idle_seconds)
@@ -304,7 +305,7 @@ def main() -> None:
     parser.add_argument("shoal", type=Path)
     parser.add_argument("parts", nargs="*", default=list(PARTS), metavar="PART", help="default: all")
     parser.add_argument("--nodes", type=int, choices=SIZES, action="append", help="can be repeated; default: 20 and 100")
-    parser.add_argument("--idle", type=float, default=60, metavar="SECONDS", help="the measurement, after half as long a rest")
+    parser.add_argument("--idle", type=float, default=60, metavar="SECONDS", help="the measurement, after a rest of five minutes")
     parser.add_argument("--smoke", action="store_true", help=f"only deploy on {SMOKE.nodes} nodes, and idle for a second")
     options = parser.parse_intermixed_args()
     if unknown := set(options.parts) - set(PARTS):
