@@ -332,7 +332,11 @@ mod tests {
         world.status(&tasks[0], TaskState::Failed);
         assert_eq!(states(&world), [Some(TaskState::Killing)]);
         world.status(&tasks[1], TaskState::Unreachable);
-        assert_eq!(states(&world), [None], "the instance is expunged");
+        assert_eq!(states(&world), [Some(TaskState::Unreachable), None]);
+        world.pass(Duration::from_secs(2));
+        world.place();
+        let expunged = [Some(TaskState::Running)];
+        assert_eq!(states(&world), expunged, "once its replacement serves");
     }
 
     #[test]
