@@ -70,6 +70,21 @@ fn deploy_web(nodes: &Nodes) {
     nodes.run("m1", &["apply", "--wait", "--timeout=90", &text(&file)]);
 }
 
+/// The status reports the masters that the restore has left out, once gossip has found them failed.
+fn remove_lost_masters(nodes: &Nodes) {
+    until("only the survivors are up", SOON, || {
+        let document = nodes.json("m1", &["members"])?;
+        let members = document["members"].as_array().ok_or("there is no list")?;
+        let is_up = |it: &&Value| it["status"] == "alive" || it["status"] == "suspect";
+        let up = members.iter().filter(is_up).count();
+        check(up == 3, || document.to_string())
+    });
+    for name in ["m2", "m3"] {
+        // It fails if neither the backup nor gossip knows the master.
+        nodes.output("m1", &["force-leave", name]);
+    }
+}
+
 /// The status reports that service until it is applied again.
 fn unmanaged_orphans_are_reported(nodes: &Nodes) {
     until_conditions(nodes, &["orphans_running"]);
@@ -153,6 +168,7 @@ fn a_backup_begins_a_new_life() {
     nodes.start("m1", &["--roles=master"]);
     nodes.until_usable("m1", 2);
     orphans_are_replaced(&nodes);
+    remove_lost_masters(&nodes);
     unmanaged_orphans_are_reported(&nodes);
     until_runs(&nodes, "m1", "older", false);
     let orphan = until_runs(&nodes, "m1", "newer", true);
