@@ -198,7 +198,8 @@ apiTest("the changes of a rollout across sites", plainCluster, async (cluster) =
   const apply = (more) => reviewed(cluster, "apply-sites", { wanted: { kind: "service", name: "/api-edge", definition: { ...definition, ...more } } });
   await apply({});
   await cluster.until("site-rollouts/api-edge", ({ state }) => state === "complete");
-  await apply({ cpus: 100 });
+  // With the start check, the update would fail at once, and pause the rollout by itself.
+  await apply({ cpus: 100, update: { check_start: false } });
   for (const verb of ["pause", "resume"]) await cluster.post(`site-rollouts/api-edge/${verb}`);
   for (const verb of ["rollback", "remove"]) await reviewed(cluster, `site-rollouts/api-edge/${verb}`);
 });
