@@ -94,6 +94,11 @@ fn check_lose_agent(cluster: &Cluster, tester: &str) {
         "{report}"
     );
     assert!(report["recovery_seconds"].as_f64() > Some(0.0), "{report}");
+    assert_eq!(
+        report["clients"]["not_measured"][0], "the service has no published port and no route",
+        "{report}"
+    );
+    assert!(report["predictions"][0]["result"].is_string(), "{report}");
     let (code, report) = run(
         cluster,
         "--builtin lose-agent --service single --duration 2s",

@@ -1,5 +1,6 @@
-//! Checks the selectors of the ingress against the names of agents.
+//! Checks the selectors of the ingress against agents.
 
+use shoal_api::matcher::Pattern;
 use shoal_api::service::Field;
 use shoal_client::client::Client;
 use shoal_v1::agents::{self, AgentList, AgentSummary};
@@ -23,6 +24,34 @@ pub(crate) fn warn_of_agent_names(client: &Client, selectors: &[String]) {
     }
 }
 
+/// Whether a selector of the ingress selects an agent.
+pub fn selects(selector: &str, agent: &AgentSummary) -> bool {
+    let Ok(constraint) = serde_json::from_value::<Constraint>(selector.into()) else {
+        return false;
+    };
+    let domain = agent.domain.as_deref().and_then(|it| it.split_once('/'));
+    let own = match Field::named(&constraint.field) {
+        Field::Hostname => agent
+            .http
+            .rsplit_once(':')
+            .map(|(host, _)| host.trim_matches(['[', ']'])),
+        Field::Region => domain.map(|(region, _)| region),
+        Field::Zone => domain.map(|(_, zone)| zone),
+        Field::Attribute(name) => agent
+            .attributes
+            .iter()
+            .find(|it| it.name == *name)
+            .map(|it| it.value.as_str()),
+    };
+    let value = constraint.value.unwrap_or_default();
+    let is_like = || own.is_some_and(|own| Pattern::new(&value).is_ok_and(|it| it.matches(own)));
+    match constraint.operator {
+        "LIKE" => is_like(),
+        "UNLIKE" => !is_like(),
+        _ => own == Some(&value),
+    }
+}
+
 fn name_warning(selector: &str, agents: &[AgentSummary]) -> Option<String> {
     let constraint: Constraint = serde_json::from_value(selector.into()).ok()?;
     // `!=` holds its value as an escaped pattern.
@@ -42,6 +71,21 @@ fn name_warning(selector: &str, agents: &[AgentSummary]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_selector_compares_the_host_the_domain_or_an_attribute() {
+        let agent = AgentSummary {
+            http: "10.0.0.1:5051".to_owned(),
+            domain: Some("eu/a".to_owned()),
+            ..AgentSummary::default()
+        };
+        for selector in ["hostname == 10.0.0.1", "@zone =~ a|b", "edge != true"] {
+            assert!(selects(selector, &agent), "{selector}");
+        }
+        for selector in ["hostname != 10.0.0.1", "@region == a", "edge == true", "?"] {
+            assert!(!selects(selector, &agent), "{selector}");
+        }
+    }
 
     #[test]
     fn a_selector_with_an_agents_name_has_a_warning() {

@@ -17,7 +17,7 @@ pub mod drain;
 pub mod events;
 pub mod exec;
 pub mod explain;
-mod exposure;
+pub mod exposure;
 pub mod files;
 pub mod flags;
 mod foreign;

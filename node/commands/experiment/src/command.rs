@@ -15,7 +15,7 @@ use shoal_v1::chaos::{FAULTS_PATH, FaultList, Halted};
 use shoal_v1::experiments::{self, ExperimentReport, ExperimentSummary, ReportList, Verdict};
 
 use crate::builtin::{BUILTINS, Builtin};
-use crate::file::{self, Experiment};
+use crate::file::{self, Clients, Experiment};
 use crate::flags::{ChaosCommand, InjectFlags, RunFlags};
 use crate::{faults, report, runner};
 
@@ -65,7 +65,11 @@ impl ChaosCommand {
                 confirm(
                     form,
                     &document,
-                    &format!("{}\n{}", report::timeline(&stored), report::text(&stored)),
+                    &format!(
+                        "{}\n{}",
+                        report::timeline(&stored),
+                        report::text(&stored, &[])
+                    ),
                 )
             }
         }?;
@@ -146,7 +150,18 @@ fn experiment(flags: &RunFlags, seed: u32) -> Result<Experiment, Failure> {
     let mut experiment = match (&flags.file, builtin.zip(flags.service.as_deref())) {
         (Some(path), _) => file::read(path)?,
         (None, Some((builtin, service))) => {
-            builtin.experiment(service, flags.url.as_deref(), flags.duration)
+            let clients = match flags.url {
+                Some(_) => Clients::Url,
+                None if flags.no_requests => Clients::Disabled,
+                None => Clients::Service {
+                    name: service.to_owned(),
+                    max_failed: flags.max_failed,
+                },
+            };
+            Experiment {
+                clients: Some(clients),
+                ..builtin.experiment(service, flags.url.as_deref(), flags.duration)
+            }
         }
         (None, None) => unreachable!("the flags require one of them"),
     };
@@ -183,20 +198,21 @@ fn run(client: Connect<'_>, form: OutputForm, flags: &RunFlags) -> Result<ExitCo
     );
     let mut report = runner::run(&client, &experiment, seed)?;
     match client
-        .post(experiments::PATH, &to_json(&report))
+        .post(experiments::PATH, &to_json(&report.stored()))
         .and_then(|it| read::<ExperimentSummary>(&it))
     {
-        Ok(stored) => report.summary.id = stored.id,
+        Ok(stored) => report.common.summary.id = stored.id,
         Err(failure) => say(format_args!(
             "shoal: the cluster has not stored the report: {}",
             failure.error
         )),
     }
     let document = to_json(&report);
-    confirm(form, &document, &format!("\n{}", report::text(&report)))?;
+    let text = report::text(&report.common, &report.conclusions());
+    confirm(form, &document, &format!("\n{text}"))?;
     json.map_or(Ok(()), |file| file.write(&format!("{document:#}\n")))?;
-    junit.map_or(Ok(()), |file| file.write(&report::junit(&report)))?;
-    Ok(exit_code(report.summary.verdict))
+    junit.map_or(Ok(()), |file| file.write(&report::junit(&report.stored())))?;
+    Ok(exit_code(report.common.summary.verdict))
 }
 
 fn exit_code(verdict: Verdict) -> ExitCode {

@@ -28,6 +28,25 @@ pub struct Experiment {
     pub step: Vec<Step>,
     /// Commands that run after the faults have ended, whatever happened.
     pub rollback: Vec<Rollback>,
+    /// Only a built-in experiment has them.
+    #[serde(skip)]
+    pub clients: Option<Clients>,
+}
+
+/// The requests by which a built-in experiment measures what clients see.
+#[derive(Clone, Debug)]
+pub enum Clients {
+    /// Those to the published ports and routes of a service.
+    Service {
+        /// Its name.
+        name: String,
+        /// The share of them that may fail. The default is any.
+        max_failed: Option<Percent>,
+    },
+    /// The samples of its `http` probe.
+    Url,
+    /// The user wants none.
+    Disabled,
 }
 
 /// A condition. Exactly one of `service`, `http`, `prometheus`, `command`, `job` and `invariants` is set.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde::de::DeserializeOwned;
-use shoal_spec::model::{Duration, Size};
+use shoal_spec::model::{Duration, Percent, Size};
 use shoal_v1::chaos::{FaultAction, FaultDirection, FaultSpec, FaultTarget};
 
 use crate::builtin::BUILTINS;
@@ -41,7 +41,7 @@ pub enum ChaosCommand {
 #[derive(Args, Clone, Debug)]
 pub struct RunFlags {
     /// An experiment in TOML, YAML or JSON.
-    #[arg(required_unless_present = "builtin", conflicts_with_all = ["builtin", "service", "url", "duration"])]
+    #[arg(required_unless_present = "builtin", conflicts_with_all = ["builtin", "service", "url", "duration", "max_failed", "no_requests"])]
     pub file: Option<PathBuf>,
     /// A built-in experiment.
     #[arg(long, value_name = "NAME", requires = "service", value_parser = PossibleValuesParser::new(BUILTINS.iter().map(|it| it.name)))]
@@ -49,9 +49,16 @@ pub struct RunFlags {
     /// The service that the built-in experiment tests.
     #[arg(long)]
     pub service: Option<String>,
-    /// A URL that must also answer throughout the built-in experiment.
+    /// A URL that must also answer throughout the built-in experiment. It replaces the requests to the service's
+    /// published ports and routes.
     #[arg(long)]
     pub url: Option<String>,
+    /// The share of the requests to a published port or route that may fail, such as 1% [default: any].
+    #[arg(long, value_name = "PERCENT", value_parser = share, conflicts_with_all = ["url", "no_requests"])]
+    pub max_failed: Option<Percent>,
+    /// Send no requests to the service's published ports and routes.
+    #[arg(long, conflicts_with = "url")]
+    pub no_requests: bool,
     /// How long the fault of the built-in experiment lasts [default: 30s].
     #[arg(long, value_name = "TIME", value_parser = value::<Duration>)]
     pub duration: Option<Duration>,
@@ -169,6 +176,11 @@ impl InjectFlags {
 /// Reads a flag as a file reads the same key.
 fn value<T: DeserializeOwned>(text: &str) -> Result<T, String> {
     serde_json::from_value(text.into()).map_err(|error| error.to_string())
+}
+
+fn share(text: &str) -> Result<Percent, String> {
+    let share = Some(value::<Percent>(text)?).filter(|it| it.0 <= 100.0);
+    share.ok_or_else(|| "the maximum is 100%".to_owned())
 }
 
 fn word<T>(all: &[T], name: fn(T) -> &'static str) -> impl TypedValueParser<Value = T> + use<T>

@@ -7,15 +7,20 @@
 #![warn(clippy::print_stderr)]
 
 mod builtin;
+mod clients;
 mod command;
+mod entrance;
 mod faults;
 mod file;
 mod flags;
 pub mod limits;
 mod local;
 mod monitor;
+mod outcome;
+mod prediction;
 mod probe;
 mod report;
+mod request;
 mod runner;
 mod series;
 

@@ -39,3 +39,36 @@ pub const HALT_RESPONSE: Duration = Duration::from_secs(4);
 pub const TIMELINE_EVENTS: usize = 300;
 /// Characters in a name or a message of a report. More: the rest is dropped. Ours.
 pub const MESSAGE_CHARACTERS: usize = 300;
+/// Published ports and routes that a built-in experiment sends requests to. More: those with a health check come first. Ours.
+pub const ENTRANCES: usize = 4;
+/// Agents that receive the requests for one published port or route. More: the first ones by the API's order. Ours.
+pub const ENTRANCE_ADDRESSES: usize = 8;
+/// Requests to one address before the fault. If all fail, the address is not measured. Ours.
+pub const BASELINE_ATTEMPTS: usize = 3;
+/// The time between two HTTP requests to a published port or route. TCP connections use [`INTERVAL`]. Ours.
+pub const REQUEST_INTERVAL: Duration = Duration::from_millis(100);
+/// Requests to one published port or route that wait for their result. More: the next one is delayed. Ours.
+pub const OPEN_REQUESTS: usize = 32;
+/// How long a silent TCP connection must stay open. Ours: an agent without an instance closes it sooner, or no sooner
+/// than [`PROBE_TIMEOUT`].
+pub const CONNECTION_HOLD: Duration = Duration::from_secs(1);
+/// How long no request must fail before the timeline says so. Ours.
+pub const CLIENTS_CALM: Duration = Duration::from_secs(3);
+/// How long an experiment waits for one request to each address, after the time to recover. Ours.
+pub const CLIENTS_ROUND: Duration = Duration::from_secs(10);
+/// Latencies that are kept for one published port, route or URL. More: later ones are left out. Ours.
+pub const LATENCIES: usize = 100_000;
+/// Outages of an experiment that get a prediction. More: later ones get none. Ours.
+pub const PREDICTIONS: usize = 16;
+/// How long an experiment waits for a master's prediction. Longer: the fault starts without one. Ours.
+pub const PREDICTION_RESPONSE: Duration = Duration::from_secs(10);
+/// How long before the end of an outage the predicted services are watched. Ours.
+pub const PREDICTION_WINDOW: Duration = Duration::from_secs(10);
+
+const _: () = assert!(CONNECTION_HOLD.as_millis() < PROBE_TIMEOUT.as_millis());
+const _: () =
+    assert!(OPEN_REQUESTS as u128 * REQUEST_INTERVAL.as_millis() > PROBE_TIMEOUT.as_millis());
+const _: () = assert!(
+    ENTRANCE_ADDRESSES as u128 * INTERVAL.as_millis() + PROBE_TIMEOUT.as_millis()
+        < CLIENTS_ROUND.as_millis()
+);

@@ -11,8 +11,11 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_v1::experiments::{ExperimentEvent, Verdict};
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::clients::{self, Flow, Tally};
+use crate::entrance::Entrance;
 use crate::file::Probe;
 use crate::probe::{Sample, Sampler};
+use crate::request::Served;
 use crate::series::{Series, State};
 use crate::{faults, limits, report};
 
@@ -20,8 +23,10 @@ use crate::{faults, limits, report};
 pub(crate) type Stop = (Verdict, String);
 
 enum Message {
-    /// The probe's index, when the sample began, and its result.
-    Sample(usize, Instant, Sample),
+    /// The probe's index, when the sample began, how long it took, and its result.
+    Sample(usize, Instant, Duration, Sample),
+    /// The indexes of the flow and of its address, when the request was sent, and its result.
+    Request((usize, usize), Instant, Served),
     /// The fault's name, and whether it ended before its time limit.
     FaultEnded(String, bool),
     Signal,
@@ -39,11 +44,14 @@ pub(crate) struct Watched {
     pub first_failure: Option<String>,
     /// What it observed when the time to recover ran out.
     pub unrecovered: Option<String>,
+    /// The samples of an `http` probe, as requests.
+    pub requests: Tally,
 }
 
 pub(crate) struct Monitor {
     pub started: Instant,
     pub probes: Vec<Watched>,
+    pub flows: Vec<Flow>,
     pub timeline: Vec<ExperimentEvent>,
     /// The faults that may be active.
     pub faults: BTreeSet<String>,
@@ -76,7 +84,10 @@ impl Monitor {
                     let sample = sampler
                         .sample()
                         .unwrap_or_else(|failure| (State::Failed, failure.error));
-                    if sender.send(Message::Sample(index, began, sample)).is_err() {
+                    if sender
+                        .send(Message::Sample(index, began, began.elapsed(), sample))
+                        .is_err()
+                    {
                         return;
                     }
                     sleep(interval.saturating_sub(began.elapsed()));
@@ -89,6 +100,7 @@ impl Monitor {
                 seen: "no sample".to_owned(),
                 first_failure: None,
                 unrecovered: None,
+                requests: Tally::default(),
             });
         }
         forward_signals(sender.clone()).map_err(|error| {
@@ -101,6 +113,7 @@ impl Monitor {
         Ok(Monitor {
             started: Instant::now(),
             probes: watched,
+            flows: Vec::new(),
             timeline: Vec::new(),
             faults: BTreeSet::new(),
             is_armed: false,
@@ -128,6 +141,23 @@ impl Monitor {
         if self.timeline.len() < limits::TIMELINE_EVENTS || kind == "phase" {
             self.timeline.push(event);
         }
+    }
+
+    /// Starts sending requests to a published port or a route.
+    pub fn send_requests(&mut self, entrance: Entrance) {
+        let (flow, sender) = (self.flows.len(), self.sender.clone());
+        let agents = entrance.addresses.len();
+        let plural = if agents == 1 { "" } else { "es" };
+        self.note(
+            "step",
+            &format!("sending {} to {agents} address{plural}", entrance.name),
+        );
+        self.flows.push(Flow::new(entrance.clone()));
+        clients::send(entrance, move |address, began, served| {
+            sender
+                .send(Message::Request((flow, address), began, served))
+                .is_ok()
+        });
     }
 
     /// Follows a fault that was requested at `sent`, and is in effect now.
@@ -177,7 +207,21 @@ impl Monitor {
                 Verdict::Interrupted,
                 "a signal stopped the experiment".to_owned(),
             )),
-            Message::Sample(index, began, sample) => self.sample(index, began, sample),
+            Message::Sample(index, began, took, sample) => {
+                let watched = &mut self.probes[index];
+                if watched.probe.http.is_some() {
+                    let served = (sample.0 == State::Ok).then_some(took);
+                    watched.requests.add(served.ok_or_else(|| sample.1.clone()));
+                }
+                self.sample(index, began, sample)
+            }
+            Message::Request((flow, address), began, served) => {
+                let at = began.duration_since(self.started).as_secs_f64();
+                if let Some((kind, message)) = self.flows[flow].add(address, at, served) {
+                    self.note_at(at, kind, &message);
+                }
+                Ok(())
+            }
             Message::FaultEnded(name, _) if !self.faults.remove(&name) => Ok(()),
             Message::FaultEnded(name, true) if self.is_armed => Err((
                 Verdict::NotInjected,

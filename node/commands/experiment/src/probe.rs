@@ -17,6 +17,7 @@ use shoal_v1::status::{self, Detail, JobStatus};
 use crate::file::Probe;
 use crate::limits;
 use crate::local::{self, Running};
+use crate::request::within;
 use crate::series::State;
 
 /// A state, and what was observed.
@@ -124,14 +125,7 @@ impl Sampler {
                 (None, query) => self.prometheus(query.as_deref().unwrap_or_default()).await,
             }
         };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build();
-        let runtime = runtime.map_err(|error| error.to_string())?;
-        let answered =
-            runtime.block_on(async { tokio::time::timeout(self.timeout, request).await });
-        runtime.shutdown_background();
-        answered.unwrap_or_else(|_| Err(format!("no response within {:?}", self.timeout)))
+        within(self.timeout, request)
     }
 
     async fn http(&self, url: &str) -> Result<String, String> {

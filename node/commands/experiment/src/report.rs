@@ -8,6 +8,10 @@ use shoal_v1::experiments::{
 
 use crate::limits;
 
+fn is_measured(probe: &ProbeReport) -> bool {
+    probe.samples > 0 || probe.availability.is_some() || probe.violation.is_some()
+}
+
 /// Seconds, to the millisecond.
 pub(crate) fn rounded(seconds: f64) -> f64 {
     (seconds * 1000.0).round() / 1000.0
@@ -41,8 +45,8 @@ pub(crate) fn timeline(report: &ExperimentReport) -> String {
     report.timeline.iter().map(|it| event(it) + "\n").collect()
 }
 
-/// The probes and the verdict.
-pub(crate) fn text(report: &ExperimentReport) -> String {
+/// The probes, the conclusions and the verdict.
+pub(crate) fn text(report: &ExperimentReport, conclusions: &[String]) -> String {
     const COLUMNS: [ColumnOf<ProbeReport>; 5] = [
         ColumnOf::new("PROBE", |row| {
             format!(
@@ -54,8 +58,10 @@ pub(crate) fn text(report: &ExperimentReport) -> String {
         ColumnOf::new("RESULT", |row| {
             if row.violation.is_some() {
                 "violated"
-            } else {
+            } else if is_measured(row) {
                 "held"
+            } else {
+                "not measured"
             }
             .to_owned()
         }),
@@ -63,14 +69,19 @@ pub(crate) fn text(report: &ExperimentReport) -> String {
             optional(row.availability.map(percent))
         }),
         ColumnOf::new("UNOBSERVED", |row| {
-            format!("{:.1} s", row.unobserved_seconds)
+            optional(is_measured(row).then(|| format!("{:.1} s", row.unobserved_seconds)))
         }),
-        ColumnOf::new("TIME TO RECOVER", |row| recovery(row.recovery_seconds)),
+        ColumnOf::new("TIME TO RECOVER", |row| {
+            optional(is_measured(row).then(|| recovery(row.recovery_seconds)))
+        }),
     ];
     let summary = &report.summary;
+    let mut results = table(&report.probes, &COLUMNS) + "\n";
+    results.extend(conclusions.iter().map(|it| format!("{}\n", printable(it))));
+    results += if conclusions.is_empty() { "" } else { "\n" };
     let (tone, probes) = match summary.verdict {
-        Verdict::Held => (Tone::Good, table(&report.probes, &COLUMNS) + "\n"),
-        Verdict::Violated | Verdict::Aborted => (Tone::Bad, table(&report.probes, &COLUMNS) + "\n"),
+        Verdict::Held => (Tone::Good, results),
+        Verdict::Violated | Verdict::Aborted => (Tone::Bad, results),
         Verdict::NotInjected | Verdict::NotSteady | Verdict::Interrupted => {
             (Tone::Warning, String::new())
         }
@@ -103,7 +114,9 @@ pub(crate) fn list(reports: &[ExperimentSummary]) -> String {
         }),
         ColumnOf::new("TITLE", |row| row.title.clone()),
     ];
-    table(reports, &COLUMNS)
+    let note = "\nAVAILABILITY may be only Shoal's own view. `shoal chaos reports ID` shows what was measured.\n";
+    let has_figure = reports.iter().any(|it| it.availability.is_some());
+    table(reports, &COLUMNS) + if has_figure { note } else { "" }
 }
 
 /// One test case for the steps, and one for each probe. A violation is a failure, and a missing verdict is an error.
@@ -116,6 +129,10 @@ pub(crate) fn junit(report: &ExperimentReport) -> String {
     };
     let probes = report.probes.iter().map(|probe| match &probe.violation {
         Some(why) => (probe.name.as_str(), Some(("failure", why.as_str()))),
+        None if steps != Some("error") && !is_measured(probe) => (
+            probe.name.as_str(),
+            Some(("skipped", "it was not measured")),
+        ),
         None => (
             probe.name.as_str(),
             (steps == Some("error")).then_some(("skipped", "the experiment has no verdict")),

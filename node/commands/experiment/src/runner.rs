@@ -3,24 +3,32 @@
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 
+use shoal_cli::say;
+use shoal_cli::services::loss;
 use shoal_client::client::Client;
 use shoal_host::failure::{ErrorCode, Failure};
 use shoal_spec::model::{self, Command};
-use shoal_v1::chaos::FaultSpec;
+use shoal_v1::chaos::{FaultAction, FaultSpec};
 use shoal_v1::experiments::{ExperimentReport, ExperimentSummary, ProbeReport, Verdict};
 
-use crate::file::Experiment;
+use crate::clients::{self, ClientsReport, Flow, Tally};
+use crate::file::{Clients, Experiment};
 use crate::local::{self, Running};
 use crate::monitor::{Monitor, Stop, Watched};
+use crate::outcome::Report;
+use crate::prediction::{Forecast, Prediction};
 use crate::report::{percent, rounded, shortened};
 use crate::series::{Series, State};
-use crate::{faults, limits};
+use crate::{entrance, faults, limits};
 
 struct Runner<'a> {
     client: &'a Client,
     experiment: &'a Experiment,
     monitor: Monitor,
     injected: u32,
+    /// The ports, routes and addresses that get no requests, each with the reason.
+    not_measured: Vec<String>,
+    predictions: Vec<Prediction>,
 }
 
 fn duration(given: model::Duration) -> Duration {
@@ -29,11 +37,7 @@ fn duration(given: model::Duration) -> Duration {
 
 /// # Errors
 /// A probe names a service or a job that does not exist. Nothing was injected.
-pub(crate) fn run(
-    client: &Client,
-    experiment: &Experiment,
-    seed: u32,
-) -> Result<ExperimentReport, Failure> {
+pub(crate) fn run(client: &Client, experiment: &Experiment, seed: u32) -> Result<Report, Failure> {
     let steady = experiment
         .steady_state
         .iter()
@@ -50,12 +54,18 @@ pub(crate) fn run(
         experiment,
         monitor,
         injected: 0,
+        not_measured: Vec::new(),
+        predictions: Vec::new(),
     };
     runner.monitor.note(
         "phase",
         &format!("{}: checking the steady state", experiment.title),
     );
-    let stop = runner.settle().and_then(|()| runner.perform()).err();
+    let stop = runner
+        .settle()
+        .and_then(|()| runner.start_clients())
+        .and_then(|()| runner.perform())
+        .err();
     Ok(runner.report(stop, seed, started))
 }
 
@@ -82,8 +92,54 @@ impl Runner<'_> {
             let last = std::mem::take(&mut watched.series).last;
             watched.series.last = last.map(|(_, state)| (now, state));
             watched.first_failure = None;
+            watched.requests = Tally::default();
         }
         Ok(())
+    }
+
+    /// Starts the requests to the published ports and routes that serve one before the fault.
+    fn start_clients(&mut self) -> Result<(), Stop> {
+        let Some(Clients::Service { name, max_failed }) = &self.experiment.clients else {
+            return Ok(());
+        };
+        let (usable, not_measured) = clients::try_out(entrance::find(self.client, name));
+        // That can take seconds, and must not count for the other probes.
+        self.settle()?;
+        if usable.is_empty() && max_failed.is_some() {
+            let why = not_measured.join("; ");
+            return Err((
+                Verdict::NotSteady,
+                format!("--max-failed needs a client to measure: {why}"),
+            ));
+        }
+        for why in &not_measured {
+            self.monitor.note("unobserved", &format!("clients: {why}"));
+        }
+        self.not_measured = not_measured;
+        for entrance in usable {
+            self.monitor.send_requests(entrance);
+        }
+        Ok(())
+    }
+
+    /// Shows what `shoal plan --lose` predicts for an outage. The fault does not depend on the answer.
+    fn forecast(&self, name: &str, spec: &FaultSpec) -> Option<Forecast> {
+        if spec.action != FaultAction::Outage || self.predictions.len() >= limits::PREDICTIONS {
+            return None;
+        }
+        // The question could wait for a paused master, and delay this fault beyond the other one.
+        if self.monitor.faults.iter().any(|it| it != name) {
+            return Some(Forecast::missing("another fault was active"));
+        }
+        let forecast = Forecast::ask(self.client, name, spec);
+        if let Ok(predicted) = &forecast.loss {
+            say(format_args!(
+                "\nThe prediction of `shoal plan --lose`. {}",
+                loss::describe(predicted)
+            ));
+            loss::warn(predicted);
+        }
+        Some(forecast)
     }
 
     /// The first reason to stop wins. The rollback runs whatever happens.
@@ -135,7 +191,8 @@ impl Runner<'_> {
         let (name, began) = (faults::random_name(spec.action.as_str()), Instant::now());
         // A request that fails without an answer may still have injected it.
         self.monitor.faults.insert(name.clone());
-        let (sent, response) = loop {
+        let (sent, response, forecast) = loop {
+            let forecast = self.forecast(&name, spec);
             let (sent, response) = (
                 Instant::now(),
                 faults::inject(self.client, &name, spec, false),
@@ -149,7 +206,7 @@ impl Runner<'_> {
                 .as_ref()
                 .is_err_and(|it| transient.contains(&it.code));
             if !may_pass || began.elapsed() >= limits::REFUSAL_WAIT {
-                break (sent, response);
+                break (sent, response, forecast);
             }
             self.monitor.wait(limits::INTERVAL, |_| false)?;
         };
@@ -168,6 +225,11 @@ impl Runner<'_> {
             )
         })?;
         self.injected += 1;
+        for earlier in self.predictions.iter_mut().filter(|it| it.ends > sent) {
+            earlier.spoiled = Some("another fault started meanwhile");
+        }
+        self.predictions
+            .extend(forecast.map(|it| it.watch(self.client, &fault, sent)));
         let limit = fault.spec.time_limit();
         let overridden = if spec.override_limit {
             ", overriding the blast-radius limit"
@@ -203,6 +265,10 @@ impl Runner<'_> {
     }
 
     fn roll_back(&mut self) -> Result<(), Stop> {
+        let now = Instant::now();
+        for prediction in self.predictions.iter_mut().filter(|it| it.ends > now) {
+            prediction.spoiled = Some("the fault was halted");
+        }
         for name in std::mem::take(&mut self.monitor.faults) {
             match faults::halt(self.client, Some(&name)) {
                 Ok(halted) if halted.faults.is_empty() => {}
@@ -244,8 +310,10 @@ impl Runner<'_> {
                     .last
                     .is_some_and(|(at, state)| at >= since && state == State::Ok)
         };
+        let has_results = |it: &Flow| it.has_results(since);
         let has_recovered = self.monitor.wait(self.recover_within(), |monitor| {
-            monitor.probes.iter().all(is_back)
+            let is_reached = |it| has_results(it) && it.failure().is_none();
+            monitor.probes.iter().all(is_back) && monitor.flows.iter().all(is_reached)
         })?;
         for watched in &mut self.monitor.probes {
             if !is_back(watched) {
@@ -254,11 +322,66 @@ impl Runner<'_> {
                     .get_or_insert_with(|| watched.seen.clone());
             }
         }
+        // A short time to recover can run out before each address has had a request.
+        self.monitor.wait(limits::CLIENTS_ROUND, |monitor| {
+            monitor.flows.iter().all(has_results)
+        })?;
+        let within = model::Duration(self.recover_within().as_millis() as u64);
+        for flow in self.monitor.flows.iter_mut().filter(|_| !has_recovered) {
+            flow.unreachable = flow
+                .failure()
+                .map(|why| format!("requests still failed {within} after the fault ({why})"));
+        }
         Ok(has_recovered)
     }
 
-    fn report(mut self, stop: Option<Stop>, seed: u32, started: f64) -> ExperimentReport {
+    fn clients(&self) -> Option<ClientsReport> {
+        let mut report = ClientsReport::default();
+        match self.experiment.clients.as_ref()? {
+            Clients::Service { .. } => {
+                report
+                    .measured
+                    .extend(self.monitor.flows.iter().map(Flow::requests));
+                report.not_measured.clone_from(&self.not_measured);
+            }
+            Clients::Url => {
+                let urls = self
+                    .monitor
+                    .probes
+                    .iter()
+                    .filter(|it| it.probe.http.is_some());
+                report
+                    .measured
+                    .extend(urls.map(|it| it.requests.report(&it.probe.label(), &[])));
+            }
+            Clients::Disabled => report.not_measured.push("--no-requests is set".to_owned()),
+        }
+        Some(report)
+    }
+
+    fn report(mut self, stop: Option<Stop>, seed: u32, started: f64) -> Report {
+        let (clients, within) = (
+            self.clients().filter(|_| self.injected > 0),
+            self.recover_within(),
+        );
+        let predictions = std::mem::take(&mut self.predictions).into_iter();
+        let mut common = self.judge(stop, seed, started);
+        common
+            .probes
+            .extend(clients.as_ref().and_then(ClientsReport::unmeasured_probe));
+        Report {
+            common,
+            clients,
+            predictions: predictions.map(|it| it.report(within)).collect(),
+        }
+    }
+
+    fn judge(mut self, stop: Option<Stop>, seed: u32, started: f64) -> ExperimentReport {
         let (now, within) = (self.monitor.now(), self.recover_within());
+        let max_failed = match self.experiment.clients {
+            Some(Clients::Service { max_failed, .. }) => max_failed.filter(|_| stop.is_none()),
+            Some(Clients::Url | Clients::Disabled) | None => None,
+        };
         let is_complete = stop
             .as_ref()
             .is_none_or(|(verdict, _)| *verdict == Verdict::Aborted);
@@ -267,7 +390,12 @@ impl Runner<'_> {
             let violation = violation(watched, within).filter(|_| is_complete);
             probe_report(watched, violation)
         });
-        let probes: Vec<ProbeReport> = probes.collect();
+        let flows = self
+            .monitor
+            .flows
+            .iter()
+            .map(|it| it.probe_report(max_failed));
+        let probes: Vec<ProbeReport> = probes.chain(flows).collect();
         let steady = || probes.iter().filter(|probe| !probe.aborts);
         let violated = steady().find_map(|it| {
             Some((

@@ -1,5 +1,6 @@
 //! `shoal plan --lose`: what would happen if some machines lost their power.
 
+use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
@@ -55,7 +56,8 @@ fn majority(
     format!("{subject} majority, with {remaining} of {total}.\n")
 }
 
-fn describe(loss: &Loss) -> String {
+/// The prediction as text.
+pub fn describe(loss: &Loss) -> String {
     let mut text = format!("Without {}:\n\n", printable(&loss.machines.join(", ")));
     text += &match loss.services.is_empty() {
         true => "No service loses an instance.\n".to_owned(),
@@ -71,23 +73,35 @@ fn describe(loss: &Loss) -> String {
     text
 }
 
+/// The [`Loss`] of the machines that the selectors name.
+///
+/// # Errors
+/// The API refuses, or lacks the route.
+pub fn predict(client: &Client, selectors: &[String]) -> Result<Value, Failure> {
+    client.get(&format!("{LOSS_PATH}/{}", encode(&selectors.join(","))))
+}
+
 pub(super) fn run(
     client: &Client,
     form: OutputForm,
     selectors: &[String],
     fail_on: &FailOn,
 ) -> Result<(), Failure> {
-    let document = match client.get(&format!("{LOSS_PATH}/{}", encode(&selectors.join(",")))) {
+    let document = match predict(client, selectors) {
         Err(failure) if lacks_route(&failure) => return Err(too_old()),
         document => document?,
     };
     let loss: Loss = read(&document)?;
     confirm(form, &document, &describe(&loss))?;
-    // The tables show the others.
+    warn(&loss);
+    fail_on.check(&loss.findings)
+}
+
+/// Prints the findings that the tables of [`describe`] do not show.
+pub fn warn(loss: &Loss) {
     let rest = loss.findings.iter().filter(|it| {
         it.class == Class::Connections
             || [Code::CannotStart, Code::HostDirectoryLeft].contains(&it.code)
     });
     report(rest.cloned());
-    fail_on.check(&loss.findings)
 }

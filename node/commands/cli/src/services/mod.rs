@@ -12,7 +12,7 @@ mod history;
 mod list;
 mod local_data;
 mod local_edits;
-mod loss;
+pub mod loss;
 mod many_sites;
 mod native;
 pub(crate) mod old_master;
