@@ -8,9 +8,10 @@ mod secrets;
 
 use std::collections::BTreeMap;
 
+use shoal_api::image::Rules;
 use shoal_api::job::{JobName, JobSpec, Switch};
 use shoal_api::task::Demand;
-use shoal_api::{Feature, ServiceId, ServiceSpec};
+use shoal_api::{Command, Feature, ServiceId, ServiceSpec};
 use shoal_builtin::placement::{ANY_INSTANCE, Filter, Needs, Target};
 use shoal_builtin::services::StartObstacle;
 use shoal_controllers::images::record::{ImageRecord, id_in};
@@ -72,6 +73,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
             Some(Definition::Job(name, new, demands)) => job(world, name, (new, demands)),
             None => Vec::new(),
         });
+        out.extend(pod_command(edit));
     }
     hosts::compare(world, out);
     secrets::compare(both, out);
@@ -81,6 +83,26 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         departed(world, out);
         out.extend(stranded_jobs(both));
     }
+}
+
+/// Warns when a pod first gets a list of arguments, to which Mesos' rule applies instead of Docker's.
+fn pod_command(edit: &Edit<'_>) -> Option<Warning> {
+    let has_arguments = |spec: &ServiceSpec| {
+        spec.containers().iter().map(|it| &it.task).any(|task| {
+            matches!(&task.command, Command::Image { arguments } if !arguments.is_empty())
+                && (task.image.as_ref()).is_some_and(|it| it.rules == Rules::Mesos)
+        })
+    };
+    let (id, new) = edit.new.as_ref()?.service()?;
+    let old = edit.old.as_ref().and_then(Definition::spec);
+    (has_arguments(new) && !old.is_some_and(has_arguments)).then(|| {
+        let message = format!(
+            "{id} is a pod, where an image without an entrypoint passes a `command` list to the first word of its own \
+             command, and cannot start if it has none"
+        );
+        let remedy = "to run the list as it is, set `image.override_entrypoint = true`";
+        (Warning::new(Code::ContainerRules, message).about_service(id)).with_remedy(remedy)
+    })
 }
 
 fn service(

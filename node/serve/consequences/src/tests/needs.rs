@@ -258,3 +258,19 @@ fn the_possible_agents_of_a_service_are_asked_for_its_host_paths() {
     cluster.apply(&both);
     assert!(asked(&mut cluster, &both).is_empty());
 }
+
+#[test]
+fn a_sidecar_that_changes_the_meaning_of_a_command_list_is_reported_once() {
+    let web = |image: &str, sidecar: &str| {
+        format!("[service.web]\nimage = {image}\ncommand = ['serve', '-v']\n{sidecar}")
+    };
+    let sidecar = "sidecars.log = { command = 'x' }";
+    let mut cluster = Cluster::new(&["a"]);
+    assert!(cluster.plan(&web("'app'", "")).is_empty());
+    let pod = web("'app'", sidecar);
+    assert_eq!(cluster.plan(&pod), ["Warning ContainerRules /web"]);
+    let overriding = web("{ name = 'app', override_entrypoint = true }", sidecar);
+    assert!(cluster.plan(&overriding).is_empty());
+    cluster.apply(&pod);
+    assert!(cluster.plan(&(pod + "\nmemory = '64MiB'")).is_empty());
+}
