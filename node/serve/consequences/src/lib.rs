@@ -87,3 +87,8 @@ pub fn standing(context: &Context<'_>, id: &ServiceId) -> Vec<Warning> {
     }
     all
 }
+
+/// The service whose restart mends a standing `loopback_split` of this service, if a restart is enough.
+pub fn stray_companion(context: &Context<'_>, id: &ServiceId) -> Option<ServiceId> {
+    connections::loopback::stray(&World::current(context), id)
+}

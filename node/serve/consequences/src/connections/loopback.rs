@@ -112,7 +112,22 @@ pub(super) fn standing(world: &World<'_>, own: &Definition<'_>) -> Option<Warnin
         words.contains("localhost") || words.contains("127.0.0.1")
     };
     let agents = BTreeSet::from_iter(all.values().filter_map(|it| it.1));
-    (agents.len() > 1 && all.iter().find(is_client)?.0 == id).then(|| split(&all, "run"))
+    let is_reported = agents.len() > 1 && all.iter().find(is_client)?.0 == id;
+    let finding = is_reported.then(|| split(&all, "run"))?;
+    Some(match stray(world, id) {
+        Some(stray) => finding.with_remedy(format!("restart {stray}, which then joins the others")),
+        None => finding,
+    })
+}
+
+/// A service of a split group that would join the others if it restarted, such as one that left during a reboot.
+pub(crate) fn stray(world: &World<'_>, id: &ServiceId) -> Option<ServiceId> {
+    let all = group(world, id, |_| false);
+    let tied = all.iter().find_map(|(id, it)| world.tied_agent(id, it.0));
+    let home = tied.or_else(|| all.values().find_map(|it| it.1))?;
+    let is_away = |id: &ServiceId| all.get(id).is_some_and(|it| it.1 != Some(home));
+    let first = all.keys().find(|it| is_away(it))?;
+    (!is_split(world, &group(world, id, is_away))).then(|| first.clone())
 }
 
 fn split(group: &Group<'_>, verb: &str) -> Warning {

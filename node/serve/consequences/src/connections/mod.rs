@@ -3,7 +3,7 @@
 //! All services of a project share a network, and most pairs never connect. A lost connection therefore counts only if the
 //! client depends on the service or its configuration names it. A `site` that separates neighbours always counts.
 
-mod loopback;
+pub(crate) mod loopback;
 mod routes;
 
 use std::cell::RefCell;

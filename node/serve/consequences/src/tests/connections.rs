@@ -98,10 +98,30 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
     );
     cluster.apply(&elsewhere);
     assert_eq!(cluster.standing("/iot/hub"), split);
+    assert_eq!(cluster.stray("/iot/hub"), None);
     assert!(
         cluster.standing("/iot/broker").is_empty()
             && cluster.plan(&(elsewhere + "cpus = 1")).is_empty()
     );
+}
+
+#[test]
+fn a_restart_mends_a_split_once_the_agent_of_the_volume_has_room() {
+    let service = |name: &str, keys: &str| {
+        format!(
+            "[service.'iot/{name}']\nimage = {{ name = 'x', docker_rules = true }}\nproject = 'iot'\n{keys}\n"
+        )
+    };
+    let mut cluster = Cluster::new(&["a", "b"]);
+    let volume = "constraints = ['hostname == b']\nvolumes = [{ path = '/data', source = 'data' }]";
+    cluster.apply(&service("store", volume));
+    cluster.apply("[service.large]\ncommand = 'x'\ncpus = 3\nconstraints = ['hostname == b']");
+    cluster.apply(&service("hub", "env.URL = 'mqtt://localhost'\ncpus = 2"));
+    assert_eq!(cluster.agents_of("/iot/hub"), ["a"]);
+    assert_eq!(cluster.stray("/iot/hub"), None);
+    cluster.commit(removal(&["/large"]));
+    cluster.run(30);
+    assert_eq!(cluster.stray("/iot/hub"), Some(id("/iot/hub")));
 }
 
 pub(super) fn with_ingress(settings: Settings) -> Change {

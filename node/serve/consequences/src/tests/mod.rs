@@ -110,6 +110,12 @@ impl Cluster {
         brief(&self.with(&Sight::default(), |it| crate::standing(it, &id(service))))
     }
 
+    fn stray(&mut self, service: &str) -> Option<shoal_api::ServiceId> {
+        self.with(&Sight::default(), |it| {
+            crate::stray_companion(it, &id(service))
+        })
+    }
+
     fn departure(&self, names: &[&str], exit: Exit) -> Departure {
         let agents = names.iter().map(|it| self.agent(it)).collect();
         Departure {

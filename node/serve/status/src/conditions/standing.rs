@@ -2,9 +2,9 @@
 
 use std::sync::Mutex;
 
-use shoal_consequences::{Context, standing};
+use shoal_consequences::{Context, standing, stray_companion};
 use shoal_v1::status::{Object, Problem, Severity};
-use shoal_v1::warning::Class;
+use shoal_v1::warning::{Class, Code};
 
 use super::{Inspector, NEIGHBOUR_CUT_OFF, ROUTE_BYPASSED, problem};
 
@@ -25,13 +25,12 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
             true => ROUTE_BYPASSED,
             false => NEIGHBOUR_CUT_OFF,
         };
-        problem(
-            Severity::Warning,
-            condition,
-            it.line(),
-            format!("shoal get {id}"),
-        )
-        .about(Object::service(id))
+        let stray = (it.code == Code::LoopbackSplit).then(|| stray_companion(&context, id));
+        let next = match stray.flatten() {
+            Some(stray) => format!("shoal restart {stray}"),
+            None => format!("shoal get {id}"),
+        };
+        problem(Severity::Warning, condition, it.line(), next).about(Object::service(id))
     });
     problems.collect()
 }
