@@ -8,6 +8,7 @@ mod layout;
 mod limits;
 mod messages;
 mod native;
+mod repertoire;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -1,0 +1,159 @@
+"""The harms that clients can see, the judge of each, and the harms that each of Shoal's findings announces."""
+
+import re
+from collections.abc import Iterable, Set
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Any
+
+from projects import Project, Service
+
+
+class Judge(StrEnum):
+    DATA = "Data"
+    SERVICE = "Service"
+    ACCESS = "Access"
+    TRUTH = "Truth"
+    REPETITION = "Repetition"
+
+
+class Kind(StrEnum):
+    LOST = "has lost acknowledged writes"
+    WRITERS = "has two writers"
+    DOWN = "lacks instances"
+    STALE = "does not run as it was last applied"
+    PORT = "does not answer at its port"
+    ROUTE = "does not answer at its route"
+    NEIGHBOUR = "does not answer its neighbour"
+    EXPOSED = "serves a protected page without credentials"
+
+
+@dataclass(frozen=True, order=True)
+class Harm:
+    """`service` and `client` are keys of services."""
+
+    kind: Kind
+    service: str
+    client: str = ""
+
+    @property
+    def judge(self) -> Judge:
+        return {Kind.LOST: Judge.DATA, Kind.WRITERS: Judge.DATA, Kind.EXPOSED: Judge.ACCESS}.get(self.kind, Judge.SERVICE)
+
+    def __str__(self) -> str:
+        return f"{self.service} {self.kind} {self.client}".strip()
+
+
+class ViolationError(Exception):
+    """`rule` is the same in every run that shows this violation."""
+
+    def __init__(self, judge: Judge, rule: str, evidence: str) -> None:
+        super().__init__(f"{judge}: {evidence}")
+        self.rule = f"{judge}: {rule}"
+
+
+def require(holds: object, judge: Judge, rule: str, evidence: object = "") -> None:
+    if not holds:
+        raise ViolationError(judge, rule, f"{rule}: {evidence}")
+
+
+def is_excused(harm: Harm, excused: Set[Harm]) -> bool:
+    """A service that stops cannot answer, and neither can the routes that it authenticates."""
+    stopped = {it.service for it in excused if it.kind == Kind.DOWN}
+    project, _, role = harm.service.partition("/")
+    needed = {harm.service, *[f"{project}/auth"] * (harm.kind == Kind.ROUTE), *[f"{project}/web"] * (role == "sidecar")}
+    return harm in excused or harm.judge == Judge.SERVICE and bool(needed & stopped)
+
+
+@dataclass(frozen=True)
+class Announcement:
+    """Excuses `harms`. If it is certain, at least one of them must occur."""
+
+    text: str
+    harms: frozenset[Harm]
+    is_certain: bool = True
+
+    def is_refuted(self, tested: Set[Harm], occurred: Set[Harm]) -> bool:
+        """Whether a client could have seen one of the harms, and has not. A service that is down has them all."""
+        down = {it.service for it in occurred if it.kind == Kind.DOWN}
+        has_occurred = any(it in occurred or it.service in down for it in self.harms)
+        return self.is_certain and bool(self.harms & tested) and not has_occurred
+
+
+# The harms that each code announces for the services and volumes that its finding names.
+CODES = {
+    "volumes_lost": [Kind.LOST],
+    "volume_replaced": [Kind.LOST],
+    "image_volume_discarded": [Kind.LOST],
+    "host_directory_left": [Kind.LOST],
+    "second_writer": [Kind.WRITERS],
+    "service_stops": [Kind.DOWN],
+    "cannot_start": [Kind.STALE],
+    "secret_missing": [Kind.STALE],
+    "route_removed": [Kind.ROUTE, Kind.PORT],
+    "route_unavailable": [Kind.ROUTE],
+    "site_changed": [Kind.ROUTE, Kind.PORT],
+    "connection_broken": [Kind.NEIGHBOUR],
+    "cut_off_by_site": [Kind.NEIGHBOUR],
+    "loopback_split": [Kind.NEIGHBOUR],
+    "route_unprotected": [Kind.EXPOSED],
+    "protection_bypassed": [Kind.EXPOSED],
+    "labels_unenforced": [Kind.EXPOSED],
+}
+
+
+def keys_by_name(projects: Iterable[Project]) -> dict[tuple[str, str], str]:
+    """The key of each service, by the kind and the name that a finding uses for it or for its rows."""
+    keys = {}
+    for service in (it for project in projects for it in project.services.values()):
+        keys["service", service.id] = service.key
+        if service.store:
+            keys |= {("volume", f"/{service.project}/{it}"): service.key for it in ("data", "dir-data", f"{service.name}.data")}
+    return keys
+
+
+def harms_to(keys: list[str], kinds: Iterable[Kind]) -> frozenset[Harm]:
+    harms = {Harm(kind, key) for kind in kinds for key in keys if kind != Kind.NEIGHBOUR}
+    pairs = {Harm(kind, server, client) for kind in kinds for server in keys for client in keys if kind == Kind.NEIGHBOUR}
+    return frozenset(harms | pairs)
+
+
+def is_named_by_file(service: Service, message: str) -> bool:
+    return f"{service.project}/compose.yaml" in message and f"services.{service.name}." in message
+
+
+def announced(findings: list[dict[str, Any]], projects: list[Project]) -> list[Announcement]:
+    """A note announces no harm, except that a protected port has another way in."""
+    keys, result = keys_by_name(projects), []
+    for finding in findings:
+        code = finding["code"]
+        if code in CODES and (finding["severity"] == "warning" or code == "protection_bypassed"):
+            named = [keys[it["kind"], it["name"]] for it in finding["objects"] if (it["kind"], it["name"]) in keys]
+            # A finding about a file names the key of its service.
+            named = named or [it.key for own in projects for it in own.services.values() if is_named_by_file(it, finding["message"])]
+            # These findings make the same statement about each of their services.
+            groups = [[it] for it in named] if code in ("service_stops", "route_removed", "volumes_lost") else [named]
+            result += [Announcement(f"{code}: {finding['message']}", harms_to(it, CODES[code])) for it in groups]
+    return result
+
+
+# Release 0.4.0 has neither dry runs nor codes. Any of these words beside a service's name counts in its favour.
+WORDS = {
+    r"empty|trash|lost|discard|stays? behind": [Kind.LOST],
+    r"writer|corrupt": [Kind.WRITERS],
+    r"stop|cannot (start|run|move|migrate)|no agent|blocked": [Kind.DOWN, Kind.STALE],
+    r"no longer|503|served": [Kind.ROUTE, Kind.PORT],
+    r"bypass|protect|password|middleware": [Kind.EXPOSED],
+}
+
+
+def announced_in_words(output: str, projects: Iterable[Project]) -> list[Announcement]:
+    services, result = [it for project in projects for it in project.services.values()], []
+    for line in output.splitlines():
+        named = [it.key for it in services if re.search(rf"{it.id}\b", line) or is_named_by_file(it, line)]
+        kinds = [kind for words, own in WORDS.items() if re.search(words, line) for kind in own]
+        harms = harms_to(named, kinds)
+        if named and re.search(r"reach|same (agent|host)", line):
+            harms |= harms_to([it.key for it in services], [Kind.NEIGHBOUR])
+        result += [Announcement(line, harms, is_certain=False)] * bool(harms)
+    return result

@@ -1,0 +1,272 @@
+"""What people do to machines and to the cluster, and the faults that they suffer."""
+
+import json
+import shutil
+import signal
+import time
+from collections.abc import Callable
+
+from draws import InapplicableError
+from driver import WAIT, Operator, weighted
+from fleet import Machine
+from harms import Harm, Judge, Kind, require
+from hosts import run
+from projects import REMOTE
+from steps_projects import next_release
+from terminal import quoted_commands
+from testbed import until
+
+MAX_AGENTS = 4
+
+
+@weighted(5)
+def drain(op: Operator) -> None:
+    machine = op.machine(op.fleet.is_agent)
+    op.judges.replaceable |= op.keys_on(machine)
+    line = f"shoal drain {machine.name} {op.draws.pick('flags', {'': 3, '--move-volumes': 2, '--safe': 1})}"
+    outcome = op.change(line, may_fail="--safe" in line)
+    if outcome.is_refused:
+        return
+    require(not op.keys_on(machine), Judge.TRUTH, "a drained machine runs a service", op.keys_on(machine))
+    if "shoal drain --move-volumes" in quoted_commands(outcome.done.stderr) and op.draws.chance("follows the remedy", 0.6):
+        op.judges.excused = {it for it in op.judges.excused if it.judge != Judge.SERVICE}
+        op.change(f"shoal drain {machine.name} --move-volumes")
+    op.terminal.must(f"shoal undrain {machine.name}")
+
+
+def suffer(op: Operator, inject: Callable[[], object], heal: Callable[[], object], seconds: float) -> None:
+    """Injects a fault, perhaps during a command, which is repeated after the fault has ended."""
+    project = op.project() if op.projects and op.draws.chance("during a command", 0.5) else None
+    if project:
+        new = next_release(op, project) if op.draws.chance("release", 0.7) else project
+        line = op.write(new) if new != project else f"shoal restart {project.name}"
+        command = op.terminal.start(f"{line} {WAIT}", project.name)
+        time.sleep(op.draws.pick("head start", [0, 0.3, 1, 2.5]))
+    op.judges.has_fault = op.judges.had_fault = True
+    inject()
+    op.judges.watch(seconds)
+    op.judges.truth()
+    heal()
+    op.judges.has_fault = False
+    if project:
+        command.wait(150)
+        op.expect(op.with_project(new))
+        op.applied.pop(project.name, None)
+        until("the command succeeds again", lambda: op.terminal.run(f"{line} --force {WAIT}", project.name).returncode == 0, 150, 5)
+
+
+def outage(op: Operator) -> float:
+    """From a blink to longer than a site or the masters wait before they replace an instance."""
+    return op.draws.pick("seconds", {0: 3, 6: 3, 35: 2})
+
+
+def allow_failovers(op: Operator) -> None:
+    for project in op.projects.values():
+        if project.services["db"].snapshots == "failover":
+            op.allow_return_to_snapshot(project, op.clients.facts.of(f"{project.name}/db")[0].machine.name)
+
+
+def act(op: Operator, what: str, machines: list[Machine], action: Callable[[Machine], object]) -> Callable[[], None]:
+    def perform() -> None:
+        op.terminal.note(f": {what} {' '.join(it.name for it in machines)}")
+        for machine in machines:
+            action(machine)
+
+    return perform
+
+
+@weighted(4)
+def reboot(op: Operator) -> None:
+    machines = [op.machine()]
+    suffer(op, act(op, "shut down", machines, Machine.shut_down), act(op, "boot", machines, Machine.boot), op.draws.pick("seconds", [0, 6]))
+
+
+@weighted(4)
+def power_cut(op: Operator) -> None:
+    first = op.machine()
+    extents = {"machine": [first], "room": [it for it in op.fleet.machines if it.is_remote == first.is_remote], "all": op.fleet.machines}
+    machines = extents[op.draws.pick("extent", {"machine": 6, "room": 2, "all": 1})]
+    allow_failovers(op)
+    suffer(op, act(op, "cut the power of", machines, Machine.power_off), act(op, "boot", machines, Machine.boot), outage(op))
+
+
+@weighted(2)
+def partition(op: Operator) -> None:
+    machines = [op.machine()]
+    allow_failovers(op)
+    suffer(op, act(op, "unplug", machines, lambda it: it.plug(False)), act(op, "plug in", machines, lambda it: it.plug(True)), outage(op))
+
+
+@weighted(2)
+def cut_uplink(op: Operator) -> None:
+    site, first = op.fleet.site, op.fleet.agents_of(REMOTE)[:1]
+    suffer(op, act(op, "cut the uplink of", first, lambda _: site.cut()), act(op, "reconnect", first, lambda _: site.heal()), outage(op))
+
+
+@weighted(2)
+def full_disk(op: Operator) -> None:
+    machines = [op.machine()]
+    allow_failovers(op)
+    fill = act(op, "fill the disk of", machines, lambda it: it.fill_disk(True))
+    suffer(op, fill, act(op, "free the disk of", machines, lambda it: it.fill_disk(False)), outage(op))
+
+
+@weighted(1)
+def take_down(op: Operator) -> None:
+    """Mesos' maintenance, which kills the machine's tasks and keeps its volumes."""
+    machine = op.machine(lambda it: it not in op.fleet.masters and not it.is_remote)
+
+    def down() -> None:
+        op.terminal.must(f"shoal maintenance schedule {machine.name}")
+        op.terminal.must(f"shoal maintenance down {machine.name}")
+        until("the machine's tasks have exited", lambda: not op.keys_on(machine), 60)
+        act(op, "switch off", [machine], Machine.power_off)()
+
+    def up() -> None:
+        op.terminal.must(f"shoal maintenance up {machine.name}")
+        act(op, "boot", [machine], Machine.boot)()
+
+    allow_failovers(op)
+    suffer(op, down, up, 6)
+
+
+@weighted(2)
+def restart_node(op: Operator) -> None:
+    """Tasks outlive their node, so this excuses nothing."""
+    machine, how = op.machine(), op.draws.pick("signal", [signal.SIGTERM, signal.SIGKILL])
+    act(op, f"restart with {how.name} the node of", [machine], lambda it: it.restart_node(how))()
+    op.judges.watch(2)
+
+
+def join(op: Operator, machine: Machine, roles: str) -> None:
+    token = op.terminal.must(f"shoal cluster token create {f'--site {REMOTE}' if machine.is_remote else f'--roles {roles}'}")
+    for name in op.projects:
+        (machine.disk / "srv" / name).mkdir(exist_ok=True)
+    act(op, f"join as {roles}", [machine], lambda it: op.fleet.enrol(it, roles, token))()
+    if "agent" in roles:
+        op.terminal.must(f"shoal cluster token revoke {token.split('_')[3]}")
+
+
+@weighted(1.5)
+def add_machine(op: Operator) -> None:
+    site = op.draws.pick("site", [it for it in ("", REMOTE) if len(op.fleet.agents_of(it)) < MAX_AGENTS])
+    join(op, op.fleet.add(site == REMOTE), "agent")
+    if op.draws.chance("rebalances", 0.5):
+        op.judges.replaceable |= {it.key for own in op.projects.values() for it in own.servers() if not it.store}
+        op.terminal.must(f"shoal rebalance {WAIT}")
+
+
+@weighted(2.5)
+def replace_machine(op: Operator) -> None:
+    """A machine is drained or dies, is removed from the cluster, and gets a successor."""
+    fleet = op.fleet
+    machine = op.machine(lambda it: it not in fleet.masters or len(fleet.masters) > 1)
+    is_master, is_agent = machine in fleet.masters, fleet.is_agent(machine)
+    successor = fleet.add(machine.is_remote)
+    if not is_master:
+        join(op, successor, "agent")
+    if is_agent and op.draws.chance("drains it", 0.5):
+        op.judges.replaceable |= op.keys_on(machine)
+        op.change(f"shoal drain {machine.name} --move-volumes")
+    for project in op.projects.values():
+        if f"{project.name}/db" in op.keys_on(machine) and project.services["db"].snapshots:
+            op.allow_return_to_snapshot(project, machine.name)
+    op.judges.has_fault = op.judges.had_fault = True
+    act(op, "scrap", [machine], fleet.retire)()
+    if is_master:
+        fleet.masters.remove(machine)
+    op.judges.watch(op.draws.pick("seconds", [4, 12]))
+    op.judges.truth()
+    if is_master or op.draws.chance("evicts it", 0.4):
+        op.change(f"shoal cluster evict --yes {machine.name}")
+    else:
+        op.change(f"shoal gone --yes {machine.name}")
+    if is_master:
+        fleet.masters.append(successor)
+        join(op, successor, fleet.master_roles)
+    op.judges.has_fault = False
+
+
+@weighted(1.5)
+def restore_masters(op: Operator) -> None:
+    """All masters lose their disks, perhaps after a release that the backup lacks."""
+    fleet, projects = op.fleet, op.projects
+    if fleet.master_roles != "master":
+        raise InapplicableError
+    backup = fleet.directory / f"files/masters-{op.number}.backup"
+    op.terminal.must(f"shoal backup {backup.name}")
+    secrets = dict(op.secrets)
+    if projects and op.draws.chance("release", 0.5):
+        op.apply(next_release(op, project := op.project()))
+        del op.applied[project.name]
+
+    def reinstall(machine: Machine) -> None:
+        machine.power_off()
+        machine.wipe()
+        machine.binary = fleet.binary
+        machine.power_on()
+
+    first, *others = masters = fleet.named([it.name for it in fleet.masters])
+    act(op, "wipe", masters, reinstall)()
+    op.terminal.note(f"shoal cluster restore {backup.name} --recovery-key recovery.key")
+    first.enrol("master", "restore", str(backup), "--recovery-key", str(fleet.directory / "recovery.key"))
+    until("the restore has written a context", (first.directory / "admin.toml").exists, 60)
+    fleet.keep_credentials()
+    until("the master has a leader", lambda: op.terminal.read("shoal status").get("nodes", {}).get("leader"), 120, 1)
+    for machine in others:
+        join(op, machine, "master")
+    op.secrets = secrets
+    op.expect(projects)
+    op.judges.service()
+
+
+@weighted(0.5)
+def upgrade(op: Operator) -> None:
+    """Rolls out the binary under test, with a new digest. No task may restart."""
+    file = op.fleet.directory / "files/shoal"
+    file.unlink(missing_ok=True)
+    shutil.copy(op.next_binary, file)
+    with file.open("a") as output:
+        output.write(str(op.number))
+    version = json.loads(run(file, "version", "-o", "json"))["version"]
+    run("minisign", "-S", "-s", op.fleet.key, "-m", file, "-t", f"shoal {version}")
+    command = op.terminal.start("shoal upgrade apply shoal --healthy-for 2s --wait")
+    deadline = time.monotonic() + 900
+    while command.poll() is None and time.monotonic() < deadline:
+        op.judges.watch()
+    require(command.poll() == 0, Judge.SERVICE, "an upgrade fails", op.terminal.read("shoal upgrade status"))
+    op.fleet.binary = op.next_binary
+    op.read_manual()
+    op.terminal.must("shoal upgrade finalize")
+    op.applied.clear()
+
+
+@weighted(1)
+def switch_ingress(op: Operator) -> None:
+    op.clients.has_ingress = False
+    op.change("shoal ingress disable", asked={Harm(Kind.ROUTE, key) for it in op.projects.values() for key in it.keys})
+    op.change("shoal ingress enable")
+    op.clients.has_ingress = True
+
+
+@weighted(5)
+def chore(op: Operator) -> None:
+    """Administration that no client may notice."""
+    agent, number = op.machine(op.fleet.is_agent).name, op.number
+    secured = [it for project in op.projects.values() for it in project.servers() if it.route == "tls"]
+    chores = [
+        (f"shoal cordon {agent}", f"shoal uncordon {agent}"),
+        (f"shoal maintenance schedule --in 3600 {agent}", f"shoal maintenance cancel {agent}"),
+        (f"shoal kv put /chores/{number} done", f"shoal lock chores-{number} -- true", f"shoal kv delete /chores/{number}"),
+        ("shoal quota set batch --limit cpus:1", "shoal weights set batch 2", "shoal quota remove batch"),
+        (f"shoal team set /team{number} --max-priority 5", f"shoal team remove /team{number}"),
+        (f"shoal site set {REMOTE} --bandwidth 50MiB", f"shoal site set {REMOTE} --bandwidth unlimited"),
+        ("shoal image load spare:1.tar", "shoal run --image spare:1 -- true", "shoal image remove spare:1"),
+        (f"shoal event chore {number}", f"shoal tags --set chore={number}"),
+        ("shoal cluster rotate-gossip-key",),
+        ("shoal cluster rotate-ca",),
+        *[(f"shoal ingress renew {it.hostname}",) for it in secured[:1]],
+        *[("shoal quorum transfer",)] * (len(op.fleet.masters) > 1),
+    ]
+    for line in chores[op.draws.pick("chore", range(len(chores)))]:
+        op.terminal.must(line)

@@ -1,0 +1,357 @@
+"""What people do to their applications, on purpose and by mistake."""
+
+import signal
+import time
+from dataclasses import replace
+
+from draws import InapplicableError
+from driver import WAIT, Operator, weighted
+from files import USERS
+from harms import Harm, Judge, Kind, require
+from projects import FLAWS, Project, Service, edited, generate, released
+from terminal import Done, quoted_commands
+from testbed import until
+
+MAX_PROJECTS = 3
+# The stores that `docker compose down -v` discards, and Shoal's own kind.
+VOLUMES = ("named", "anonymous", "image", "sized")
+
+
+def create_token(op: Operator, project: Project) -> None:
+    needs_host = project.form == "compose" and (project.network == "host" or project.services["db"].store == "host")
+    grants = f"--allow-{'' if needs_host else 'container-'}root --publish-ports {project.port('db')}-{project.port('job')}"
+    (op.fleet.directory / f"files/{project.name}.toml").unlink(missing_ok=True)
+    flags = f"--role deployer --prefix /{project.name} {grants} --context-file {project.name}.toml"
+    op.terminal.must(f"shoal token create {project.name}-{op.number} {flags}")
+    op.terminal.tokens.add(project.name)
+
+
+def stops_in(done: Done) -> list[str]:
+    """A project stops only after its services with sized volumes, which the refusal names."""
+    return [it for it in quoted_commands(done.stderr) if done.returncode and it.startswith("shoal stop /")]
+
+
+def discard(op: Operator, project: Project) -> None:
+    database = f"{project.name}/db"
+    op.judges.excused |= {Harm(Kind.LOST, database)}
+    op.judges.replaceable |= project.keys
+    op.expect({name: it for name, it in op.projects.items() if name != project.name})
+    line = f"shoal stop -v --force {WAIT} {project.name}"
+    if first := stops_in(op.terminal.run(line, project.name)):
+        op.terminal.follow(f"{first[0]} --force {WAIT}")
+        op.terminal.run(line, project.name)
+    until("the project's processes have exited", lambda: not project.keys & {it.key for it in op.judges.watch().processes}, 30)
+    op.terminal.must(f"shoal secret delete {project.name}/users")
+    op.clients.acknowledged.pop(database, None)
+
+
+@weighted(12)
+def create(op: Operator) -> None:
+    if len(op.projects) >= MAX_PROJECTS:
+        raise InapplicableError
+    project = generate(op.draws, op.number, op.fleet.sites)
+    for machine in op.fleet.machines:
+        (machine.disk / "srv" / project.name).mkdir()
+    if project.services["db"].store == "directory" and op.draws.chance("existing data", 0.5):
+        op.terminal.write(f"{project.name}/data/rows", "row-imported\n")
+        op.clients.acknowledged[f"{project.name}/db"] = {"row-imported": (0, 0)}
+    if op.draws.chance("token", 0.5):
+        create_token(op, project)
+    if not op.apply(project, may_fail=True).is_clean:
+        discard(op, project)
+
+
+@weighted(4)
+def remove(op: Operator) -> None:
+    if len(op.projects) < 2:
+        raise InapplicableError
+    discard(op, op.project())
+
+
+def try_out(op: Operator, old: Project, new: Project, flags: str = "") -> None:
+    """Applies a file, and returns to the old one if the new one does harm."""
+    outcome = op.apply(new, flags, may_fail=True)
+    if not outcome.is_clean and not outcome.is_refused:
+        op.apply(old, f"--force {flags}")
+
+
+@weighted(22)
+def edit(op: Operator) -> None:
+    project = op.project()
+    try_out(op, project, edited(op.draws, project, op.fleet.sites))
+
+
+@weighted(3)
+def reshape(op: Operator) -> None:
+    """Adds a service to the file, or removes one."""
+    project = op.project(lambda it: it.network != "host" and it.form == "compose")
+    role = op.draws.pick("role", ["worker", "proxy", "sidecar", "seed", "migrate"])
+    added = {**project.services, role: Service(project.name, role, role, op.number, site=project.services["db"].site)}
+    try_out(op, project, project.without(role) if role in project.services else replace(project, services=added), "--remove-orphans")
+
+
+def next_release(op: Operator, project: Project) -> Project:
+    return released(op.draws, project, op.number)
+
+
+@weighted(5)
+def release(op: Operator) -> None:
+    op.apply(next_release(op, op.project()))
+
+
+@weighted(2)
+def release_canary(op: Operator) -> None:
+    project = op.project(lambda it: it.count("web") > 1 and it.services["web"].port != "fixed")
+    new, web = project.edit("web", release=op.number), project.services["web"]
+    if project.name not in op.applied:
+        op.apply(project)
+    op.terminal.must(f"{op.write(new)} --canaries 1", project.name)
+    op.judges.excused.add(Harm(Kind.STALE, web.key))
+    until("the canary awaits its promotion", lambda: any(it["condition"] == "rollout_waiting" for it in op.judges.problems()), 60, 1)
+    releases = sorted(it.release for it in op.judges.service({Harm(Kind.STALE, f"{project.name}/sidecar")}).of(web.key))
+    require(releases.count(op.number) == 1, Judge.TRUTH, "a release has another number of canaries", releases)
+    op.judges.excused.clear()
+    op.change(f"shoal promote {web.id}", new, spares=project.keys - {web.key, f"{project.name}/sidecar"})
+
+
+@weighted(5)
+def apply_again(op: Operator) -> None:
+    project = op.project()
+    if project.name not in op.applied:
+        op.apply(project)
+        op.judges.conclude()
+        op.begin(op.number, op.draws)
+    op.apply(project)
+
+
+@weighted(4)
+def rename(op: Operator) -> None:
+    project = op.project(lambda it: it.form == "compose")
+    service = project.services[op.draws.pick("role", {it: 3 if it == "db" else 1 for it in project.targets()})]
+    new = project.edit(service.role, name=f"{service.role}-{op.number}")
+    if op.draws.chance("forgets the orphan", 0.5):
+        # The orphan keeps running. It is another database if the volume belongs to the service's name.
+        asked = {Harm(Kind.STALE, it) for it in (service.key, f"{project.name}/sidecar")}
+        asked |= {Harm(Kind.WRITERS, service.key)} if service.store in ("anonymous", "image") else set()
+        outcome = op.apply(new, may_fail=True, asked=asked)
+        require("--remove-orphans" in outcome.done.stderr, Judge.TRUTH, "an orphan is not mentioned", outcome.done.stderr)
+    op.apply(new, "--remove-orphans --force")
+
+
+@weighted(7)
+def scale(op: Operator) -> None:
+    project = op.project()
+    service = project.services[op.draws.pick("role", project.targets())]
+    # Each instance has its own sized volume, and so would be another database.
+    is_single = service.store == "sized" or project.network == "host" and project.form == "compose" and not service.store
+    count = op.draws.pick("count", {it: 3 if it == 2 else 1 for it in ([0] if is_single else range(4)) if it != service.instances})
+    spares = project.keys - {service.key, *[f"{project.name}/sidecar"] * (service.role == "web")}
+    line, new = f"shoal scale {service.id} {count}", project.edit(service.role, instances=count)
+    outcome = op.change(line, new, may_fail=True, spares=spares)
+    if outcome.is_refused and "--allow-second-writer" in outcome.done.stderr and op.draws.chance("insists", 0.3):
+        outcome = op.change(f"{line} --allow-second-writer", new, may_fail=True, spares=spares)
+    if not outcome.is_refused and (not outcome.is_clean or count == 0 or service.store or service.has_container_name):
+        op.change(f"shoal scale --force {service.id} {service.instances}", project, spares=spares)
+
+
+@weighted(3)
+def restart(op: Operator) -> None:
+    project = op.project()
+    roles = project.targets() if op.draws.chance("project", 0.4) else [op.draws.pick("role", project.targets())]
+    keys = {project.services[it].key for it in roles}
+    old = [it for it in op.clients.facts.processes if it.key in keys]
+    target = project.services[roles[0]].id if len(roles) == 1 else project.name
+    op.change(f"shoal restart {target}", project, spares=project.keys - keys - {f"{project.name}/sidecar"})
+    op.judges.settle()
+    require(not any(it.exists() for it in old), Judge.TRUTH, "`restart` leaves an old process", target)
+
+
+@weighted(4)
+def roll_back(op: Operator) -> None:
+    project = op.project()
+    if project.name not in op.applied:
+        op.apply(project)
+    role = op.draws.pick("role", project.targets())
+    # A secret keeps its latest value through a rollback.
+    op.apply(project.edit(role, release=op.number, **{"content": op.number} if project.services[role].mount != "secret" else {}))
+    op.change(f"shoal rollback {project.name if op.draws.chance('project', 0.5) else project.services[role].id}", project)
+
+
+@weighted(2)
+def suspend(op: Operator) -> None:
+    project = op.project()
+    op.change(f"shoal suspend {project.name}", replace(project, is_stopped=True))
+    left = [it.key for it in op.judges.watch().processes if it.key in project.keys]
+    require(not left, Judge.TRUTH, "`suspend --wait` leaves a process", left)
+    op.change(f"shoal resume {project.name}", project)
+
+
+@weighted(5)
+def stop(op: Operator) -> None:
+    """Stops a project and applies it again. Data that went to the trash comes back by the printed remedy."""
+    project = op.project()
+    database, flags = project.services["db"], op.draws.pick("flags", {"": 1, "-v": 2})
+    asked = {Harm(Kind.LOST, database.key)} if flags and database.store in VOLUMES else set()
+    line, stopped = f"shoal stop {flags} {project.name}", replace(project, is_stopped=True)
+    done = op.change(line, stopped, may_fail=database.store == "sized", asked=asked).done
+    if first := stops_in(done):
+        done = op.change(first[0], project.edit("db", instances=0)).done
+        op.change(line, stopped)
+    rows = set(op.clients.acknowledged[database.key])
+    op.apply(project)
+    lists = [it for it in quoted_commands(done.stderr) if it.startswith("shoal trash list") and "-cache" not in it]
+    if lists and op.draws.chance("regrets it", 0.6):
+        entries = op.terminal.read(lists[0]).get("entries")
+        require(entries, Judge.TRUTH, "a printed remedy fails", f"`{lists[0]}` lists nothing")
+        op.change(f"shoal scale {database.id} 0", project.edit("db", instances=0))
+        op.terminal.follow(f"shoal trash restore {max(entries, key=lambda it: it['expires'])['id']}")
+        op.change(f"shoal scale {database.id} 1", project)
+        require(rows <= set(op.clients.rows(database.key)), Judge.DATA, "the trash has not returned the rows", database.key)
+
+
+@weighted(5)
+def mistake(op: Operator) -> None:
+    """Applies a flawed definition, and then follows the hint or corrects the file."""
+    project = op.project()
+    service, flaw = project.services[op.draws.pick("role", project.targets())], op.draws.pick("flaw", FLAWS)
+    if project.name not in op.applied:
+        op.apply(project)
+    # Shoal cannot tell that a program listens on another port unless the definition names one.
+    asked = {Harm(Kind.DOWN, service.key)} if flaw == "wrong_port" else set()
+    outcome = op.apply(project.edit(service.role, flaw=flaw, release=op.number), may_fail=True, asked=asked)
+    require(outcome.done.returncode or flaw == "wrong_port", Judge.TRUTH, "a release that cannot run exits with 0", flaw)
+    if outcome.is_refused:
+        return
+    op.judges.truth()
+    remedies = [it for it in quoted_commands(outcome.done.stderr) if it.startswith("shoal rollback")]
+    if remedies and op.draws.chance("follows the hint", 0.7):
+        op.terminal.follow(remedies[0])
+    else:
+        op.apply(project, "--force")
+
+
+@weighted(2)
+def slip(op: Operator) -> None:
+    """Types a command that must be refused."""
+    project = op.project()
+    database = project.services["db"]
+    lines = [f"shoal restart {project.name}/unknown", f"shoal rollback {database.id} 999", "shoal drain unknown"]
+    lines += [f"shoal volumes remove {project.name}/data"] * (database.store == "named")
+    lines += [f"shoal secret delete {it.key}-key" for it in project.servers() if it.mount == "secret"]
+    lines += ["shoal image remove app:1"] * (project.form == "compose")
+    lines += [f"shoal volumes restore {database.id}", f"shoal volumes import {database.id} app:1.tar"]
+    op.refused(op.draws.pick("line", lines))
+
+
+@weighted(4)
+def interrupt(op: Operator) -> None:
+    """Kills a command. The project must then be wholly old or wholly new, and the command must work again."""
+    project = op.project()
+    new = op.draws.pick("command", {"release": 3, "suspend": 1}) == "release" and next_release(op, project)
+    new = new or replace(project, is_stopped=True)
+    line = f"shoal suspend {project.name}" if new.is_stopped else op.write(new)
+    models = [op.projects, op.with_project(new)]
+    op.judges.replaceable |= project.keys
+    op.applied.pop(project.name, None)
+    op.expect(models[1])
+    command = op.terminal.start(f"{line} {WAIT}", project.name)
+    time.sleep(delay := op.draws.pick("delay", [0.05, 0.15, 0.3, 0.6, 1.5]))
+    command.send_signal(how := op.draws.pick("signal", [signal.SIGINT, signal.SIGKILL]))
+    op.terminal.note(f"sleep {delay}; kill -{how.name} $!")
+    command.wait(30)
+    deadline = time.monotonic() + 60
+    while failing := min((op.clients.observe(it).failing for it in models), key=len):
+        require(time.monotonic() < deadline, Judge.SERVICE, "an interrupted command leaves half a change", sorted(map(str, failing)))
+        op.judges.watch()
+    op.change(f"{line} --force", new)
+    if new.is_stopped:
+        op.change(f"shoal resume {project.name}", project)
+
+
+@weighted(2)
+def change_secret(op: Operator) -> None:
+    """The services that use a secret restart with its new value."""
+    project = op.project(lambda it: any(own.mount == "secret" for own in it.servers()))
+    service = project.services[op.draws.pick("role", [it.role for it in project.servers() if it.mount == "secret"])]
+    new = project.edit(service.role, content=op.number)
+    op.judges.replaceable |= {service.key, f"{project.name}/sidecar"}
+    op.applied.pop(project.name, None)
+    op.write(new)
+    if project.form == "compose":
+        op.terminal.must(f"shoal secret set {service.key}-key --file {service.key}/app.conf", project.name)
+    op.expect(op.with_project(new))
+
+
+@weighted(3)
+def change_password(op: Operator) -> None:
+    project = op.project(lambda it: any(own.is_protected and own.guard == "password" for own in it.servers()))
+    new = replace(project, password=next(it for it in USERS if it != project.password))
+    if op.draws.chance("deletes it first", 0.3):
+        op.change(f"shoal secret delete --force {project.name}/users")
+        del op.secrets[f"{project.name}/users"]
+    op.set_secret(f"{project.name}/users", USERS[new.password])
+    op.expect(op.with_project(new))
+    op.judges.settle()
+    admitted = op.clients.admitted(project)
+    require(not admitted, Judge.ACCESS, "the old password still works", admitted)
+
+
+@weighted(2)
+def rotate_token(op: Operator) -> None:
+    project = op.project(lambda it: it.name in op.terminal.tokens)
+    old = op.terminal.read(f"shoal --context ./{project.name}.toml token whoami")["name"]
+    (op.fleet.directory / f"files/{project.name}.toml").rename(op.fleet.directory / "files/old.toml")
+    create_token(op, project)
+    op.terminal.must(f"shoal token extend {project.name}-{op.number} --ttl 100d")
+    op.terminal.must(f"shoal token revoke {old}")
+    op.refused(f"shoal --context ./old.toml restart {project.name}")
+
+
+@weighted(3)
+def run_job(op: Operator) -> None:
+    project = op.project(lambda it: "job" in it.services and it.services["db"].site == "")
+    job, row = f"{project.name}_job", f"ran-{project.name}/job"
+    before = op.clients.rows(f"{project.name}/db").count(row)
+    preludes = [[], [f"shoal job disable {job}", f"shoal job enable {job}"], ["shoal job pause", "shoal job resume"]]
+    for line in (preludes + [[f"shoal job remove {job}"]])[index := op.draws.pick("prelude", range(4))]:
+        op.terminal.must(line)
+    if index == len(preludes):
+        op.apply(project)
+    op.terminal.must(f"shoal job run --wait {job}", project.name)
+    runs = op.clients.rows(f"{project.name}/db").count(row) - before
+    require(runs == 1, Judge.REPETITION, "a job's run does not write once", runs)
+
+
+@weighted(1)
+def pause_release(op: Operator) -> None:
+    project = op.project(lambda it: it.name in op.applied)
+    new = project.edit(role := op.draws.pick("role", project.targets()), release=op.number)
+    op.terminal.must(op.write(new), project.name)
+    op.judges.replaceable |= {project.services[role].key, f"{project.name}/sidecar"}
+    # The deployment may have ended already.
+    if op.terminal.run(f"shoal pause {project.services[role].id}", project.name).returncode == 0:
+        op.judges.watch(2)
+        op.terminal.must(f"shoal resume {project.services[role].id}", project.name)
+    op.expect(op.with_project(new))
+    op.applied[project.name] = new
+
+
+@weighted(1)
+def look_inside(op: Operator) -> None:
+    project = op.project(lambda it: it.form == "compose")
+    service = project.services[op.draws.pick("role", project.targets())]
+    op.terminal.write("note", text := f"note-{op.number}")
+    op.terminal.must(f"shoal cp note {service.id[1:]}:/tmp/note", project.name)
+    shown = op.terminal.must(f"shoal exec {service.id} -- cat /tmp/note", project.name)
+    require(shown == text, Judge.TRUTH, "`cp` has not copied the file", shown)
+
+
+@weighted(2)
+def kill_instance(op: Operator) -> None:
+    project = op.project()
+    service = project.services[op.draws.pick("role", project.targets())]
+    tasks = [it["id"] for it in op.terminal.read("shoal tasks")["tasks"] if it["service"] == service.id and not it["terminal"]]
+    op.judges.replaceable |= {service.key, f"{project.name}/sidecar"}
+    old = op.clients.facts.of(service.key)
+    op.terminal.must(f"shoal kill {min(tasks)}")
+    until("the task has exited", lambda: not all(it.exists() for it in old) or service.role == "web" and "sidecar" in project.services, 60)
