@@ -39,6 +39,11 @@ pub trait Fleet {
         true
     }
 
+    /// Whether the format level applies constraints to the target of a named volume that has moved before.
+    fn checks_every_move(&self) -> bool {
+        true
+    }
+
     /// Whether a service's file sets `replace_after` or `give_up_after`. The compiled form cannot tell zero from the default.
     fn sets_unreachable_timers(&self, _spec: &shoal_api::ServiceSpec) -> bool {
         false

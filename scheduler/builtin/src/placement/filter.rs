@@ -33,6 +33,8 @@ pub struct Filter<'a> {
     /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
     /// constraints that exclude that agent.
     follows_move: bool,
+    /// Whether that exception holds only for the agent that has the volume, and not for the target of another move.
+    checks_every_move: bool,
     /// The agent that has the service's host directories, if it stays with them.
     directory_agent: Option<AgentId>,
     has_host_ports: bool,
@@ -64,6 +66,7 @@ impl<'a> Filter<'a> {
             },
             follows_move: needs.service.is_some()
                 && needs.volumes.iter().any(|it| was_moved(&it.name)),
+            checks_every_move: fleet.checks_every_move(),
             is_system: (needs.service).is_some_and(|spec| spec.kind == ServiceKind::Everywhere),
             has_host_ports: fleet.has_host_ports(),
             directory_agent: None,
@@ -163,8 +166,10 @@ impl<'a> Filter<'a> {
             (self.directory_agent.is_some_and(|it| it != agent)).then_some(Obstacle::HostDirectory),
         ];
         let constraints = self.spread.obstacles(info, is_rebalanced);
+        let follows = self.follows_move
+            && !(self.checks_every_move && self.volumes.obstacle(agent).is_some());
         let constraints =
-            constraints.filter(|it| !(self.follows_move && matches!(it, Obstacle::Mismatch(_))));
+            constraints.filter(move |it| !(follows && matches!(it, Obstacle::Mismatch(_))));
         own.into_iter().flatten().chain(constraints)
     }
 

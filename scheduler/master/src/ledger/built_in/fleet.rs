@@ -88,6 +88,10 @@ impl Fleet for Agents<'_> {
         (shoal_workload::Decoded::of(spec).native()).is_some_and(|it| it.sets_unreachable_timers)
     }
 
+    fn checks_every_move(&self) -> bool {
+        self.level.supports(Feature::StartChecks)
+    }
+
     fn checks_host_pid(&self) -> bool {
         self.level.supports(Feature::HostPidPermissions)
     }

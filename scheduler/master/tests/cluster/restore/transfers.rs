@@ -178,6 +178,26 @@ fn a_constraint_can_change_only_after_the_move() {
 }
 
 #[test]
+fn constraints_still_choose_the_target_of_a_named_volume_that_has_moved() {
+    let mut world = World::new();
+    let mut spec = volumes::sharing(&["/data"], 1);
+    spec.task.constraints = only_on("a0", 1).task.constraints;
+    world.apply(spec);
+    let subject = Subject::Named("/data".to_owned());
+    for to in [1, 0] {
+        let mut start = Start::of_move(subject.clone(), world.id_of(to));
+        start.ignore_constraints = to == 1;
+        world.command(transfers::start(start));
+        world.succeed(2);
+        world.pass(3);
+        assert_eq!(world.running()[to], 1);
+    }
+    let start = Start::of_move(subject.clone(), world.id_of(1));
+    world.assert_refused(transfers::start(start), "--ignore-constraints");
+    assert!(world.state().choose_target(&subject).is_err());
+}
+
+#[test]
 fn a_restore_needs_a_confirmation_and_trashes_the_copy_that_returns() {
     let mut world = World::with_database();
     world.assert_refused(world.restore_command(true), "is connected");
