@@ -36,6 +36,20 @@ pub struct StoredDefinition {
 pub struct Rollouts {
     /// Ordered by service id.
     pub rollouts: Vec<Rollout>,
+    /// The restarts for changed secrets that have not succeeded yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub secret_restarts: Vec<SecretRestart>,
+}
+
+/// The restart of a service for the new value of a secret.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SecretRestart {
+    /// The service id.
+    pub service: String,
+    /// The full name of the secret.
+    pub secret: String,
+    /// Whether it has failed, so that the service keeps an earlier value. Otherwise it is due or in progress.
+    pub rolled_back: bool,
 }
 
 /// The retained versions of a service, newest first.

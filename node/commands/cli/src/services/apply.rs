@@ -79,9 +79,13 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         wait: flags.change.wait && saved.is_ok(),
         ..flags.change
     };
-    let mut failures = Vec::from_iter(saved.err());
+    let (mut failures, began) = (Vec::from_iter(saved.err()), Instant::now());
     for position in 0..run.saved.len() {
         failures.extend(run.report(form, change, position).err());
+    }
+    if change.wait && failures.is_empty() {
+        let timeout = change.timeout.saturating_sub(began.elapsed());
+        failures.extend(preparation.await_restarts(client, timeout).err());
     }
     for (one, applied) in run.rollouts {
         // The rollout of a dependent service does not pass one that has paused.

@@ -1,5 +1,7 @@
 //! The secrets and the initial data of a Compose project, which `apply`, `plan` and `diff` compare with the cluster.
 
+use std::time::Duration;
+
 use shoal_client::client::Client;
 use shoal_client::secrets::{Revealed, SecretName, SecretValue};
 use shoal_host::failure::{Exit, Failure};
@@ -66,6 +68,15 @@ impl<'a> Preparation<'a> {
             secrets.push((name, value));
         }
         Ok(Preparation { secrets, uploads })
+    }
+
+    /// Waits until the services that use its changed secrets have restarted.
+    pub fn await_restarts(&self, client: &Client, timeout: Duration) -> Result<(), Failure> {
+        let names = Vec::from_iter(self.secrets.iter().map(|it| it.0.as_str()));
+        match names.is_empty() {
+            true => Ok(()),
+            false => super::wait::secret_restarts(client, &names, timeout),
+        }
     }
 
     /// Whether a directory must be copied into a new volume.

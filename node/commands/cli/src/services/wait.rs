@@ -39,6 +39,49 @@ pub(super) fn wait(client: &Client, deployment: &str, timeout: Duration) -> Resu
     })
 }
 
+/// Waits until the services that use these changed secrets have restarted.
+///
+/// # Errors
+/// A restart was rolled back, or has not ended in time.
+pub(super) fn secret_restarts(
+    client: &Client,
+    secrets: &[&str],
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let (began, mut line) = (Instant::now(), Line::default());
+    loop {
+        let is_late = began.elapsed() >= timeout;
+        let mut open = match client.get(ROLLOUTS_PATH) {
+            // The next leader continues the restarts.
+            Err(failure) if failure.exit == Exit::NoMaster && !is_late => {
+                sleep(POLL);
+                continue;
+            }
+            response => parse::<Rollouts>(response?)?.secret_restarts,
+        };
+        open.retain(|it| secrets.contains(&it.secret.as_str()));
+        let Some(first) = open.iter().max_by_key(|it| it.rolled_back) else {
+            return Ok(());
+        };
+        let subject = format!(
+            "the restart of {} for the secret {}",
+            first.service, first.secret
+        );
+        let hint = format!("`shoal status {}` shows its state", first.service);
+        if first.rolled_back {
+            let why = format!("{subject} failed, so the service keeps the earlier value");
+            return Err(failed(why, &hint));
+        } else if is_late {
+            return Err(failed(
+                format!("timed out waiting for {subject}, which continues"),
+                &hint,
+            ));
+        }
+        line.show(&subject, began.elapsed());
+        sleep(POLL);
+    }
+}
+
 /// `None` if no task has failed, or its logs are empty or not permitted.
 fn last_output(client: &Client, deployment: &str) -> Option<String> {
     let row: Deployment = parse(client.get(&format!("{PATH}/{deployment}")).ok()?).ok()?;

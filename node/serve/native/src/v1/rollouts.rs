@@ -6,7 +6,7 @@ use http::StatusCode;
 use shoal_api::service::DeploymentId;
 use shoal_api::{ServiceId, Timestamp};
 use shoal_builtin::extension::protection;
-use shoal_builtin::services::{Revision, ServiceRow};
+use shoal_builtin::services::{Revision, SecretFallback, ServiceRow};
 use shoal_consequences::releases;
 use shoal_controllers::updates::progress::{of_deployment, rollout};
 use shoal_controllers::updates::unhealthy;
@@ -14,11 +14,24 @@ use shoal_http::reply::{self, Reply};
 use shoal_marathon::format_indexes;
 use shoal_master::View;
 use shoal_serve_core::visibility::Seen;
-use shoal_v1::rollouts::{History, Rollout, Rollouts, StoredDefinition, Version};
+use shoal_v1::rollouts::{History, Rollout, Rollouts, SecretRestart, StoredDefinition, Version};
 
 use super::apply::rollback;
 use super::deployments::unknown;
 use super::{Call, Outcome, listing};
+
+fn secret_restarts(view: &View) -> Vec<SecretRestart> {
+    let records = view.state.records.list::<SecretFallback>();
+    let all = records.filter_map(|(name, record)| {
+        let (service, secret) = name.split_once('@')?;
+        Some(SecretRestart {
+            service: service.to_owned(),
+            secret: format!("/{secret}"),
+            rolled_back: record.pinned.is_some(),
+        })
+    });
+    all.collect()
+}
 
 impl Call<'_> {
     pub(super) async fn rollouts(&self) -> Outcome {
@@ -48,7 +61,12 @@ impl Call<'_> {
                     ..rollout
                 }
             }));
-            Rollouts { rollouts }
+            let mut secret_restarts = secret_restarts(view);
+            secret_restarts.retain(|it| rollouts.iter().any(|own| own.service == it.service));
+            Rollouts {
+                rollouts,
+                secret_restarts,
+            }
         })
         .await
     }
