@@ -189,7 +189,7 @@ pub(crate) fn full_name(name: &str) -> Option<String> {
     Some(name.parse::<SecretName>().ok()?.to_string())
 }
 
-fn member_suffix(site: &str) -> String {
+pub(crate) fn member_suffix(site: &str) -> String {
     format!("/{}", site.to_ascii_lowercase().replace('_', "-"))
 }
 

@@ -12,7 +12,7 @@ use shoal_secrets::references::password_files;
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 
-use crate::definition::{Definition, full_name};
+use crate::definition::{Definition, Id, full_name, member_suffix};
 use crate::index::Link;
 use crate::limits::TRAFFIC_AGENTS;
 use crate::world::{Comparison, World};
@@ -77,6 +77,25 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         out.extend(invalid_passwords(world, id, spec));
         out.extend(new_failures(both, new));
     }
+    let edited = both
+        .edits
+        .iter()
+        .filter_map(|it| it.new.as_ref().or(it.old.as_ref())?.service());
+    let mut routed = BTreeSet::new();
+    for (id, _) in edited {
+        let clients = world.linked(&Link::Dependency(id.clone()));
+        routed.extend(
+            clients
+                .iter()
+                .map(Definition::id)
+                .chain([Id::Service(id.clone())]),
+        );
+    }
+    out.extend(
+        routed
+            .iter()
+            .filter_map(|it| missing_approver(both, &world.get(it)?)),
+    );
     if world.change.ingress.is_some() {
         out.extend(
             world
@@ -144,6 +163,48 @@ fn invalid_passwords(world: &World<'_>, id: &ServiceId, spec: &ServiceSpec) -> V
         Some(finding.with_remedy(format!("run `shoal secret set {name}`")))
     });
     invalid.collect()
+}
+
+/// Why no service approves the requests of a route with `forward_auth`.
+fn lacks_approver(world: &World<'_>, own: &Definition<'_>) -> Option<String> {
+    let (decoded, site) = (Decoded::of(own.spec()?), own.site());
+    let routed = decoded
+        .exposures()
+        .iter()
+        .filter(|it| !it.1.hostnames.is_empty());
+    let mut all =
+        routed.filter_map(|(port, _)| Some(&decoded.http(port)?.forward_auth.as_ref()?.0));
+    all.find_map(|auth| {
+        let named = auth.id()?;
+        let member =
+            site.and_then(|it| ServiceId::new(&format!("{named}{}", member_suffix(it))).ok());
+        let has_port = |spec: &ServiceSpec| {
+            (spec.ports.iter()).any(|it| it.name.as_deref() == Some(auth.port_name()))
+        };
+        let why = match [named].iter().chain(&member).find_map(|it| world.spec(it)) {
+            None => "does not exist".to_owned(),
+            Some(spec) if spec.site().map(|it| &it.site) != site => {
+                "is not in the same site".to_owned()
+            }
+            Some(spec) if !has_port(spec) => format!("has no port `{}`", auth.port_name()),
+            Some(spec) if spec.instances == 0 => "has no instances".to_owned(),
+            Some(_) => return None,
+        };
+        Some(format!("its authentication service {} {why}", auth.service))
+    })
+}
+
+/// Warns if a route of a service loses its authentication service, or is written without one.
+fn missing_approver(both: &Comparison<'_>, new: &Definition<'_>) -> Option<Warning> {
+    let (id, _) = new.service().filter(|_| both.after.ingress().is_some())?;
+    let why = lacks_approver(&both.after, new).filter(|_| both.after.runs(new))?;
+    let old = both.before.get(&new.id());
+    if old.is_some_and(|it| lacks_approver(&both.before, &it).as_ref() == Some(&why)) {
+        return None;
+    }
+    let message = format!("a route of {id} will answer 503: {why}");
+    let finding = Warning::new(Code::RouteUnavailable, message).about_service(id);
+    Some(finding.with_remedy("run that service beside it, or change `forward_auth`"))
 }
 
 /// The first host name of a service that gets no certificate, or not that of its `tls_secret`, unless that is so already.

@@ -274,3 +274,29 @@ fn a_sidecar_that_changes_the_meaning_of_a_command_list_is_reported_once() {
     cluster.apply(&pod);
     assert!(cluster.plan(&(pod + "\nmemory = '64MiB'")).is_empty());
 }
+
+#[test]
+fn a_route_without_its_authentication_service_is_reported_when_either_changes() {
+    let web = service(
+        "web",
+        "ports.http = { hostnames = ['a.test'], http.forward_auth = 'auth' }",
+    );
+    let auth = |keys: &str| service("auth", keys);
+    let mut cluster = Cluster::new(&["a site:shop"]);
+    cluster.put("", &ingress("a"));
+    let is_reported = |all: Vec<String>| all.contains(&"Warning RouteUnavailable /web".to_owned());
+    assert!(is_reported(cluster.plan(&web)));
+    let both = web.clone() + &auth("ports.http = {}");
+    assert!(!is_reported(cluster.plan(&both)));
+    cluster.apply(&both);
+    for keys in [
+        "",
+        "ports.http = {}\ninstances = 0",
+        "ports.http = {}\nsite = 'shop'",
+    ] {
+        assert!(is_reported(cluster.plan(&auth(keys))), "{keys}");
+    }
+    assert!(is_reported(cluster.of(&removal(&["/auth"]))));
+    cluster.commit(removal(&["/auth"]));
+    assert!(!is_reported(cluster.plan(&(web + "cpus = 0.2"))));
+}
