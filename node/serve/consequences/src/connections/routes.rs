@@ -147,7 +147,7 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     for (id, old, new) in both.edits.iter().filter_map(|it| it.update()) {
         if both.before.placed(id).next().is_some() {
             out.extend(
-                moved(id, old, new)
+                moved(&both.after, id, old, new)
                     .into_iter()
                     .chain(other_header(id, old, new)),
             );
@@ -243,8 +243,13 @@ fn other_addresses(both: &Comparison<'_>, agents: BTreeSet<AgentId>) -> Option<W
     )
 }
 
-/// Only the agents of a site serve its services.
-fn moved(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<Warning> {
+/// Only the agents of a site serve its services. It is a note if these are the same agents as before.
+fn moved(
+    world: &World<'_>,
+    id: &ServiceId,
+    old: &ServiceSpec,
+    new: &ServiceSpec,
+) -> Option<Warning> {
     let [before, after] = [old, new].map(|spec| spec.site().map(|it| &it.site));
     if before == after || entries(old).is_empty() || entries(new).is_empty() {
         return None;
@@ -264,7 +269,14 @@ fn moved(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<Warning
             "to prevent that, restore `site`",
         ),
     };
-    Some(about(id, Code::SiteChanged, why).with_remedy(remedy))
+    let finding = about(id, Code::SiteChanged, why).with_remedy(remedy);
+    let mut agents = world.agents().map(|it| it.1);
+    Some(
+        match agents.all(|it| is_near(it, before) == is_near(it, after)) {
+            true => finding.with_severity(Severity::Note),
+            false => finding,
+        },
+    )
 }
 
 fn other_header(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<Warning> {

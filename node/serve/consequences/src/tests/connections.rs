@@ -170,6 +170,11 @@ fn a_published_port_changes_its_agents_with_the_site_and_its_header_at_once() {
     cluster.apply(&web(""));
     assert_eq!(
         cluster.plan(&web("site = 'home'")),
+        ["Note SiteChanged /web"]
+    );
+    cluster.join("b", 9);
+    assert_eq!(
+        cluster.plan(&web("site = 'home'")),
         ["Warning SiteChanged /web"]
     );
     assert_eq!(
