@@ -7,6 +7,7 @@ use shoal_builtin::placement::{ANY_INSTANCE, Target};
 use shoal_builtin::{Fleet, Services};
 use shoal_v1::warning::{Code, Kind, Warning};
 
+use crate::change::Exit;
 use crate::definition::Definition;
 use crate::placement::unavailable;
 use crate::report::listed;
@@ -45,7 +46,16 @@ fn group<'a>(
 /// Whether no agent has or can take all services of a group.
 fn is_split(world: &World<'_>, group: &Group<'_>) -> bool {
     let fixed = BTreeSet::from_iter(group.values().filter_map(|it| it.1));
-    let open = Vec::from_iter(group.iter().filter(|it| it.1.1.is_none()));
+    // A service whose volumes move follows its companions, and has a consequence of its own if they fit nowhere.
+    let follows = |id, spec| {
+        let exit = world.tied_agent(id, spec).and_then(|it| world.exit_of(it));
+        spec.has_volumes() && exit.is_some_and(Exit::moves_volumes)
+    };
+    let open = Vec::from_iter(
+        group
+            .iter()
+            .filter(|(id, it)| it.1.is_none() && !follows(id, it.0)),
+    );
     if group.len() < 2 || fixed.len() > 1 || open.is_empty() {
         return fixed.len() > 1;
     }

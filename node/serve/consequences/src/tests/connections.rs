@@ -1,5 +1,6 @@
 //! Names, networks, sites, the loopback address and routes.
 
+use shoal_master::drains::{DrainCommand, DrainOptions};
 use shoal_proxy::setup::Settings;
 
 use super::*;
@@ -72,13 +73,16 @@ fn a_site_cuts_a_service_off_from_all_neighbours_once() {
     assert!(cluster.plan(&service("new", "")).is_empty());
 }
 
+/// A Compose service in the host's network.
+fn companion(name: &str, keys: &str) -> String {
+    format!(
+        "[service.'iot/{name}']\nimage = {{ name = 'x', docker_rules = true }}\nproject = 'iot'\n{keys}\n"
+    )
+}
+
 #[test]
 fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
-    let service = |name: &str, keys: &str| {
-        format!(
-            "[service.'iot/{name}']\nimage = {{ name = 'x', docker_rules = true }}\nproject = 'iot'\n{keys}\n"
-        )
-    };
+    let service = companion;
     let (broker, split) = (
         service("broker", "constraints = ['hostname == a']\ncpus = 3"),
         ["Warning LoopbackSplit /iot/broker /iot/hub"],
@@ -107,11 +111,7 @@ fn services_in_the_hosts_network_are_split_if_no_agent_takes_both() {
 
 #[test]
 fn a_restart_mends_a_split_once_the_agent_of_the_volume_has_room() {
-    let service = |name: &str, keys: &str| {
-        format!(
-            "[service.'iot/{name}']\nimage = {{ name = 'x', docker_rules = true }}\nproject = 'iot'\n{keys}\n"
-        )
-    };
+    let service = companion;
     let mut cluster = Cluster::new(&["a", "b"]);
     let volume = "constraints = ['hostname == b']\nvolumes = [{ path = '/data', source = 'data' }]";
     cluster.apply(&service("store", volume));
@@ -122,6 +122,43 @@ fn a_restart_mends_a_split_once_the_agent_of_the_volume_has_room() {
     cluster.commit(removal(&["/large"]));
     cluster.run(30);
     assert_eq!(cluster.stray("/iot/hub"), Some(id("/iot/hub")));
+}
+
+#[test]
+fn a_drain_that_moves_a_volume_keeps_its_companions_together() {
+    for pace in [0, 5] {
+        let mut cluster = Cluster::new(&["a", "b", "c", "d"]);
+        let volume = "volumes = [{ path = '/data', source = 'data' }]";
+        cluster.apply(&(companion("store", volume) + &companion("hub", "")));
+        let home = cluster.agents_of("/iot/store").remove(0);
+        let moving = Exit::Drain {
+            migrates: true,
+            moves_volumes: true,
+            is_permanent: false,
+        };
+        let moves = [
+            "Note InstancesMove /iot/store",
+            "Note InstancesMove /iot/hub",
+        ];
+        assert_eq!(cluster.without(&home, moving), moves);
+        // With a pace, the stateless companion has left before the volume's target is chosen.
+        for move_volumes in [pace == 0, true] {
+            let options = DrainOptions {
+                deadline: std::time::Duration::from_secs(600),
+                safe: false,
+                mark_gone: false,
+                move_volumes,
+            };
+            let start = DrainCommand::Start(cluster.agent(&home), options);
+            cluster.ask(shoal_master::Request::Drain(start));
+            cluster.run(pace);
+        }
+        cluster.run(5);
+        let view = cluster.view();
+        let targets = view.state.services.volumes.transfers.active();
+        let hub = cluster.agent(&cluster.agents_of("/iot/hub")[0]);
+        assert_eq!(Vec::from_iter(targets.map(|it| it.to())), [hub]);
+    }
 }
 
 pub(super) fn with_ingress(settings: Settings) -> Change {

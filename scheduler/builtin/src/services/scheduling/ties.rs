@@ -15,6 +15,7 @@ use crate::fleet::Fleet;
 use crate::placement::spread::Spread;
 use crate::services::counters::Counter;
 use crate::services::launch::Open;
+use crate::services::transfers::Subject;
 use crate::services::volumes::directories::{Keys, Location, is_single};
 use crate::services::{Fate, ServiceRow, Services};
 
@@ -163,8 +164,16 @@ impl Services {
         found.collect()
     }
 
-    /// The agents on which a service would join its companions, the best first: those to which a companion is tied,
-    /// those on which one is placed, also in `open`, and those that the constraints of all of them allow.
+    /// The agents on which the service with this number would join its companions, the best first.
+    pub fn agents_of_companions(&self, service: u64, fleet: &dyn Fleet) -> Vec<AgentId> {
+        let found = self.lookup(service);
+        found.map_or_else(Vec::new, |(id, row)| {
+            self.companion_agents((id, &row.spec), &[], fleet)
+        })
+    }
+
+    /// The agents on which a service would join its companions, the best first: those to which a companion is tied or
+    /// is moving, those on which one is placed, also in `open`, and those that the constraints of all of them allow.
     pub(super) fn companion_agents(
         &self,
         (id, spec): (&ServiceId, &ServiceSpec),
@@ -177,6 +186,9 @@ impl Services {
             return agents;
         }
         for (id, row) in &companions {
+            let named = row.spec.named_volumes();
+            let moves = named.map(|it| Subject::Named(it.name.to_string()));
+            agents.extend(moves.filter_map(|it| Some(self.volumes.transfers.running(&it)?.to())));
             agents.extend(self.volume_agents_of(id, &row.spec));
             agents.extend(self.directory_agent(id, &row.spec, fleet));
         }

@@ -70,7 +70,8 @@ impl State {
         all
     }
 
-    /// The agent that can take a subject and has the fewest homes of its service, and then the most free disk space.
+    /// The agent that can take a subject: one with the companions of its services, or else the one with the fewest homes
+    /// of its service, and then the most free disk space.
     ///
     /// # Errors
     /// Why the first of the other agents cannot.
@@ -83,9 +84,18 @@ impl State {
         let taken: Vec<AgentId> = homes.map(|(_, agent)| agent).collect();
         let (mut agents, source) = (fleet.agents(), self.services.volumes.agent_of(subject));
         agents.retain(|it| fleet.is_schedulable(*it) && Some(*it) != source);
+        let users = self.services.services_using(subjects.iter().cloned());
+        let companions =
+            (users.into_iter()).flat_map(|it| self.services.agents_of_companions(it, &fleet));
+        let companions = Vec::from_iter(companions);
         agents.sort_by_cached_key(|agent| {
+            let rank = companions.iter().position(|it| it == agent);
             let load = taken.iter().filter(|it| *it == agent).count();
-            (load, -fleet.available(*agent, None).scalar("disk").0)
+            (
+                rank.unwrap_or(usize::MAX),
+                load,
+                -fleet.available(*agent, None).scalar("disk").0,
+            )
         });
         let mut first = None;
         for to in agents {
