@@ -1,6 +1,6 @@
 // The program of every generated service and job.
 //
-//   app serve KEY RELEASE   An HTTP server on $LISTEN, or else on $PORT_HTTP.
+//   app serve KEY RELEASE   An HTTP server on $LISTEN, or else on $PORT_HTTP. A datagram to that port gets KEY.
 //   app once KEY RELEASE    Writes the row ran-KEY to its first peer, and exits.
 //
 //   /             KEY, RELEASE, $SECRET and the contents of the files in $SHOW
@@ -108,6 +108,15 @@ static void *serve(void *argument) {
   return NULL;
 }
 
+static void *answer_datagrams(void *address) {
+  int own = socket(AF_INET, SOCK_DGRAM, 0);
+  if (bind(own, address, sizeof(struct sockaddr_in))) return NULL;
+  for (struct sockaddr_in client;;) {
+    socklen_t size = sizeof client;
+    if (recvfrom(own, NULL, 0, 0, (struct sockaddr *)&client, &size) >= 0) sendto(own, key, strlen(key), 0, (struct sockaddr *)&client, size);
+  }
+}
+
 // The marker file makes the directory recognizable as a database's. A second server leaves evidence in the rows.
 static void open_database(void) {
   char file[256];
@@ -142,7 +151,9 @@ int main(int count, char **arguments) {
   int listener = socket(AF_INET, SOCK_STREAM, 0), on = 1;
   setsockopt(listener, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on);
   if (bind(listener, (struct sockaddr *)&address, sizeof address) || listen(listener, 128)) return 5;
-  for (pthread_t thread;;) {
+  pthread_t thread;
+  pthread_create(&thread, NULL, answer_datagrams, &address);
+  for (;;) {
     long connection = accept(listener, NULL, NULL);
     if (connection >= 0 && pthread_create(&thread, NULL, serve, (void *)connection) == 0) pthread_detach(thread);
   }

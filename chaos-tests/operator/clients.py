@@ -12,12 +12,14 @@ from functools import partial
 from files import TRUSTED_HOST
 from fleet import TASK_PORTS, Fleet, Machine
 from harms import Harm, Kind
-from probes import Process, get, listening_ports, processes
+from probes import Process, datagram, get, listening_ports, processes
 from projects import PEERS, Project, Service
 from testbed import check, until
 from truth import Truth, Witness
 
-PAUSE_SECONDS = 0.7
+# Between two rounds of requests. A judge that waits for the next round cuts the pause short.
+PAUSE_SECONDS, SHORTEST_PAUSE_SECONDS = 1.0, 0.05
+LOOPBACK = "127.0.0.1"
 
 Projects = Mapping[str, Project]
 # A request, and what is wrong if it returns false.
@@ -63,7 +65,7 @@ class Clients:
         self._last_machines: dict[str, set[str]] = {}
         self._second_writers: set[str] = set()
         self._pool = ThreadPoolExecutor(24)
-        self._done = threading.Event()
+        self._done, self._wanted = threading.Event(), threading.Event()
         self._thread = threading.Thread(target=self._repeat, daemon=True)
         self._thread.start()
 
@@ -74,12 +76,15 @@ class Clients:
     def fresh(self) -> Facts:
         """The first round that begins after this call."""
         now = time.monotonic()
+        self._wanted.set()
         until("the clients have finished a round", lambda: self.facts.began > now or not self._thread.is_alive(), pause=0.05)
         check(self._thread.is_alive(), "the clients have failed")
         return self.facts
 
     def _repeat(self) -> None:
-        while not self._done.wait(PAUSE_SECONDS):
+        while not self._done.wait(SHORTEST_PAUSE_SECONDS):
+            self._wanted.wait(PAUSE_SECONDS)
+            self._wanted.clear()
             began, projects, protected = time.monotonic(), self.projects, self.protected
             facts = self.observe(projects, began)
             list(self._pool.map(partial(self._use_database, facts), projects.values()))
@@ -133,11 +138,17 @@ class Clients:
             visit = partial(self.visit, service, machine, credentials(project.password), machine.lan.address(TRUSTED_HOST))
             yield Harm(Kind.ROUTE, key), f"at {machine.name}", visit
         port = project.port(service.role)
-        for machine in {"published": entries, "fixed": [it.machine for it in own if it.machine.is_plugged]}.get(service.port, []):
-            yield Harm(Kind.PORT, key), f"at {machine.name}:{port}", partial(self._answers, key, machine, machine.address, port)
+        machines = {"": [], "random": [], "fixed": [it.machine for it in own if it.machine.is_plugged]}.get(service.port, entries)
+        for machine in machines:
+            yield Harm(Kind.PORT, key), f"at {machine.name}:{port}", partial(self._has_port, service, machine, port)
+
+    def _has_port(self, service: Service, machine: Machine, port: int) -> bool:
+        if service.port == "udp":
+            return is_from(service.key, datagram(self._lan(machine), machine.address, port))
+        return self._answers(service.key, machine, LOOPBACK if service.port == "loopback" else machine.address, port)
 
     def _answers(self, key: str, machine: Machine, address: str, port: int, seconds: float = 3) -> bool:
-        return is_from(key, get(self._lan(machine), address, port, seconds=seconds))
+        return is_from(key, get(machine.init if address == LOOPBACK else self._lan(machine), address, port, seconds=seconds))
 
     def _use_database(self, facts: Facts, project: Project) -> None:
         """Writes a row through a neighbour, and reads all rows from each server."""
@@ -199,6 +210,7 @@ class Clients:
             own = [it for it in facts.of(service.key) if it.machine is machine]
             for it in {project.port(service.role), *listening_ports(machine), *(TASK_PORTS if own else [])}:
                 yield harm, f"at {machine.name}:{it}", partial(is_closed, machine, machine.address, it)
+            yield harm, f"at {LOOPBACK} on {machine.name}", partial(is_closed, machine, LOOPBACK, project.port(service.role))
             for process in own:
                 if (address := process.address()) != machine.address:
                     machine.lan.ip(f"route replace {address} via {machine.address}")

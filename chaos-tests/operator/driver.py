@@ -8,11 +8,11 @@ from typing import Any, TypeVar
 
 from clients import Clients, Projects
 from draws import Draws
-from files import SHOWN, USERS, Files
+from files import USERS, Files
 from fleet import Fleet, Machine
 from harms import Announcement, Harm, Judge, Kind, announced, announced_in_words, require
 from judges import Judges
-from projects import FINITE, Project
+from projects import FINITE, SHOWN, Project
 from terminal import Done, Terminal
 from truth import Truth
 
@@ -172,8 +172,6 @@ class Operator:
         preview, document = self.preview(line, name) if self.has_dry_runs and verb not in ("resume", "promote") else (None, {})
         announcements = announced(document.get("findings", []), both)
         self.judges.excused |= asked | {harm for it in announcements for harm in it.harms}
-        lost = [it for finding in document.get("findings", []) if finding["code"] == "volumes_lost" for it in finding["objects"]]
-        self.judges.lost_volumes |= {it["name"] for it in lost if it["kind"] == "volume"}
         self.expect(after, before)
         # A change that is expected to get stuck is not awaited for long.
         is_doomed = may_fail and any(harm.kind in (Kind.STALE, Kind.NEIGHBOUR) for it in announcements for harm in it.harms)

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from projects import FINITE, PEERS, Project, Service
+from projects import FINITE, PEERS, SHOWN, Project, Service
 
 IMAGE, IMAGE_WITH_VOLUME = "app:1", "app-with-volume:1"
 # The last byte of the LAN address from which clients with credentials connect.
@@ -13,7 +13,8 @@ USERS = {
     "first": "ann:$2y$04$abcdefghijklmnopqrstuuvybHXQqehXl2NdtAhT6BAmwe6EZ8HOi",
     "second": "ann:$2y$04$abcdefghijklmnopqrstuu0m4FNu/b0Ul0dVXpD5yXn5kdSneXCgS",
 }
-SHOWN = {"file": "/etc/app.conf", "directory": "/etc/app/app.conf", "secret": "/run/secrets/key"}
+# A directory above this size becomes a bundle.
+BUNDLE_BYTES = 64 * 1024
 
 Document = dict[str, Any]
 
@@ -106,8 +107,11 @@ class Files:
         keys |= {"network_mode": "host"} if project.network == "host" else {"networks": self.networks(service)}
         stores = {"named": "data:/data", "directory": "./data:/data", "anonymous": "/data", "host": f"{self.host_directory}:/data"}
         mounts = {"cache": f"{role}-cache:/cache", "file": f"./{role}/app.conf:/etc/app.conf:ro", "directory": f"./{role}:/etc/app:ro"}
+        mounts["bundle"] = f"./{role}-site:/etc/app:ro"
         ports = {
             "published": f"{project.port(role)}:{listen}",
+            "udp": f"{project.port(role)}:{listen}/udp",
+            "loopback": f"127.0.0.1:{project.port(role)}:{listen}",
             "fixed": {"target": listen, "published": project.port(role), "mode": "host"},
             "random": str(listen),
         }
@@ -153,10 +157,13 @@ class Files:
         if role in FINITE:
             return keys | {"oneshot": True}
         ports: dict[str, Document] = {"published": {"publish": project.port(role)}, "fixed": {"host": project.port(role)}, "random": {"host": True}}
+        ports["loopback"] = ports["published"] | {"publish_address": "127.0.0.1"}
         is_used = any(role in self.peers(it) for it in project.services.values())
         keys["ports"] = {"http": self.main_port(service) | ports.get("published" if is_used and not self.has_image else service.port, {})}
+        if service.port == "udp":
+            keys["ports"]["udp"] = ports["published"] | {"container": self.listen(role), "protocol": "udp"}
         if service.has_check:
-            keys["health"] = {"http": "/", "interval": "3s", "failures": 10}
+            keys["health"] = {"http": "/", "port": "http", "interval": "3s", "failures": 10}
         data, content = keys["env"].get("DATA"), {"content": f"content-{service.content}"}
         secret = f"{project.name}/{role}-key"
         stores = {"named": {"path": data, "source": "data"}, "sized": {"path": data, "size": "16MiB"}}
@@ -167,6 +174,8 @@ class Files:
             "secret": {"path": SHOWN["secret"], "secret": secret} if self.has_image else {},
         }
         keys["volumes"] = [it for it in (stores.get(service.store), mounts.get(service.mount)) if it]
+        if service.mount == "template":
+            keys["templates"] = {SHOWN["template"]: content}
         if service.mount == "tmpfs":
             keys["tmpfs"] = ["/scratch"]
         if service.mount == "secret" and not self.has_image:
@@ -198,4 +207,7 @@ class Files:
     def contents(self) -> dict[str, str]:
         """All files of the project's directory. JSON is also YAML."""
         mounted = {f"{role}/app.conf": f"content-{it.content}" for role, it in self.project.services.items() if it.mount in SHOWN}
+        for role, service in self.project.services.items():
+            if service.mount == "bundle":
+                mounted |= {f"{role}-site/app.conf": f"content-{service.content}", f"{role}-site/padding": "x" * (BUNDLE_BYTES + 1)}
         return mounted | {name: json.dumps(it) for name, it in self.documents().items()}

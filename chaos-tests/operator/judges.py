@@ -1,5 +1,6 @@
 """Compares what the clients have seen during a step with what the step asked for and what Shoal has said."""
 
+import itertools
 import re
 import time
 from collections.abc import Iterable, Set
@@ -14,6 +15,7 @@ from truth import LIMIT_SECONDS
 CHANGE_SECONDS, RECOVERY_SECONDS = 60, 150
 # How long a person watches a problem before following its remedy.
 PATIENCE_SECONDS = 8
+POLL_SECONDS = 0.7
 # Conditions that record a past event, and so outlast its repair.
 RECORDS = {"rollout_failed", "project_incomplete", "volume_writes_lost", "volume_diverged"}
 # The beginnings of the remedies that the operator follows without a second thought.
@@ -33,7 +35,7 @@ class Judges:
         self.durable: dict[str, float] = {}
         # The services whose processes may be replaced.
         self.replaceable: set[str] = set()
-        self.lost_volumes: set[str] = set()
+        self.has_lost_machine = False
         self.has_fault = self.had_fault = False
         # After a failed change, Shoal compares the next one with a definition that the clients have never used.
         self.is_half_done = False
@@ -52,12 +54,14 @@ class Judges:
         require(not violations, Judge.TRUTH, "status disagrees with a client", f"{violations}: {self.clients.truth.problems}")
 
     def watch(self, seconds: float = 0) -> Facts:
+        """Judges the clients' incidents for some seconds, and then returns a new round of their requests."""
         deadline = time.monotonic() + seconds
-        while True:
-            facts = self.clients.fresh()
+        while (left := deadline - time.monotonic()) > 0:
+            time.sleep(min(left, POLL_SECONDS))
             self.safety()
-            if time.monotonic() >= deadline:
-                return facts
+        facts = self.clients.fresh()
+        self.safety()
+        return facts
 
     def unexcused(self, facts: Facts, also: Set[Harm] = frozenset()) -> dict[Harm, str]:
         excused = self.excused | also
@@ -69,6 +73,7 @@ class Judges:
         while failing := self.unexcused(facts := self.watch(), also):
             if time.monotonic() > deadline:
                 self.fail(failing)
+            time.sleep(POLL_SECONDS)
         return facts
 
     def fail(self, failing: dict[Harm, str]) -> None:
@@ -91,7 +96,7 @@ class Judges:
             occurred = {*exposed, *self.clients.incidents, *(it for facts in seen for it in facts.failing)}
             if pending := [it for it in pending if it.is_refuted(tested, occurred)]:
                 require(time.monotonic() < deadline, Judge.TRUTH, "an announced harm does not occur", pending[0].text)
-                self.watch()
+                self.watch(POLL_SECONDS)
 
     def access(self) -> bool:
         """Returns whether a page is exposed, as announced."""
@@ -107,29 +112,32 @@ class Judges:
     def truth(self) -> None:
         """Waits until status names every failure, and tries the commands that it offers for a closer look."""
         while any(not it.is_served and it.explained < it.since for it in self.clients.truth.witnesses):
-            self.watch()
+            self.watch(POLL_SECONDS)
         if not self.has_fault and self.clients.facts.failing:
             self.follow([it for it in self.problems() if it["condition"] not in RECORDS], INSPECTIONS)
 
     def follow(self, problems: list[dict[str, Any]], kinds: tuple[str, ...]) -> None:
         remedies = {it.get("next") or "" for it in problems}
         # An empty start is the last resort for a volume whose machine is gone.
-        if not any(it.startswith("shoal volumes restore") for it in remedies):
+        if self.has_lost_machine and not any(it.startswith("shoal volumes restore") for it in remedies):
             offers = [re.search(r"the volume (\S+) .*`shoal volumes remove`", it.get("message", "")) for it in problems]
-            remedies |= {f"shoal volumes remove {it[1]}" for it in offers if it and it[1] in self.lost_volumes}
+            remedies |= {f"shoal volumes remove {it[1]}" for it in offers if it}
         for remedy in sorted(remedies - self._followed):
             if remedy.startswith(kinds):
                 self._followed.add(remedy)
                 self.terminal.follow(remedy)
                 if remedy.startswith("shoal restart"):
                     self.replaceable |= {it.key for it in self.first.processes}
+                # A repair can mend several problems.
+                if kinds == REPAIRS:
+                    return
 
     def settle(self) -> Facts:
         """Waits until every client is served, each database has taken a write, and status is clear."""
         began = served = time.monotonic()
         limit = RECOVERY_SECONDS if self.had_fault else CHANGE_SECONDS
-        while True:
-            facts = self.watch()
+        for pause in itertools.chain([0.0], itertools.repeat(POLL_SECONDS)):
+            facts = self.watch(pause)
             now, problems = time.monotonic(), [it for it in self.problems() if it["condition"] not in RECORDS]
             # A harm that had no excuse must pass without a remedy.
             if now - began > PATIENCE_SECONDS and (self.had_fault or self.excused or not facts.failing):
@@ -145,7 +153,8 @@ class Judges:
             unwritten = [it.key for it in facts.processes if it.key.endswith("/db") and not self.clients.acknowledged.get(it.key)]
             require(not unwritten or now - served < limit, Judge.SERVICE, "a database takes no write", unwritten)
             if not (problems or deployments or unwritten):
-                return facts
+                break
+        return facts
 
     def conclude(self) -> None:
         """The verdict at the end of a step."""

@@ -14,7 +14,7 @@ from driver import STEPS
 from hosts import isolate, run
 from reduction import reduce, script
 from testbed import step, workspace
-from trial import Result, run_seed
+from trial import Result, candidates, run_seed
 
 
 def parse() -> argparse.Namespace:
@@ -24,6 +24,7 @@ def parse() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=int(time.time()), help="the first seed; by default a new one")
     parser.add_argument("--seeds", type=int, default=1, help="how many seeds to run")
     parser.add_argument("--steps", type=int, help="the steps of each seed; by default 25, or only the named ones")
+    parser.add_argument("--skip", action="append", default=[], choices=STEPS, metavar="STEP", help="a step that is never drawn")
     parser.add_argument("--jobs", type=int, default=1, help="how many clusters run at once")
     parser.add_argument("--from", dest="old", type=Path, help="the binary that the cluster runs until its first upgrade")
     parser.add_argument("--reduce", type=float, default=600, metavar="SECONDS", help="the time for reducing each failure")
@@ -52,11 +53,12 @@ class Search:
         directory = Path(tempfile.mkdtemp(prefix=f"{seed}-", dir=self.directory))
         directory.chmod(0o755)
         flags = [f"--seed={seed}", f"--steps={count}", f"--hold={self.arguments.hold}", f"--inside={directory}"]
+        flags += [f"--skip={it}" for it in self.arguments.skip]
         with (directory / "operator.log").open("w") as log:
             output = None if is_shown else log
             subprocess.run([sys.executable, "-B", __file__, *self.binaries, *flags, *named], stdout=output, stderr=output, check=False)
         if not (directory / "result.json").exists():
-            return Result(seed, rule="the cluster did not start", evidence=f"the cluster did not start; see {directory}")
+            return Result(seed, rule="no result", evidence=f"the run ended without a result; see {directory}")
         result = Result.load(directory / "result.json")
         if not result.rule:
             shutil.rmtree(directory)
@@ -91,7 +93,8 @@ def main() -> None:
     if arguments.inside:
         isolate()
         first = arguments.old or arguments.shoal
-        result = run_seed(arguments.shoal, first, arguments.inside, arguments.seed, arguments.steps, arguments.named, arguments.hold)
+        steps = candidates(arguments.seed, arguments.steps, arguments.named, arguments.skip)
+        result = run_seed(arguments.shoal, first, arguments.inside, arguments.seed, steps, arguments.hold)
         result.save(arguments.inside / "result.json")
         return
     with workspace("operator") as directory, ThreadPoolExecutor(arguments.jobs) as pool:

@@ -89,6 +89,14 @@ def open_socket(pid: int, kind: int = socket.SOCK_STREAM) -> socket.socket:
             LIBC.setns(own.fileno(), CLONE_NEWNET)
 
 
+def datagram(pid: int, address: str, port: int) -> str | None:
+    with contextlib.suppress(OSError), open_socket(pid, socket.SOCK_DGRAM) as client:
+        client.settimeout(TIMEOUT_SECONDS)
+        client.sendto(b"?", (address, port))
+        return client.recv(256).decode()
+    return None
+
+
 def get(
     pid: int,
     address: str,

@@ -12,6 +12,9 @@ ROLES = ("db", "web", "proxy", "worker", "auth", "sidecar", "migrate", "seed", "
 # These write one row to the database, and exit.
 FINITE = ("migrate", "seed", "job")
 PEERS = {"web": ["db"], "worker": ["db", "web"], "proxy": ["web"], "sidecar": ["web"]} | {it: ["db"] for it in FINITE}
+# The mounts whose `content` a page shows, with the path of that file.
+SHOWN = {"file": "/etc/app.conf", "template": "/etc/app.conf", "secret": "/run/secrets/key"}
+SHOWN |= {"directory": "/etc/app/app.conf", "bundle": "/etc/app/app.conf"}
 # Ordinary mistakes in a definition.
 FLAWS = ("crash", "wrong_port", "unknown_image", "unknown_secret", "too_large", "no_such_rack", "typo")
 
@@ -31,10 +34,10 @@ class Service:
     store: str = ""
     # scheduled or failover
     snapshots: str = ""
-    # Another mount: cache, tmpfs, file, directory or secret. The page shows `content` of the last three.
+    # Another mount: cache, tmpfs, or one of `SHOWN`.
     mount: str = ""
     content: int = 1
-    # published, fixed (on its own agent) or random
+    # published, udp, loopback, fixed (on its own agent) or random
     port: str = ""
     # http, tls or path
     route: str = ""
@@ -61,7 +64,7 @@ class Service:
 
     @property
     def page(self) -> list[str]:
-        shown = [f"content-{self.content}"] * (self.mount in ("file", "directory", "secret"))
+        shown = [f"content-{self.content}"] * (self.mount in SHOWN)
         return [self.key, str(self.release), *shown]
 
 
@@ -107,7 +110,8 @@ class Project:
 def options(project: Project, role: str, sites: list[str]) -> dict[str, dict[Any, float]]:
     """The values that each property of a service can take, with their weights."""
     is_compose, is_private = project.form == "compose", project.network != "host"
-    mounts = {"": 2, "cache": 2, "tmpfs": 1, "file": 1, "directory": 1, "secret": 2} if is_compose or is_private else {"": 1, "secret": 1}
+    mounts = {"": 2, "cache": 2, "tmpfs": 1, "file": 1, "directory": 1, "secret": 2, "bundle" if is_compose else "template": 1}
+    mounts = mounts if is_compose or is_private else {"": 1, "secret": 1}
     result: dict[str, dict[Any, float]] = {}
     if role in FINITE or role == "sidecar":
         return result
@@ -125,7 +129,7 @@ def options(project: Project, role: str, sites: list[str]) -> dict[str, dict[Any
         result["route"] = {"": 1, "http": 3, "tls": 1, "path": 1}
         result["guard"] = {"": 3, "password": 3, "allowlist": 1, "forward": 1} | ({"labels": 1} if is_compose else {})
         if is_private:
-            result["port"] = {"": 3, "published": 3, "fixed": 1, "random": 2}
+            result["port"] = {"": 3, "published": 3, "fixed": 1, "random": 2, "udp": 1, "loopback": 1}
     return result
 
 
@@ -180,7 +184,7 @@ def released(draws: Draws, project: Project, release: int) -> Project:
     for role, service in project.services.items():
         if role == first or draws.chance(f"also {role}", 0.25):
             # The secret of a native service is not part of its file.
-            is_in_file = service.mount in ("file", "directory", *["secret"] * (project.form == "compose"))
+            is_in_file = service.mount in SHOWN and (service.mount != "secret" or project.form == "compose")
             key = "content" if is_in_file and draws.chance(f"content {role}", 0.5) else "release"
             project = project.edit(role, **{key: release})
     return project

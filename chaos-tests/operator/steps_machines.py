@@ -171,7 +171,7 @@ def replace_machine(op: Operator) -> None:
     for project in op.projects.values():
         if f"{project.name}/db" in op.keys_on(machine) and project.services["db"].snapshots:
             op.allow_return_to_snapshot(project, machine.name)
-    op.judges.has_fault = op.judges.had_fault = True
+    op.judges.has_fault = op.judges.had_fault = op.judges.has_lost_machine = True
     act(op, "scrap", [machine], fleet.retire)()
     if is_master:
         fleet.masters.remove(machine)
@@ -233,7 +233,7 @@ def upgrade(op: Operator) -> None:
     command = op.terminal.start("shoal upgrade apply shoal --healthy-for 2s --wait")
     deadline = time.monotonic() + 900
     while command.poll() is None and time.monotonic() < deadline:
-        op.judges.watch()
+        op.judges.watch(1)
     require(command.poll() == 0, Judge.SERVICE, "an upgrade fails", op.terminal.read("shoal upgrade status"))
     op.fleet.binary = op.next_binary
     op.read_manual()
@@ -262,7 +262,7 @@ def chore(op: Operator) -> None:
         (f"shoal team set /team{number} --max-priority 5", f"shoal team remove /team{number}"),
         (f"shoal site set {REMOTE} --bandwidth 50MiB", f"shoal site set {REMOTE} --bandwidth unlimited"),
         ("shoal image load spare:1.tar", "shoal run --image spare:1 -- true", "shoal image remove spare:1"),
-        (f"shoal event chore {number}", f"shoal tags --set chore={number}"),
+        (f"shoal event chore {number}",),
         ("shoal cluster rotate-gossip-key",),
         ("shoal cluster rotate-ca",),
         *[(f"shoal ingress renew {it.hostname}",) for it in secured[:1]],

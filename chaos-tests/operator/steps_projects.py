@@ -40,7 +40,7 @@ def discard(op: Operator, project: Project) -> None:
     if first := stops_in(op.terminal.run(line, project.name)):
         op.terminal.follow(f"{first[0]} --force {WAIT}")
         op.terminal.run(line, project.name)
-    until("the project's processes have exited", lambda: not project.keys & {it.key for it in op.judges.watch().processes}, 30)
+    until("the project's processes have exited", lambda: not project.keys & {it.key for it in op.judges.watch().processes}, 30, 0.5)
     op.terminal.must(f"shoal secret delete {project.name}/users")
     op.clients.acknowledged.pop(database, None)
 
@@ -129,7 +129,8 @@ def rename(op: Operator) -> None:
     project = op.project(lambda it: it.form == "compose")
     service = project.services[op.draws.pick("role", {it: 3 if it == "db" else 1 for it in project.targets()})]
     new = project.edit(service.role, name=f"{service.role}-{op.number}")
-    if op.draws.chance("forgets the orphan", 0.5):
+    # In the host's network, the orphan would keep the port.
+    if project.network != "host" and op.draws.chance("forgets the orphan", 0.5):
         # The orphan keeps running. It is another database if the volume belongs to the service's name.
         asked = {Harm(Kind.STALE, it) for it in (service.key, f"{project.name}/sidecar")}
         asked |= {Harm(Kind.WRITERS, service.key)} if service.store in ("anonymous", "image") else set()
@@ -262,7 +263,7 @@ def interrupt(op: Operator) -> None:
     deadline = time.monotonic() + 60
     while failing := min((op.clients.observe(it).failing for it in models), key=len):
         require(time.monotonic() < deadline, Judge.SERVICE, "an interrupted command leaves half a change", sorted(map(str, failing)))
-        op.judges.watch()
+        op.judges.watch(1)
     op.change(f"{line} --force", new)
     if new.is_stopped:
         op.change(f"shoal resume {project.name}", project)

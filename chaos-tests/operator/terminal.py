@@ -52,7 +52,7 @@ class Terminal:
             raise ViolationError(Judge.TRUTH, "a command hangs", f"`{line}` does not exit") from error
         if not is_quiet:
             outcome = f"exit {done.returncode} after {time.monotonic() - began:.0f} s"
-            print("".join(f"{'':13}{it[:400]}\n" for it in [*done.stderr.splitlines()[-12:], outcome]), end="", flush=True)
+            print("".join(f"{'':13}{it[:400]}\n" for it in [*done.stderr.splitlines(), outcome]), end="", flush=True)
         return done
 
     def must(self, line: str, project: str = "") -> str:
@@ -77,7 +77,7 @@ class Terminal:
         if not path.exists() or path.read_text() != text:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
-            self.transcript.append(f"echo {shlex.quote(text)} >{name}")
+            self.transcript.append(f"echo {shlex.quote(text) if len(set(text)) > 1 else f'{len(text)} bytes'} >{name}")
 
     def follow(self, remedy: str) -> None:
         self.counts["remedies"] += 1

@@ -21,6 +21,8 @@ from truth import Truth
 # Importing a module adds its steps.
 MODULES = steps_data, steps_machines, steps_projects
 
+Candidates = Iterator[tuple[int, list[str]]]
+
 
 @dataclass
 class Taken:
@@ -51,13 +53,13 @@ class Result:
         return Result(**fields | {"steps": [Taken(**it) for it in fields["steps"]]})
 
 
-def candidates(seed: int, count: int, named: list[str]) -> Iterator[tuple[int, list[str]]]:
+def candidates(seed: int, count: int, named: list[str], skipped: list[str]) -> Candidates:
     """The number of each step, and the kinds of which it takes the first that applies."""
     for index, word in enumerate(named, 1):
         number, _, kind = word.rpartition(":")
         yield int(number or index), [kind]
     for index in range(len(named) + 1, count + 1):
-        weights = {name: weight for name, (_, weight) in STEPS.items()}
+        weights = {name: weight for name, (_, weight) in STEPS.items() if name not in skipped}
         yield index, ["create"] * (index <= 2) + Draws(f"{seed}/{index}").order("kind", weights)
 
 
@@ -85,7 +87,7 @@ def keep_evidence(op: Operator) -> None:
         (op.fleet.directory / f"{name}.txt").write_text(op.fleet.attempt(name).stdout)
 
 
-def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, count: int, named: list[str], hold: float) -> Result:
+def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, steps: Candidates, hold: float) -> Result:
     """The cluster starts with `first_binary`, and its upgrades install `binary`."""
     result = Result(seed)
     with Fleet(first_binary, directory, Draws(str(seed))) as fleet, Truth(fleet) as truth:
@@ -93,7 +95,7 @@ def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, count
         try:
             for line in f"shoal image load {IMAGE}.tar", f"shoal image load {IMAGE_WITH_VOLUME}.tar", "shoal ingress enable":
                 op.terminal.must(line)
-            for number, kinds in candidates(seed, count, named):
+            for number, kinds in steps:
                 take(op, result, number, kinds)
         except ViolationError as violation:
             result.rule, result.evidence = violation.rule, str(violation)
