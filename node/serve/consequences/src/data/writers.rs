@@ -1,4 +1,4 @@
-//! Counts the instances that write to a named volume or an NFS export.
+//! Counts the instances that write to a named volume, an NFS export or a host directory.
 //!
 //! Jobs and one-shots do not count: migrations, seeds and backups share a database's volume on purpose.
 
@@ -6,13 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::service::ServiceKind;
 use shoal_api::{Feature, ServiceId, ServiceSpec};
+use shoal_builtin::Services;
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::model::Service;
 
 use super::{Place, places};
 use crate::index::Link;
 use crate::report::listed;
-use crate::world::{Comparison, World};
+use crate::world::{Comparison, Edit, World};
 
 const OVERRIDE: &str = "if the program supports several writers, pass --allow-second-writer \
                         (`?allow_second_writer=true` in the API)";
@@ -43,7 +44,25 @@ fn total(all: &Writers<'_>) -> u32 {
     all.values().map(|it| it.0).sum()
 }
 
+/// Reports a single instance that gets replicas, which share its host directory on the same agent.
+fn of_directories(both: &Comparison<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let (id, old, new) = edit.update()?;
+    let is_replicated = peak(old) == 1 && peak(new) > 1 && new.kind != ServiceKind::Everywhere;
+    let kept = &old.host_directories() & &new.host_directories();
+    let path = kept
+        .first()
+        .filter(|_| is_replicated && Services::tracks_directories(new))?;
+    let after = Writers::from([(id.clone(), (peak(new), new))]);
+    judge(
+        &both.after,
+        &Place::Host((*path).into()),
+        (1, &after),
+        Some((id, new)),
+    )
+}
+
 pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
+    out.extend(both.edits.iter().filter_map(|it| of_directories(both, it)));
     let services = both
         .edits
         .iter()

@@ -212,6 +212,28 @@ fn a_host_directory_keeps_its_service_or_is_left_behind() {
 }
 
 #[test]
+fn replicas_of_a_service_with_a_host_directory_are_second_writers() {
+    let db = |keys: &str| {
+        format!(
+            "[service.db]\ncommand = 'x'\nvolumes = [{{ path = 'data', host = '/srv/db' }}]\n{keys}"
+        )
+    };
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&db(""));
+    assert_eq!(
+        cluster.plan(&db("instances = 2")),
+        ["Warning SecondWriter /db"]
+    );
+    assert!(
+        cluster
+            .plan(&db("instances = 2\nstay_on_agent = false"))
+            .is_empty()
+    );
+    cluster.apply(&db("instances = 2"));
+    assert!(cluster.plan(&db("instances = 3")).is_empty());
+}
+
+#[test]
 fn a_host_directory_is_lost_with_its_agent_also_while_its_service_does_not_run() {
     let db = "[service.db]\ncommand = 'x'\nvolumes = [{ path = 'data', host = '/srv/db' }]\nstay_on_agent = true\n";
     let mut cluster = Cluster::new(&["a", "b"]);
