@@ -13,6 +13,7 @@ use shoal_workload::Decoded;
 
 use crate::change::Exit;
 use crate::definition::{Definition, Id};
+use crate::exposure::protected_routes::location;
 use crate::index::Link;
 use crate::report::{about, listed};
 use crate::world::{Comparison, World};
@@ -102,7 +103,9 @@ fn dropped(both: &Comparison<'_>, old: &Definition<'_>) -> BTreeSet<String> {
                 && it.site() == old.site()
                 && served(&both.after, it, is_external).contains(entry)
         };
-        kept.as_ref().is_none_or(|it| !it.contains(entry))
+        // A shorter path of the same service receives the requests.
+        let covers = |own: &String| location(entry).starts_with(&location(own));
+        kept.as_ref().is_none_or(|it| !it.iter().any(covers))
             && !both
                 .after
                 .all_linked(&Link::address(entry))

@@ -139,7 +139,7 @@ struct Route {
 }
 
 /// An entry of `hostnames` with its host in lower case, and a trailing slash.
-pub(super) fn location(entry: &str) -> String {
+pub(crate) fn location(entry: &str) -> String {
     let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
     host.to_ascii_lowercase() + path.trim_end_matches('/') + "/"
 }

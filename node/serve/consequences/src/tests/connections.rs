@@ -201,6 +201,21 @@ fn a_route_is_lost_with_its_service_or_with_the_last_ingress() {
 }
 
 #[test]
+fn a_path_is_not_lost_to_a_shorter_one_of_its_service() {
+    let web =
+        |entry: &str| format!("[service.web]\ncommand = 'x'\nports.http.hostnames = ['{entry}']");
+    let mut cluster = Cluster::new(&["a"]);
+    cluster.apply(&web("a.test/app"));
+    assert!(cluster.plan(&web("a.test")).is_empty());
+    for entry in ["a.test/ap", "a.test/app/v2"] {
+        assert_eq!(
+            cluster.plan(&web(entry)),
+            ["Warning RouteRemoved /web a.test/app"]
+        );
+    }
+}
+
+#[test]
 fn a_published_port_changes_its_agents_with_the_site_and_its_header_at_once() {
     let web = |keys: &str| format!("[service.web]\ncommand = 'x'\nports.http.publish = 80\n{keys}");
     let mut cluster = Cluster::new(&["a site:home"]);
