@@ -145,14 +145,14 @@ impl ProjectRequest {
 }
 
 impl ProjectPlan {
-    /// Adds a finding, and its message to the list of its severity.
+    /// Adds a finding, and its text to the list of its severity.
     pub fn add(&mut self, finding: Warning) {
         let messages = match finding.severity {
             Severity::Refusal => &mut self.refusals,
             Severity::Warning => &mut self.warnings,
             Severity::Note => &mut self.notes,
         };
-        messages.push(finding.message.clone());
+        messages.push(finding.line());
         self.findings.push(finding);
     }
 
