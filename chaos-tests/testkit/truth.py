@@ -52,7 +52,7 @@ class Witness:
         self.is_served, self.latest = is_served, now
 
     def concerns(self, problem: dict[str, Any]) -> bool:
-        words = [problem.get("object")]
+        words = [problem.get("object"), *(it["name"] for it in problem.get("objects", []))]
         if problem["kind"] not in ("service", "rollout", "job"):
             words += re.findall(r"[\w/-]+", problem["message"])
         return problem["condition"] != HISTORY and (problem["kind"] == "leader" or any(it in words for it in self.names))

@@ -30,7 +30,13 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
             Some(stray) => format!("shoal restart {stray}"),
             None => format!("shoal get {id}"),
         };
-        problem(Severity::Warning, condition, it.line(), next).about(Object::service(id))
+        let own = problem(Severity::Warning, condition, it.line(), next).about(Object::service(id));
+        // Any of the split services may be the client that fails.
+        let split = it
+            .objects
+            .iter()
+            .filter(|own| it.code == Code::LoopbackSplit && own.name != id.as_str());
+        split.fold(own, |own, it| own.naming(Object::service(&it.name)))
     });
     problems.collect()
 }
