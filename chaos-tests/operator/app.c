@@ -67,7 +67,8 @@ static int fetch(int index, const char *path, FILE *out) {
   return status;
 }
 
-static int append(const char *row) { return dprintf(rows, "%s\n", row) > 0 && fsync(rows) == 0 ? 200 : 507; }
+// A full disk can cut a row short, so each starts a line of its own.
+static int append(const char *row) { return dprintf(rows, "\n%s\n", row) > 0 && fsync(rows) == 0 ? 200 : 507; }
 
 static int answer(const char *request, FILE *out) {
   char path[256] = "", file[256];
@@ -124,9 +125,7 @@ static void open_database(void) {
   close(open(file, O_CREAT | O_WRONLY, 0644));
   snprintf(file, sizeof file, "%s/rows", variable("DATA"));
   if ((rows = open(file, O_CREAT | O_WRONLY | O_APPEND, 0666)) < 0) exit(4);
-  // A full disk can cut the last row short.
-  append("");
-  if (flock(rows, LOCK_EX | LOCK_NB)) dprintf(rows, "second-writer-%ld\n", time(NULL));
+  if (flock(rows, LOCK_EX | LOCK_NB)) dprintf(rows, "\nsecond-writer-%ld\n", time(NULL));
 }
 
 static int run_once(void) {
