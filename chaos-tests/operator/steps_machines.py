@@ -29,7 +29,9 @@ def drain(op: Operator) -> None:
         return
     require(not op.keys_on(machine), Judge.TRUTH, "a drained machine runs a service", op.keys_on(machine))
     if "shoal drain --move-volumes" in quoted_commands(outcome.done.stderr) and op.draws.chance("follows the remedy", 0.6):
-        op.judges.excused = {it for it in op.judges.excused if it.judge != Judge.SERVICE}
+        # The remedy is for volumes, and not for host directories.
+        tied = {key for it in op.projects.values() if it.services["db"].store == "host" for key in it.keys}
+        op.judges.excused = {it for it in op.judges.excused if it.judge != Judge.SERVICE or it.service in tied}
         op.change(f"shoal drain {machine.name} --move-volumes")
     op.terminal.must(f"shoal undrain {machine.name}")
 
