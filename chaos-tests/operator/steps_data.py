@@ -1,14 +1,34 @@
 """What people do to volumes, snapshots and backups."""
 
+import json
+
 from draws import InapplicableError
 from driver import Operator, weighted
-from harms import Harm, Judge, Kind, require
+from harms import Harm, Judge, Kind, announced, require
 from projects import Project
 from testbed import until
 
 
 def has_volume(project: Project) -> bool:
     return project.services["db"].store != "host"
+
+
+def move(op: Operator, project: Project, target: str) -> bool:
+    """Returns whether the move has done harm. It has no dry run, and announces that when it starts."""
+    database = project.services["db"]
+    started = json.loads(op.terminal.must(f"shoal volumes move {database.id} --to {target} --detach -o json", project.name))
+    announcements = announced(started.get("findings", []), [project])
+    op.judges.excused |= {harm for it in announcements for harm in it.harms}
+
+    def phase() -> str:
+        return str(next(it["phase"] for it in op.terminal.read("shoal volumes moves")["transfers"] if it["id"] == started["id"]))
+
+    until("the move is done", lambda: phase() == "done", 90, 0.5)
+    machines = [it.machine.name for it in op.judges.service().of(database.key)]
+    require(machines == [target], Judge.TRUTH, "a moved service is not on its target", machines)
+    op.judges.announcements(announcements, [op.projects])
+    op.judges.truth()
+    return bool(announcements)
 
 
 @weighted(3)
@@ -18,13 +38,8 @@ def move_volume(op: Operator) -> None:
     source = op.clients.facts.of(database.key)[0].machine
     target = op.draws.pick("target", [it.name for it in op.fleet.agents_of(database.site) if it is not source])
     op.judges.replaceable |= {database.key}
-    # Its neighbours at 127.0.0.1 stay behind.
-    if project.network == "host" and project.form == "compose":
-        op.judges.excused |= {Harm(Kind.NEIGHBOUR, database.key, it) for it in project.keys}
-    op.terminal.must(f"shoal volumes move {database.id} --to {target}", project.name)
-    machines = [it.machine.name for it in op.judges.service().of(database.key)]
-    require(machines == [target], Judge.TRUTH, "a moved service is not on its target", machines)
-    op.judges.truth()
+    if move(op, project, target):
+        move(op, project, source.name)
 
 
 @weighted(3)

@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shoal_client::sync::Listing;
+use shoal_document::warning::Warning;
 
 /// The prefix of the routes.
 pub const PATH: &str = "/shoal/v1/volumes";
@@ -98,6 +99,9 @@ pub struct VolumeTransfer {
     pub ended: Option<u64>,
     /// The time from the request to stop the service to the end of the transfer.
     pub stopped_ms: Option<u64>,
+    /// In the response that starts a move, what the move will break.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
 }
 
 /// The transfers that are in progress or have ended recently.

@@ -31,7 +31,9 @@ mod tests;
 pub mod visibility;
 mod world;
 
-use shoal_api::ServiceId;
+use std::collections::BTreeSet;
+
+use shoal_api::{AgentId, ServiceId};
 use shoal_v1::warning::{Severity, Warning};
 
 pub use change::{Change, Departure, Exit};
@@ -91,4 +93,9 @@ pub fn standing(context: &Context<'_>, id: &ServiceId) -> Vec<Warning> {
 /// The service whose restart mends a standing `loopback_split` of this service, if a restart is enough.
 pub fn stray_companion(context: &Context<'_>, id: &ServiceId) -> Option<ServiceId> {
     connections::loopback::stray(&World::current(context), id)
+}
+
+/// The consequence of moving the volumes of the services with these numbers to an agent.
+pub fn of_move(context: &Context<'_>, services: &BTreeSet<u64>, to: AgentId) -> Option<Warning> {
+    connections::loopback::of_move(&World::current(context), services, to)
 }

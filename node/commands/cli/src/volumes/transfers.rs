@@ -201,6 +201,7 @@ fn finish(
 ) -> Result<(), Failure> {
     let VolumeTransfer { name, from, to, .. } = &started;
     let what = format!("the {} of {name} to {to}", kind(&started));
+    crate::output::report(started.findings.clone());
     if options.detach {
         let line = format!("started {what}; `shoal volumes moves` shows its progress\n");
         return confirm(form, &to_json(&started), &line);

@@ -113,6 +113,24 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     }
 }
 
+/// Reports the companions that stay behind when these services follow their volumes to an agent.
+pub(crate) fn of_move(world: &World<'_>, moving: &BTreeSet<u64>, to: AgentId) -> Option<Warning> {
+    let services = &world.state.services;
+    let moves = |id: &ServiceId| {
+        services
+            .service(id)
+            .is_some_and(|it| moving.contains(&it.number))
+    };
+    let (id, _) = (services.services())
+        .find(|(id, row)| moves(id) && Services::shares_loopback(&row.spec))?;
+    let before = group(world, id, |_| false);
+    let mut after = before.clone();
+    (after.iter_mut().filter(|it| moves(it.0))).for_each(|(_, it)| it.1 = Some(to));
+    let remedy = "afterwards, move the volumes of the others there too and restart the rest, or cancel the move";
+    (is_split(world, &after) && !is_split(world, &before))
+        .then(|| split(&after, "will run").with_remedy(remedy))
+}
+
 /// Reports a split once, for the first service whose configuration names the loopback address.
 pub(super) fn standing(world: &World<'_>, own: &Definition<'_>) -> Option<Warning> {
     let (id, _) = own.service().filter(|it| Services::shares_loopback(it.1))?;

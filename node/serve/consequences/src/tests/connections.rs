@@ -141,6 +141,21 @@ fn a_drain_that_moves_a_volume_keeps_its_companions_together() {
             "Note InstancesMove /iot/hub",
         ];
         assert_eq!(cluster.without(&home, moving), moves);
+        let number = cluster
+            .view()
+            .state
+            .services
+            .service(&id("/iot/store"))
+            .unwrap()
+            .number;
+        let other = cluster.agent(if home == "a" { "b" } else { "a" });
+        let alone = cluster.with(&Sight::default(), |it| {
+            crate::of_move(it, &[number].into(), other)
+        });
+        assert_eq!(
+            brief(alone.as_slice()),
+            ["Warning LoopbackSplit /iot/hub /iot/store"]
+        );
         // With a pace, the stateless companion has left before the volume's target is chosen.
         for move_volumes in [pace == 0, true] {
             let options = DrainOptions {

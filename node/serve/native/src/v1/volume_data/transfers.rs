@@ -6,11 +6,13 @@ use http::StatusCode;
 use shoal_api::AgentId;
 use shoal_builtin::services::ServicesCommand;
 use shoal_builtin::services::transfers::{self, Restore, Start, Subject, Transfer};
+use shoal_consequences::of_move;
 use shoal_controllers::limits::{INVENTORY_TICK, INVENTORY_WAIT};
 use shoal_controllers::snapshots::inventory::{self, InventoryRecord};
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State};
 use shoal_master_shell::records::read;
+use shoal_serve_core::review::with_context;
 use shoal_v1::volumes::{
     MoveVolumes, RestoreVolumes, VolumeRestore, VolumeSelector, VolumeTransfer, VolumeTransferList,
 };
@@ -41,15 +43,20 @@ impl Call<'_> {
 
     pub(super) async fn move_volumes(&self) -> Outcome {
         let wanted: MoveVolumes = self.json()?;
-        let state = self.volume_view().await?.state;
-        let subject = self.select_group(&state, &wanted.name, wanted.index)?;
+        let view = self.volume_view().await?;
+        let state = &view.state;
+        let subject = self.select_group(state, &wanted.name, wanted.index)?;
+        let to = agent_named(state, &wanted.to)?;
+        let users = state.services.services_using(state.moves_with(&subject));
+        let split = with_context(self.api, &view, &self.sight(), |it| of_move(it, &users, to));
         let command = transfers::start(Start {
             subject: subject.clone(),
-            to: agent_named(&state, &wanted.to)?,
+            to,
             ignore_constraints: wanted.ignore_constraints,
             restore: None,
         });
-        let transfer = self.change_transfer(&subject, command).await?;
+        let mut transfer = self.change_transfer(&subject, command).await?;
+        transfer.findings.extend(split);
         Ok(reply::json(StatusCode::OK, &transfer))
     }
 
@@ -253,6 +260,7 @@ fn missing(state: &State, subject: &Subject, snapshot: &SnapshotRecord) -> Vec<S
 fn describe(state: &State, transfer: &Transfer) -> VolumeTransfer {
     let stopped = transfer.stopped().zip(transfer.ended());
     VolumeTransfer {
+        findings: Vec::new(),
         id: transfer.id,
         name: transfer.name.clone(),
         index: transfer.index,
