@@ -1,4 +1,4 @@
-//! A secret reaches its task, also after an offline restart, and appears nowhere else.
+//! A secret reaches its task, also after a change or an offline restart, and appears nowhere else.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,6 +7,7 @@ use rustix::process::Signal;
 
 use super::{FIRST, SecureCluster};
 use crate::cluster::said;
+use crate::images::save;
 use crate::nodes::SOON;
 use crate::process;
 use crate::wait::{check, until};
@@ -122,5 +123,38 @@ fn a_secret_survives_an_offline_restart_and_leaks_nowhere() {
         assert_clean(&fs::read(&path).unwrap_or_default(), &path);
     }
     cluster.restart(FIRST);
+    cluster.end();
+}
+
+const COMPOSE: &str = "name: shop
+secrets: { key: { file: ./key } }
+services:
+  web:
+    image: app
+    network_mode: none
+    restart: always
+    secrets: [key]
+    x-shoal: { update: { watch: 0s } }
+";
+
+#[test]
+fn apply_waits_for_the_restart_that_a_compose_secret_causes() {
+    if !rustix::process::getuid().is_root() {
+        return shoal_testkit::skip("images need root");
+    }
+    if !shoal_testkit::require_tool("ip") {
+        return;
+    }
+    let cluster = SecureCluster::start(1, 0);
+    cluster.run(&["image", "load", &save(&cluster.path("shop"), "1")]);
+    let file = cluster.path("shop/compose.yaml").display().to_string();
+    fs::write(&file, COMPOSE).unwrap();
+    let script = "read key </run/secrets/key; printf $key";
+    for value in ["first", "second"] {
+        fs::write(cluster.path("shop/key"), value).unwrap();
+        cluster.run(&["apply", "--wait", "--timeout", "60", &file]);
+        let seen = cluster.run(&["exec", "shop/web", "--", "/bin/sh", "-c", script]);
+        assert_eq!(seen, value);
+    }
     cluster.end();
 }
