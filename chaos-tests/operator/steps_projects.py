@@ -355,4 +355,4 @@ def kill_instance(op: Operator) -> None:
     op.judges.replaceable |= {service.key, f"{project.name}/sidecar"}
     old = op.clients.facts.of(service.key)
     op.terminal.must(f"shoal kill {min(tasks)}")
-    until("the task has exited", lambda: not all(it.exists() for it in old) or service.role == "web" and "sidecar" in project.services, 60)
+    until("the task has exited", lambda: not all(it.exists() for it in old), 60)
