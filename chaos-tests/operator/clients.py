@@ -230,6 +230,9 @@ class Clients:
         for harm in (it for it in facts.tested if it.kind in (Kind.PORT, Kind.NEIGHBOUR, *[Kind.ROUTE] * self.has_ingress)):
             name, role = harm.service.split("/")
             services = projects[name].services
+            # The pod's health check uses this path, so a pod in which it fails gets no clients.
+            if harm.client.endswith("/sidecar") and services[role].has_check:
+                continue
             roles = [role, *harm.client.split("/")[1:], *["auth"] * (services[role].guard == "forward")]
             involved = [services["web" if it == "sidecar" else it] for it in roles if it in services]
             machines = [machine for it in involved for machine in self._last_machines.get(it.key, [])]
