@@ -135,8 +135,7 @@ impl Ingress {
 
     /// What it has counted for each service.
     pub fn traffic(&self) -> BTreeMap<String, crate::traffic::Reading> {
-        let table = self.shared.table();
-        crate::traffic::readings(&table.traffic, &table.backends)
+        crate::traffic::readings(&self.shared.table())
     }
 
     fn start(&self, socket: TcpListener, scheme: Scheme) -> Listener {

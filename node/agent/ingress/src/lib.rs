@@ -20,6 +20,7 @@ mod ingress;
 pub mod limits;
 pub mod liveness;
 pub mod outcomes;
+pub mod protection;
 mod query;
 mod refusal;
 mod rules;

@@ -28,6 +28,8 @@ pub(crate) struct Table {
     pub backends: HashMap<(String, String), Arc<Backend>>,
     /// By service.
     pub traffic: HashMap<String, Arc<Traffic>>,
+    /// The [digest](crate::protection) of each service.
+    pub protections: HashMap<String, u64>,
     /// By service.
     logs: HashMap<String, Arc<Log>>,
     /// The valid password files, by name.
@@ -66,6 +68,7 @@ impl Table {
     pub fn new(config: &Config, previous: &Table) -> Table {
         let https = config.https.first().and_then(|it| it.parse().ok());
         let mut table = Table {
+            protections: crate::protection::digests(&config.routes),
             challenges: config.challenges.clone(),
             trusted_proxies: config
                 .trusted_proxies

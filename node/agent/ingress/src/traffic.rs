@@ -4,18 +4,18 @@
 //! calls [`Traffic::record`] once it has a response head, including a refusal, and [`Traffic::trailers`] for trailers.
 //! The instance's share is counted by [`Outcomes::answered`] or [`Outcomes::unanswered`].
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::CLASSES;
-use crate::backend::Backend;
 use crate::limits::{TRAFFIC_IDLE, TRAFFIC_STEP, TRAFFIC_STEPS};
 use crate::outcomes::{Outcomes, is_error};
+use crate::table::Table;
 
 /// The upper bounds of the latency buckets, in milliseconds. One more bucket has no bound.
 pub const BOUNDS_MS: [u64; 12] = [1, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000, 60_000];
@@ -53,6 +53,9 @@ pub struct Reading {
     /// The instances that have had requests, by `HOST:PORT`.
     #[prost(btree_map = "string, message", tag = "5")]
     pub instances: BTreeMap<String, Tally>,
+    /// The [digest](crate::protection) of the access control that is in effect. Releases before 0.5 report none.
+    #[prost(uint64, optional, tag = "6")]
+    pub protection: Option<u64>,
 }
 
 /// The responses of a service in some period.
@@ -131,7 +134,7 @@ impl Traffic {
         }
     }
 
-    /// A reading without instances.
+    /// A reading with only the counts of the whole service.
     fn read(&self, now: Instant) -> Reading {
         let first = self.step(now).saturating_sub(TRAFFIC_STEPS);
         let age = |step: u64| now - (self.created + TRAFFIC_STEP * step as u32);
@@ -160,7 +163,7 @@ impl Traffic {
             is_active: checkpoints
                 .back()
                 .is_some_and(|it| age(it.0) < TRAFFIC_IDLE),
-            instances: BTreeMap::new(),
+            ..Reading::default()
         }
     }
 
@@ -184,14 +187,15 @@ impl Traffic {
     }
 }
 
-/// The reading of each service. `backends` is keyed by service and address.
-pub(crate) fn readings(
-    services: &HashMap<String, Arc<Traffic>>,
-    backends: &HashMap<(String, String), Arc<Backend>>,
-) -> BTreeMap<String, Reading> {
+/// The reading of each service.
+pub(crate) fn readings(table: &Table) -> BTreeMap<String, Reading> {
     let now = Instant::now();
-    let mut all = BTreeMap::from_iter(services.iter().map(|(id, it)| (id.clone(), it.read(now))));
-    for ((service, address), backend) in backends {
+    let mut all = BTreeMap::from_iter(table.traffic.iter().map(|(id, it)| {
+        let mut reading = it.read(now);
+        reading.protection = table.protections.get(id).copied();
+        (id.clone(), reading)
+    }));
+    for ((service, address), backend) in &table.backends {
         let (requests, errors) = backend.outcomes.tally();
         if let Some(reading) = all.get_mut(service).filter(|_| requests > 0) {
             reading

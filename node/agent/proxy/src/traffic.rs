@@ -7,6 +7,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use shoal_host::telemetry::metrics::{Samples, catalogue};
 use shoal_ingress::CLASSES;
+pub use shoal_ingress::protection;
 pub use shoal_ingress::traffic::{BOUNDS_MS, Reading};
 
 use crate::limits::TRAFFIC_SERVICES;

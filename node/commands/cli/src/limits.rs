@@ -90,6 +90,8 @@ pub const NAMED_FILES: usize = 20;
 pub const PROGRESS_PAUSE: Duration = Duration::from_secs(5);
 /// The same for a line that has not changed.
 pub const PROGRESS_REPEAT: Duration = Duration::from_secs(30);
+/// How long `--wait` waits for the ingress to confirm a route's new protection. Longer: it warns.
+pub const PROTECTION_WAIT: Duration = Duration::from_secs(15);
 /// The lines of each stream of a failed task that `--wait` prints.
 pub const FAILURE_LINES: u64 = 10;
 /// How long `shoal upgrade wait` waits for a change when only deferred agents remain.

@@ -39,6 +39,9 @@ pub struct Rollouts {
     /// The restarts for changed secrets that have not succeeded yet.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub secret_restarts: Vec<SecretRestart>,
+    /// For one deployment, the services to whose routes it adds access control, or changes it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub newly_protected: Vec<String>,
 }
 
 /// The restart of a service for the new value of a secret.

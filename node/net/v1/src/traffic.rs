@@ -13,6 +13,9 @@ pub struct ServiceTraffic {
     pub agents: usize,
     /// Those whose requests are included. The others are too old, too many or did not answer.
     pub reporting_agents: usize,
+    /// Those that have not confirmed the current access control of the routes. An agent before release 0.5 needs only to answer.
+    #[serde(default)]
+    pub outdated_agents: usize,
     /// The request rate.
     pub requests_per_second: f64,
     /// The share of responses with a 5xx status or a gRPC server error, from 0 to 1.

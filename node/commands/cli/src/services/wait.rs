@@ -15,7 +15,9 @@ use shoal_v1::traffic::{self, ServiceTraffic};
 use shoal_v1::warning::Code;
 
 use super::deployments::how_far;
-use crate::limits::{FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT};
+use crate::limits::{
+    FAILURE_LINES, LOG_GROUP_MEMBERS, PROGRESS_PAUSE, PROGRESS_REPEAT, PROTECTION_WAIT,
+};
 use crate::output::{printable, say, warn};
 use crate::response::parse;
 use crate::tasks::Log;
@@ -110,7 +112,11 @@ fn last_output(client: &Client, deployment: &str) -> Option<String> {
 
 fn conclude(client: &Client, deployment: &str, deadline: Instant) -> Result<(), Failure> {
     let Some(why) = follow(client, deployment, deadline)? else {
-        warn_of_unconfirmed_limits(client, deployment);
+        let done = client.get(&format!("{ROLLOUTS_PATH}?deployment={deployment}"));
+        if let Ok(done) = done.and_then(parse::<Rollouts>) {
+            await_protection(client, &done.newly_protected, deadline);
+            warn_of_unconfirmed_limits(client, done.rollouts);
+        }
         return Ok(());
     };
     let Some(rollback) = rollback_of(client, deployment, &why) else {
@@ -128,16 +134,43 @@ fn conclude(client: &Client, deployment: &str, deadline: Instant) -> Result<(), 
     ))
 }
 
+fn traffic_of(client: &Client, service: &str) -> Result<ServiceTraffic, Failure> {
+    parse(client.get(&format!("{}/{}", traffic::PATH, encode(service)))?)
+}
+
+/// A change of only a route's options ends at once, before the agents have received it.
+fn await_protection(client: &Client, services: &[String], deadline: Instant) {
+    let deadline = deadline.min(Instant::now() + PROTECTION_WAIT);
+    for service in services {
+        let why = loop {
+            let why = match traffic_of(client, service) {
+                Ok(it) if it.outdated_agents == 0 => break None,
+                Ok(it) => format!(
+                    "{} of {} ingress agents have not reported it, and may use the earlier rules until they reconnect",
+                    it.outdated_agents, it.agents
+                ),
+                Err(failure) => failure.error,
+            };
+            if Instant::now() >= deadline {
+                break Some(why);
+            }
+            sleep(POLL);
+        };
+        if let Some(why) = why {
+            let message = format!("the new protection of {service} is unconfirmed: {why}");
+            warn(Code::RouteUnprotected, message);
+        }
+    }
+}
+
 /// Missing measurements never fail an update, so its success does not prove that `update.max_error_rate` was met.
-fn warn_of_unconfirmed_limits(client: &Client, deployment: &str) {
-    let all = rollouts(client, Some(deployment)).ok().flatten();
-    for rollout in all.unwrap_or_default() {
+fn warn_of_unconfirmed_limits(client: &Client, rollouts: Vec<Rollout>) {
+    for rollout in rollouts {
         let Some(limit) = rollout.max_error_percent else {
             continue;
         };
         let service = &rollout.service;
-        let path = format!("{}/{}", traffic::PATH, encode(service));
-        let found = client.get(&path).and_then(parse::<ServiceTraffic>);
+        let found = traffic_of(client, service);
         if let Some(why) = found.map_or_else(|it| Some(it.error), |it| it.unconfirmed) {
             warn(
                 Code::ErrorRateUnmeasured,

@@ -63,9 +63,15 @@ impl Call<'_> {
             }));
             let mut secret_restarts = secret_restarts(view);
             secret_restarts.retain(|it| rollouts.iter().any(|own| own.service == it.service));
+            let before = deployment.iter().flat_map(|it| &it.before);
+            let newly_protected = before.filter_map(|(id, old)| {
+                let new = &services.service(id).filter(|_| seen.service(id))?.spec;
+                protection::lost(id, new, old.as_ref()?).map(|_| id.to_string())
+            });
             Rollouts {
                 rollouts,
                 secret_restarts,
+                newly_protected: newly_protected.collect(),
             }
         })
         .await

@@ -8,7 +8,8 @@ use shoal_api::{AgentId, ServiceId};
 use shoal_client::copy::Order;
 use shoal_consequences::IngressAgents;
 use shoal_controllers::limits::ERROR_RATE_REQUESTS;
-use shoal_proxy::traffic::{BOUNDS_MS, Reading};
+use shoal_proxy::traffic::{BOUNDS_MS, Reading, protection};
+use shoal_routes::table::{Deriver, Endpoint};
 use shoal_v1::traffic::ServiceTraffic;
 use shoal_workload::Decoded;
 use tokio::sync::Semaphore;
@@ -34,6 +35,10 @@ impl Call<'_> {
             .map_err(|_| busy())?;
         let readings = read(&agents, &copier, &id).await;
         let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
+        let endpoints = Deriver::default().endpoints_of(&view.state, &id, row);
+        let routes = Vec::from_iter(endpoints.iter().flat_map(Endpoint::http_routes));
+        let wanted = protection::digests(&routes).remove(id.as_str());
+        traffic.outdated_agents = outdated(&agents, &readings, wanted);
         if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
             let all = view.state.services.instances_of(row.number);
             let new = all.filter(|(_, it)| it.configured == row.goal.configured);
@@ -72,6 +77,13 @@ async fn ask(copier: Copier, agent: AgentId, order: Order) -> Option<(AgentId, R
     Some((agent, reading))
 }
 
+/// Counts the agents that are disconnected, do not answer, or report another digest of the access control.
+fn outdated(agents: &IngressAgents, readings: &[(AgentId, Reading)], wanted: Option<u64>) -> usize {
+    let digests = readings.iter().map(|it| it.1.protection);
+    let current = digests.filter(|it| it.is_none() || *it == wanted).count();
+    agents.disconnected + agents.asked.len() - current
+}
+
 fn summarize<'a>(agents: usize, readings: impl Iterator<Item = &'a Reading>) -> ServiceTraffic {
     let (mut buckets, mut errors) = ([0.0_f64; BOUNDS_MS.len() + 1], 0.0_f64);
     let mut reporting_agents = 0;
@@ -89,6 +101,7 @@ fn summarize<'a>(agents: usize, readings: impl Iterator<Item = &'a Reading>) -> 
     ServiceTraffic {
         agents,
         reporting_agents,
+        outdated_agents: 0,
         requests_per_second: requests,
         // A gRPC stream can fail long after its request has left the window.
         error_rate: if has_requests {
