@@ -143,3 +143,21 @@ fn a_rollout_waits_for_its_job_and_its_downloads() {
     apply(0, &fetch, "/web was not deployed: agent");
     cluster.end();
 }
+
+#[test]
+fn a_repeated_suspension_waits_for_the_first() {
+    let cluster = Cluster::start(1, 1);
+    let file = cluster.scratch("shop.toml").display().to_string();
+    let text = r#"[service."shop/db"]
+        command = "trap '' TERM; exec sleep 1000"
+        kill_timeout = "3s"
+        update.watch = "0s"
+    "#;
+    fs::write(&file, text).unwrap();
+    cluster.run(&["apply", "--wait", &file]);
+    cluster.run(&["suspend", "shop"]);
+    cluster.run(&["suspend", "--wait", "shop"]);
+    // The lock of the first suspension would refuse it.
+    cluster.run(&["resume", "--wait", "shop"]);
+    cluster.end();
+}

@@ -117,13 +117,17 @@ fn moved_builds<'a>(
 
 /// Scales the services to 0, dependents first.
 pub(super) fn suspend(project: &Project, force: bool) -> Result<Draft, Box<Reply>> {
-    let mut parts = BTreeMap::new();
-    for (id, row) in project
-        .ordinary_services()?
-        .into_iter()
-        .filter(|it| it.1.spec.instances > 0)
-    {
-        parts.insert(id.as_str(), scale(project, (id, row), 0, force)?);
+    let (services, mut parts) = (&project.view.state.services, BTreeMap::new());
+    for (id, row) in project.ordinary_services()? {
+        if row.spec.instances > 0 {
+            parts.insert(id.as_str(), scale(project, (id, row), 0, force)?);
+        } else if changes::locking(services, id).next().is_some() {
+            // An earlier request is still stopping it, and this one waits for that.
+            let mut change = Change::new(Kind::Service, id, Action::Scale);
+            change.is_unchanged = true;
+            change.set_earlier(changes::last_deployed(services, [id].into_iter()));
+            parts.entry(id.as_str()).or_default().changes.push(change);
+        }
     }
     let sight = project.api.policy.sight(&project.caller);
     let jobs = project.view.state.jobs.jobs().filter(|(name, row)| {
