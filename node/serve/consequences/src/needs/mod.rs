@@ -4,6 +4,7 @@ pub(crate) mod fates;
 pub(crate) mod hosts;
 pub(crate) mod ingress;
 pub(crate) mod majorities;
+mod room;
 mod secrets;
 
 use std::collections::BTreeMap;
@@ -76,6 +77,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
         out.extend(pod_command(edit));
     }
     hosts::compare(world, out);
+    room::compare(both, out);
     secrets::compare(both, out);
     ingress::compare(both, out);
     if world.change.departure.is_some() {

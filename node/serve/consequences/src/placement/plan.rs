@@ -38,6 +38,8 @@ pub struct Change<'a> {
     pub spec: ServiceSpec,
     /// The service as it is now.
     pub old: Option<&'a ServiceRow>,
+    /// Whether its instances are replaced even if the definition is the same.
+    pub restarts: bool,
 }
 
 /// What would not fit if the changes were applied to `cluster`, which is a copy of `state`.
@@ -213,7 +215,7 @@ impl<'a> Trial<'a> {
         let instances = state.services.instances_of(row.number);
         let old: Vec<_> = instances.filter_map(|(_, one)| one.placed()).collect();
         let (least, _) = spec.upgrade.bounds(spec.instances);
-        let must_surge = row.goal.spec.config != spec.config
+        let must_surge = (change.restarts || row.goal.spec.config != spec.config)
             && spec.kind != ServiceKind::Everywhere
             && !spec.has_volumes()
             && (1..=least as usize).contains(&old.len())

@@ -42,6 +42,27 @@ fn a_definition_that_no_agent_can_start_is_reported_when_it_is_written() {
 }
 
 #[test]
+fn a_rollout_that_will_wait_for_room_is_reported() {
+    let web = |keys: &str| service("web", &format!("ports.http.host = 31000\n{keys}"));
+    let (mut cluster, waits) = (Cluster::new(&["a", "b"]), ["Warning CannotStart /web"]);
+    assert_eq!(cluster.plan(&web("instances = 3")), waits);
+    cluster.apply(&web(""));
+    assert!(cluster.plan(&web("env.A = '1'")).is_empty());
+    assert!(cluster.plan(&web("instances = 2")).is_empty());
+    cluster.apply(&web("instances = 2"));
+    assert_eq!(cluster.plan(&web("instances = 3")), waits);
+    let update = "instances = 2\nenv.A = '1'";
+    assert_eq!(cluster.plan(&web(update)), waits);
+    let stops_first = format!("{update}\nupdate.min_healthy = '50%'");
+    assert!(cluster.plan(&web(&stops_first)).is_empty());
+    let restart = Change {
+        restarts: [id("/web")].into(),
+        ..Change::default()
+    };
+    assert_eq!(cluster.of(&restart), waits);
+}
+
+#[test]
 fn a_missing_secret_is_reported_for_new_users_and_for_rollbacks() {
     let web = |secret: &str| service("web", &format!("env.KEY.secret = '{secret}'"));
     let mut cluster = Cluster::new(&["a"]);

@@ -113,7 +113,12 @@ impl Planner {
             if let Some(old) = old {
                 shoal_marathon::keep_equivalent(&old.spec, &mut spec);
             }
-            Change { id, spec, old }
+            Change {
+                id,
+                spec,
+                old,
+                restarts: false,
+            }
         });
         let changes = Changes {
             services: services.collect(),

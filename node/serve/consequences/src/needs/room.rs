@@ -1,0 +1,78 @@
+//! Finds the rollouts that will wait for room, although an agent could run their instances.
+
+use shoal_api::ServiceSpec;
+use shoal_api::network::Outside;
+use shoal_v1::placement::{Shortfall, Unplaced};
+use shoal_v1::warning::{Code, Warning};
+
+use super::{IRRELEVANT, reasons};
+use crate::definition::Id;
+use crate::placement::Cluster;
+use crate::placement::plan::{Change, Changes, forecast};
+use crate::world::{Comparison, Edit};
+
+/// Whether the number of agents can limit its instances, however idle they are.
+fn is_bound_to_agents(spec: &ServiceSpec) -> bool {
+    let is_fixed = |it| matches!(it, Outside::Number(_));
+    !spec.task.constraints.is_empty() || spec.ports.iter().any(|it| is_fixed(it.outside()))
+}
+
+/// Whether a trial is worth its cost. `shoal plan` also tries the instances that only need free resources.
+fn is_tried(edit: &Edit<'_>, new: &ServiceSpec) -> bool {
+    let old = edit.update().map_or(0, |it| it.1.instances);
+    new.instances > 0
+        && (edit.replaces && old > 0 || new.instances > old.max(1) && is_bound_to_agents(new))
+}
+
+/// Skips the services that `out` already reports as unable to start.
+pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
+    let (state, mut changes, mut needs_trial) = (both.after.state, Changes::default(), false);
+    let is_reported = |name: &str| {
+        (out.iter()).any(|it| it.code == Code::CannotStart && it.service() == Some(name))
+    };
+    for edit in &both.edits {
+        let Id::Service(id) = &edit.id else { continue };
+        let old = edit.old.as_ref().and_then(|_| state.services.service(id));
+        match edit.new.as_ref().and_then(|it| it.spec()) {
+            None => changes.removed.extend(old),
+            Some(_) if is_reported(id.as_str()) => {}
+            Some(new) => {
+                needs_trial |= is_tried(edit, new);
+                changes.services.push(Change {
+                    id: id.clone(),
+                    spec: new.clone(),
+                    old,
+                    restarts: edit.replaces,
+                });
+            }
+        }
+    }
+    if needs_trial {
+        let unplaced = forecast(state, Cluster::of(state), changes).unplaced;
+        out.extend(unplaced.iter().filter_map(finding));
+    }
+}
+
+fn finding(unplaced: &Unplaced) -> Option<Warning> {
+    let (id, why) = (&unplaced.name, reasons(&unplaced.placement));
+    // A dark site receives the change when it returns.
+    let mut kinds = unplaced.placement.reasons.iter().map(|it| it.kind.as_str());
+    if unplaced.may_preempt || kinds.all(|it| IRRELEVANT.contains(&it)) {
+        return None;
+    }
+    let (message, remedy) = match unplaced.shortfall {
+        Shortfall::Run => return None,
+        Shortfall::Surge => (
+            format!(
+                "the update of {id} will stall, because its first new instance does not fit: {why}"
+            ),
+            "to stop an old instance first, lower `update.min_healthy`; or add an agent",
+        ),
+        Shortfall::Instances { missing, wanted } => (
+            format!("{missing} of the {wanted} instances of {id} will not fit: {why}"),
+            "run fewer instances, or add an agent",
+        ),
+    };
+    let warning = Warning::new(Code::CannotStart, message).about_service(id);
+    Some(warning.with_remedy(remedy))
+}
