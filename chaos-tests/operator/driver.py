@@ -116,6 +116,9 @@ class Operator:
             rows = self.clients.rows(database) if finite else []
             return [rows.count(f"ran-{it}") for it in finite]
 
+        # Shoal refuses to create such replicas without the flag. The operator has accepted them in an earlier step.
+        shares_cache = any(it.mount == "cache" and it.has_container_name and it.instances > 1 for it in project.servers())
+        flags += " --allow-second-writer" * (shares_cache and not may_fail and self.has_dry_runs)
         before = runs()
         outcome = self.change(f"{self.write(project)} {flags}".strip(), project, may_fail=may_fail, asked=asked, spares=unchanged)
         if outcome.is_clean:
