@@ -175,6 +175,7 @@ class Operator:
         preview, document = self.preview(line, name) if self.has_dry_runs and verb not in ("resume", "promote") else (None, {})
         announcements = announced(document.get("findings", []), both)
         self.judges.excused |= asked | {harm for it in announcements for harm in it.harms}
+        self.judges.excused |= self.lack_of_room(project, announcements)
         self.expect(after, before)
         # A change that is expected to get stuck is not awaited for long.
         is_doomed = may_fail and any(harm.kind in (Kind.STALE, Kind.NEIGHBOUR) for it in announcements for harm in it.harms)
@@ -195,6 +196,12 @@ class Operator:
             self.judges.replaceable |= (project.keys | before.get(name, project).keys) - spares
         self.judge_exit(done, preview, project, announcements, may_fail)
         return self.judge_outcome(done, announcements, before, after)
+
+    def lack_of_room(self, project: Project | None, said: list[Announcement]) -> set[Harm]:
+        """A service that cannot start also lacks instances if it has a fixed port, and more instances than machines."""
+        fixed = [it for it in project.servers() if it.port == "fixed"] if project else []
+        crowded = [it.key for it in fixed if it.instances > len(self.fleet.agents_of(it.site))]
+        return {Harm(Kind.DOWN, key) for key in crowded if any(Harm(Kind.STALE, key) in it.harms for it in said)}
 
     def judge_exit(self, done: Done, preview: Done | None, project: Project | None, said: list[Announcement], may_fail: bool) -> None:
         if done.returncode:

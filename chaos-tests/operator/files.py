@@ -82,6 +82,10 @@ class Files:
     def shared_keys(self, service: Service) -> Document:
         """The native keys, which a Compose file has in `x-shoal`."""
         keys: Document = {"update": {"watch": "1s"}}
+        if service.must_surge:
+            keys["update"] |= {"min_healthy": "100%", "surge": "100%"}
+        elif service.port == "fixed" and not self.is_compose:
+            keys["update"] |= {"min_healthy": "0%", "surge": "0%"}
         if service.site:
             keys["site"] = service.site
         if service.snapshots:

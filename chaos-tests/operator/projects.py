@@ -30,6 +30,8 @@ class Service:
     site: str = ""
     has_check: bool = False
     has_container_name: bool = False
+    # Whether an update must start a new instance before it stops an old one.
+    must_surge: bool = False
     # Where a database keeps its rows: named, directory, anonymous, image, host or sized.
     store: str = ""
     # scheduled or failover

@@ -100,6 +100,16 @@ def release(op: Operator) -> None:
 
 
 @weighted(2)
+def release_with_surge(op: Operator) -> None:
+    """Asks for a release without downtime, for which a service with a fixed port may have no room."""
+    project = op.project(lambda it: it.network != "host")
+    services = [it for it in project.servers() if not (it.store or it.has_container_name or it.mount == "cache" or it.role == "sidecar")]
+    role = op.draws.pick("role", {it.role: 9 if it.port == "fixed" else 1 for it in services})
+    op.apply(project.edit(role, release=op.number, must_surge=True), may_fail=True)
+    op.apply(project.edit(role, release=op.number), "--force")
+
+
+@weighted(2)
 def release_canary(op: Operator) -> None:
     project = op.project(lambda it: it.count("web") > 1 and it.services["web"].port != "fixed")
     new, web = project.edit("web", release=op.number), project.services["web"]
