@@ -56,7 +56,8 @@ class Files:
 
     def arguments(self, service: Service) -> list[str]:
         mode = "once" if service.role in FINITE else "serve"
-        return ["/bin/app" if self.has_image else str(self.program), mode, service.key, str(service.release)]
+        on_host = f"{self.program}{'-unknown' * (service.flaw == 'unknown_image')}"
+        return ["/bin/app" if self.has_image else on_host, mode, service.key, str(service.release)]
 
     def image(self, service: Service) -> str:
         return "app:0" if service.flaw == "unknown_image" else IMAGE_WITH_VOLUME if service.store == "image" else IMAGE
