@@ -219,7 +219,7 @@ table! {
         VOLUME_WRITES_LOST = "volume_writes_lost", "volume",
             "A site replaced a volume with a snapshot in the last 24 hours.";
         VOLUME_LOST = "volume_lost", "volume",
-            "The agent of a volume with snapshots is gone, and its service waits for `shoal volumes restore`.";
+            "The agent of a volume with snapshots is gone, and its service waits for a restore.";
     }
     [images::unavailable], Cluster, Owners {
         IMAGE_UNAVAILABLE = "image_unavailable", "image",

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::conditions;
 use shoal_api::AgentId;
 use shoal_builtin::services::transfers::{Subject, Transfer};
+use shoal_controllers::offsite::TargetRecord;
 use shoal_controllers::snapshots::inventory::{InventoryRecord, connected_members};
 use shoal_controllers::snapshots::schedule::{self, Schedule};
 use shoal_v1::status::{Problem, Severity};
@@ -245,10 +246,31 @@ fn stalled_move(inspector: &Inspector<'_>, transfer: &Transfer) -> Option<Proble
 fn lost_volume(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> {
     let state = &inspector.view.state;
     let (name, index) = name_of(state, subject).filter(|_| !is_moving(state, subject))?;
-    let message =
-        format!("the volumes of {name} were on an agent that is gone, and wait for a restore");
-    let index = index.map(|it| format!(" --index {it}")).unwrap_or_default();
-    let next = format!("shoal volumes restore {name}{index}");
+    let mut snapshots = SnapshotRecord::all(state);
+    snapshots.retain(|it| it.covers(subject));
+    let empty_start = match (subject, snapshots.first()) {
+        (Subject::Home(_), Some(it)) => format!("shoal volumes delete-snapshot {}", it.id),
+        (Subject::Home(_), None) => format!("shoal volumes snapshots {name}"),
+        (Subject::Named(_), _) => format!("shoal volumes remove {name}"),
+    };
+    let (outlook, next) = if snapshots.iter().any(|it| !it.is_lost(state)) {
+        let index = index.map(|it| format!(" --index {it}")).unwrap_or_default();
+        (
+            "wait for a restore".to_owned(),
+            format!("shoal volumes restore {name}{index}"),
+        )
+    } else if TargetRecord::of(&state.records).is_some() {
+        let outlook = format!(
+            "wait for a restore from the off-site backups; `{empty_start}` gives up the data"
+        );
+        (outlook, "shoal backup restore".to_owned())
+    } else {
+        (
+            "so were all their snapshots; the service can only start empty".to_owned(),
+            empty_start,
+        )
+    };
+    let message = format!("the volumes of {name} were on an agent that is gone, and {outlook}");
     Some(
         problem(Severity::Error, conditions::VOLUME_LOST, message, next)
             .about(inspector.volume(&name)),

@@ -93,6 +93,16 @@ pub(super) fn volume_lost(case: &mut Case) {
     case.is_quiet();
     case.remove("a");
     case.fires(Error, &["volume /data"]);
+    let remedy = |case: &mut Case| {
+        let mut all = case.problems().into_iter();
+        all.find(|it| it.condition == "volume_lost").unwrap().next
+    };
+    assert_eq!(remedy(case), "shoal volumes restore /data");
+    case.kill("b");
+    case.remove("b");
+    assert_eq!(remedy(case), "shoal volumes remove /data");
+    set_target(case);
+    assert_eq!(remedy(case), "shoal backup restore");
 }
 
 /// A backup that is this many hours old.
