@@ -188,12 +188,16 @@ def roll_back(op: Operator) -> None:
     op.change(f"shoal rollback {project.name if op.draws.chance('project', 0.5) else project.services[role].id}", project)
 
 
+def require_stopped(op: Operator, project: Project) -> None:
+    left = [it.key for it in op.judges.watch().processes if it.key in project.keys]
+    require(not left, Judge.TRUTH, "`suspend --wait` leaves a process", left)
+
+
 @weighted(2)
 def suspend(op: Operator) -> None:
     project = op.project()
     op.change(f"shoal suspend {project.name}", replace(project, is_stopped=True))
-    left = [it.key for it in op.judges.watch().processes if it.key in project.keys]
-    require(not left, Judge.TRUTH, "`suspend --wait` leaves a process", left)
+    require_stopped(op, project)
     op.change(f"shoal resume {project.name}", project)
 
 
@@ -274,9 +278,13 @@ def interrupt(op: Operator) -> None:
     while failing := min((op.clients.observe(it).failing for it in models), key=len):
         require(time.monotonic() < deadline, Judge.SERVICE, "an interrupted command leaves half a change", sorted(map(str, failing)))
         op.judges.watch(1)
-    op.change(f"{line} --force", new)
-    if new.is_stopped:
-        op.change(f"shoal resume {project.name}", project)
+    if not new.is_stopped:
+        op.change(f"{line} --force", new)
+        return
+    # The first suspension may still be changing the cluster, so a dry run cannot be judged.
+    op.terminal.must(f"{line} --force {WAIT}", project.name)
+    require_stopped(op, project)
+    op.change(f"shoal resume {project.name}", project)
 
 
 @weighted(2)
