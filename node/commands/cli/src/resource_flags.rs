@@ -32,7 +32,7 @@ pub enum VolumesCommand {
     Data(crate::volumes::DataCommand),
     /// Move an unused named volume to the trash.
     Remove {
-        /// The volume's full name, such as shop/pgdata.
+        /// The volume's full name, such as shop/pgdata. A service's name gives up its sized volumes on agents that are gone.
         volume: String,
         /// What to do about its consequences.
         #[command(flatten)]

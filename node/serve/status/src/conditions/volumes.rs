@@ -246,14 +246,9 @@ fn stalled_move(inspector: &Inspector<'_>, transfer: &Transfer) -> Option<Proble
 fn lost_volume(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> {
     let state = &inspector.view.state;
     let (name, index) = name_of(state, subject).filter(|_| !is_moving(state, subject))?;
-    let mut snapshots = SnapshotRecord::all(state);
-    snapshots.retain(|it| it.covers(subject));
-    let empty_start = match (subject, snapshots.first()) {
-        (Subject::Home(_), Some(it)) => format!("shoal volumes delete-snapshot {}", it.id),
-        (Subject::Home(_), None) => format!("shoal volumes snapshots {name}"),
-        (Subject::Named(_), _) => format!("shoal volumes remove {name}"),
-    };
-    let (outlook, next) = if snapshots.iter().any(|it| !it.is_lost(state)) {
+    let is_usable = |it: &SnapshotRecord| it.covers(subject) && !it.is_lost(state);
+    let empty_start = format!("shoal volumes remove {name}");
+    let (outlook, next) = if SnapshotRecord::all(state).iter().any(is_usable) {
         let index = index.map(|it| format!(" --index {it}")).unwrap_or_default();
         (
             "wait for a restore".to_owned(),
@@ -266,7 +261,8 @@ fn lost_volume(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
         (outlook, "shoal backup restore".to_owned())
     } else {
         (
-            "so were all their snapshots; the service can only start empty".to_owned(),
+            "have no snapshot left; without an off-site backup, they can only start empty"
+                .to_owned(),
             empty_start,
         )
     };

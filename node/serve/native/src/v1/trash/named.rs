@@ -12,6 +12,7 @@ use shoal_serve_core::review::made;
 use shoal_serve_core::visibility;
 use shoal_v1::named_volumes::{NamedVolume, NamedVolumeList};
 
+use super::super::volume_data::lost;
 use super::super::volume_data::select::agent_name;
 use super::problem;
 use super::volumes::Destination;
@@ -99,6 +100,10 @@ impl Call<'_> {
 
     pub(super) async fn remove_named(&self, view: &View, name: &str) -> Outcome {
         let name = full_name(name);
+        let lost = lost::of_service(&view.state, &name);
+        if !lost.is_empty() && view.state.services.volumes.named.get(&name).is_none() {
+            return self.give_up(view, name, &lost).await;
+        }
         let (agent, _) = self.own_named(view, &name)?;
         let removed = describe(view, &name, agent, Vec::new());
         view.state

@@ -5,6 +5,7 @@
 mod archives;
 mod baseline;
 pub mod leader;
+pub(super) mod lost;
 pub(super) mod records;
 pub(super) mod select;
 pub(super) mod snapshots;
