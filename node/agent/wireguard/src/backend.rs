@@ -33,7 +33,7 @@ pub trait Backend: Send {
     }
 }
 
-/// What a backend is told about a peer.
+/// The settings of one peer, as a backend receives them.
 #[derive(Clone, Copy)]
 pub struct Settings<'a> {
     /// `None` keeps the current one.
