@@ -135,7 +135,12 @@ impl Ingress {
 
     /// What it has counted for each service.
     pub fn traffic(&self) -> BTreeMap<String, crate::traffic::Reading> {
-        crate::traffic::readings(&self.shared.table())
+        let table = self.shared.table();
+        let mut readings = crate::traffic::readings(&table.traffic, &table.backends);
+        for (service, reading) in &mut readings {
+            reading.protection = table.protections.get(service).copied();
+        }
+        readings
     }
 
     fn start(&self, socket: TcpListener, scheme: Scheme) -> Listener {

@@ -4,18 +4,18 @@
 //! calls [`Traffic::record`] once it has a response head, including a refusal, and [`Traffic::trailers`] for trailers.
 //! The instance's share is counted by [`Outcomes::answered`] or [`Outcomes::unanswered`].
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use http::{HeaderMap, StatusCode};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::CLASSES;
+use crate::backend::Backend;
 use crate::limits::{TRAFFIC_IDLE, TRAFFIC_STEP, TRAFFIC_STEPS};
 use crate::outcomes::{Outcomes, is_error};
-use crate::table::Table;
 
 /// The upper bounds of the latency buckets, in milliseconds. One more bucket has no bound.
 pub const BOUNDS_MS: [u64; 12] = [1, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 10_000, 60_000];
@@ -187,15 +187,14 @@ impl Traffic {
     }
 }
 
-/// The reading of each service.
-pub(crate) fn readings(table: &Table) -> BTreeMap<String, Reading> {
+/// The reading of each service. `backends` is keyed by service and address.
+pub(crate) fn readings(
+    services: &HashMap<String, Arc<Traffic>>,
+    backends: &HashMap<(String, String), Arc<Backend>>,
+) -> BTreeMap<String, Reading> {
     let now = Instant::now();
-    let mut all = BTreeMap::from_iter(table.traffic.iter().map(|(id, it)| {
-        let mut reading = it.read(now);
-        reading.protection = table.protections.get(id).copied();
-        (id.clone(), reading)
-    }));
-    for ((service, address), backend) in &table.backends {
+    let mut all = BTreeMap::from_iter(services.iter().map(|(id, it)| (id.clone(), it.read(now))));
+    for ((service, address), backend) in backends {
         let (requests, errors) = backend.outcomes.tally();
         if let Some(reading) = all.get_mut(service).filter(|_| requests > 0) {
             reading
