@@ -93,6 +93,11 @@ pub(super) fn apply(client: &Client, form: OutputForm, flags: &ApplyFlags) -> Re
         let wait = many_sites::wait(change).filter(|_| !is_held);
         failures.extend(site_rollouts::finish(client, form, one, &applied, wait).err());
     }
+    first_failure(failures)
+}
+
+/// Returns the first failure, which decides the exit code, and prints the others.
+fn first_failure(mut failures: Vec<Failure>) -> Result<(), Failure> {
     failures.dedup();
     for other in failures.iter().skip(1) {
         say(format!("shoal: {}", other.error));
