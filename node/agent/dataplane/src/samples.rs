@@ -16,6 +16,9 @@ pub struct Samples {
     /// By service id. These bypass the registry, so that the series of a removed service disappear.
     #[prost(btree_map = "string, message", tag = "148")]
     pub(crate) traffic: BTreeMap<String, Reading>,
+    /// By service id, the digest of the access control that is in effect.
+    #[prost(btree_map = "string, uint64", tag = "149")]
+    pub(crate) protections: BTreeMap<String, u64>,
 }
 
 impl Samples {
@@ -47,6 +50,7 @@ impl Mirror {
     pub fn export(&mut self, samples: Samples) {
         registry();
         *traffic::latest() = samples.traffic;
+        *traffic::protections() = samples.protections;
         if self.exported.as_ref() == Some(&samples.values) {
             return;
         }

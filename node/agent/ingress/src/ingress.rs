@@ -136,11 +136,12 @@ impl Ingress {
     /// What it has counted for each service.
     pub fn traffic(&self) -> BTreeMap<String, crate::traffic::Reading> {
         let table = self.shared.table();
-        let mut readings = crate::traffic::readings(&table.traffic, &table.backends);
-        for (service, reading) in &mut readings {
-            reading.protection = table.protections.get(service).copied();
-        }
-        readings
+        crate::traffic::readings(&table.traffic, &table.backends)
+    }
+
+    /// The [digest](crate::protection) of the access control that is in effect for each service.
+    pub fn protections(&self) -> BTreeMap<String, u64> {
+        self.shared.table().protections.clone()
     }
 
     fn start(&self, socket: TcpListener, scheme: Scheme) -> Listener {

@@ -1,6 +1,6 @@
 //! A digest of the access control of each service's routes. A master compares it with the ledger, to confirm a change.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 
 use prost::Message;
 use ring::digest::{SHA256, digest};
@@ -8,8 +8,8 @@ use ring::digest::{SHA256, digest};
 use crate::config::{ForwardAuth, Options, Route};
 
 /// The digest of each service with a route, which is zero if none is protected. It ignores the order of the routes.
-pub fn digests(routes: &[Route]) -> HashMap<String, u64> {
-    let mut all = HashMap::<String, u64>::new();
+pub fn digests(routes: &[Route]) -> BTreeMap<String, u64> {
+    let mut all = BTreeMap::<String, u64>::new();
     for route in routes {
         *all.entry(route.service.clone()).or_default() ^= of_route(route).unwrap_or_default();
     }

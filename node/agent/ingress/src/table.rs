@@ -29,7 +29,7 @@ pub(crate) struct Table {
     /// By service.
     pub traffic: HashMap<String, Arc<Traffic>>,
     /// The [digest](crate::protection) of each service.
-    pub protections: HashMap<String, u64>,
+    pub protections: std::collections::BTreeMap<String, u64>,
     /// By service.
     logs: HashMap<String, Arc<Log>>,
     /// The valid password files, by name.

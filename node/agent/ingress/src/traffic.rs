@@ -53,9 +53,6 @@ pub struct Reading {
     /// The instances that have had requests, by `HOST:PORT`.
     #[prost(btree_map = "string, message", tag = "5")]
     pub instances: BTreeMap<String, Tally>,
-    /// The [digest](crate::protection) of the access control that is in effect. Releases before 0.5 report none.
-    #[prost(uint64, optional, tag = "6")]
-    pub protection: Option<u64>,
 }
 
 /// The responses of a service in some period.
@@ -134,7 +131,7 @@ impl Traffic {
         }
     }
 
-    /// A reading with only the counts of the whole service.
+    /// A reading without instances.
     fn read(&self, now: Instant) -> Reading {
         let first = self.step(now).saturating_sub(TRAFFIC_STEPS);
         let age = |step: u64| now - (self.created + TRAFFIC_STEP * step as u32);
@@ -163,7 +160,7 @@ impl Traffic {
             is_active: checkpoints
                 .back()
                 .is_some_and(|it| age(it.0) < TRAFFIC_IDLE),
-            ..Reading::default()
+            instances: BTreeMap::new(),
         }
     }
 

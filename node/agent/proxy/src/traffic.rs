@@ -18,9 +18,29 @@ pub fn latest() -> MutexGuard<'static, BTreeMap<String, Reading>> {
     LATEST.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The reading of one service, if the ingress has a route to it.
-pub fn of(service: &str) -> Option<Reading> {
-    latest().get(service).cloned()
+/// The [digests](protection) of the access control that is in effect, by service id.
+pub fn protections() -> MutexGuard<'static, BTreeMap<String, u64>> {
+    static LATEST: Mutex<BTreeMap<String, u64>> = Mutex::new(BTreeMap::new());
+    LATEST.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// What an agent reports about the routes of one service.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct TrafficReport {
+    /// The counts.
+    #[serde(flatten)]
+    pub reading: Reading,
+    /// See [`protections`]. Releases before 0.5 report none.
+    pub protection: Option<u64>,
+}
+
+/// The report about one service, if the ingress has a route to it.
+pub fn of(service: &str) -> Option<TrafficReport> {
+    let reading = latest().get(service).cloned()?;
+    Some(TrafficReport {
+        reading,
+        protection: protections().get(service).copied(),
+    })
 }
 
 /// Adds the series of up to [`TRAFFIC_SERVICES`] services, the active ones first. An agent of a site omits its idle

@@ -47,7 +47,7 @@ impl Component for Ingress {
     }
 
     fn metrics(&self, samples: &mut Samples) {
-        samples.traffic = self.traffic();
+        (samples.traffic, samples.protections) = (self.traffic(), self.protections());
         let status = Ingress::status(self);
         for (class, count) in &status.responses {
             samples.add(&catalogue::INGRESS_REQUESTS, &[class], *count as f64);

@@ -8,7 +8,7 @@ use shoal_api::{AgentId, ServiceId};
 use shoal_client::copy::Order;
 use shoal_consequences::IngressAgents;
 use shoal_controllers::limits::ERROR_RATE_REQUESTS;
-use shoal_proxy::traffic::{BOUNDS_MS, Reading, protection};
+use shoal_proxy::traffic::{BOUNDS_MS, Reading, TrafficReport, protection};
 use shoal_routes::table::{Deriver, Endpoint};
 use shoal_v1::traffic::ServiceTraffic;
 use shoal_workload::Decoded;
@@ -33,12 +33,12 @@ impl Call<'_> {
         let _slot = timeout(TRAFFIC_WAIT, SLOTS.acquire())
             .await
             .map_err(|_| busy())?;
-        let readings = read(&agents, &copier, &id).await;
+        let (readings, digests) = read(&agents, &copier, &id).await;
         let mut traffic = summarize(agents.total, readings.iter().map(|it| &it.1));
         let endpoints = Deriver::default().endpoints_of(&view.state, &id, row);
         let routes = Vec::from_iter(endpoints.iter().flat_map(Endpoint::http_routes));
         let wanted = protection::digests(&routes).remove(id.as_str());
-        traffic.outdated_agents = outdated(&agents, &readings, wanted);
+        traffic.outdated_agents = outdated(&agents, &digests, wanted);
         if let Some(limit) = Decoded::of(&row.spec).max_error_rate() {
             let all = view.state.services.instances_of(row.number);
             let new = all.filter(|(_, it)| it.configured == row.goal.configured);
@@ -54,12 +54,12 @@ impl Call<'_> {
     }
 }
 
-/// The readings of the agents that answer in time and have a route to the service.
+/// The readings of the agents that answer in time and have a route to the service, and their digests of its access control.
 pub(super) async fn read(
     agents: &IngressAgents,
     copier: &Copier,
     service: &ServiceId,
-) -> Vec<(AgentId, Reading)> {
+) -> (Vec<(AgentId, Reading)>, Vec<Option<u64>>) {
     let mut running = tokio::task::JoinSet::new();
     for agent in &agents.asked {
         running.spawn(ask(
@@ -68,19 +68,24 @@ pub(super) async fn read(
             Order::Traffic(service.to_string()),
         ));
     }
-    running.join_all().await.into_iter().flatten().collect()
+    let reports = running.join_all().await.into_iter().flatten();
+    reports
+        .map(|(agent, it)| ((agent, it.reading), it.protection))
+        .unzip()
 }
 
-async fn ask(copier: Copier, agent: AgentId, order: Order) -> Option<(AgentId, Reading)> {
-    let sending = copier.send::<Option<Reading>>(agent, order, Empty::<Bytes>::new());
+async fn ask(copier: Copier, agent: AgentId, order: Order) -> Option<(AgentId, TrafficReport)> {
+    let sending = copier.send::<Option<TrafficReport>>(agent, order, Empty::<Bytes>::new());
     let reading = timeout(TRAFFIC_WAIT, sending).await.ok()?.ok()??;
     Some((agent, reading))
 }
 
 /// Counts the agents that are disconnected, do not answer, or report another digest of the access control.
-fn outdated(agents: &IngressAgents, readings: &[(AgentId, Reading)], wanted: Option<u64>) -> usize {
-    let digests = readings.iter().map(|it| it.1.protection);
-    let current = digests.filter(|it| it.is_none() || *it == wanted).count();
+fn outdated(agents: &IngressAgents, digests: &[Option<u64>], wanted: Option<u64>) -> usize {
+    let current = digests
+        .iter()
+        .filter(|it| it.is_none() || **it == wanted)
+        .count();
     agents.disconnected + agents.asked.len() - current
 }
 

@@ -52,7 +52,7 @@ async fn measure(copier: Copier, probe: Probe) -> Vec<Sample> {
         return Vec::new();
     };
     let agents = IngressAgents::of(state, &row.spec);
-    let readings = super::traffic::read(&agents, &copier, id).await;
+    let (readings, _) = super::traffic::read(&agents, &copier, id).await;
     let silent = agents.asked.len() - readings.len();
     for (result, count) in [("ok", readings.len()), ("failed", silent)] {
         counter(&catalogue::UPDATE_MEASUREMENTS, &[result]).increment(count as u64);
