@@ -57,6 +57,15 @@ pub struct TargetRecord {
     /// Why the last pruning failed.
     #[prost(string, optional, tag = "13")]
     pub prune_error: Option<String>,
+    /// The hours, days, weeks and months whose last backup stays. Empty if there are none.
+    #[prost(uint32, repeated, tag = "14")]
+    pub keep_periods: Vec<u32>,
+    /// The wall clock minus the ledger time, at the first backup. See [`TargetRecord::steady_time`].
+    #[prost(int64, optional, tag = "15")]
+    pub clock_offset: Option<i64>,
+    /// Whether the target had no room in the last run, even after the pruning.
+    #[prost(bool, tag = "16")]
+    pub is_full: bool,
 }
 
 impl Record for TargetRecord {
@@ -75,6 +84,12 @@ pub struct ItemRecord {
     /// The repository that has it.
     #[prost(string, tag = "3")]
     pub repository: String,
+    /// When the last rehearsal of its restore ended.
+    #[prost(uint64, optional, tag = "4")]
+    pub rehearsed: Option<u64>,
+    /// Why that failed.
+    #[prost(string, optional, tag = "5")]
+    pub rehearsal_error: Option<String>,
 }
 
 impl Record for ItemRecord {
@@ -131,6 +146,22 @@ impl TargetRecord {
         self.writer != incarnation.0
     }
 
+    /// The time by which retention counts its periods. It follows the ledger time, so no wrong clock can advance it.
+    pub fn steady_time(&self, state: &State) -> Option<u64> {
+        Some(ledger_seconds(state).saturating_add_signed(self.clock_offset?))
+    }
+
+    /// Sets [`TargetRecord::steady_time`] to the wall clock, unless it is set.
+    pub fn start_clock(&mut self, state: &State, now: u64) {
+        self.clock_offset
+            .get_or_insert(now.cast_signed() - ledger_seconds(state).cast_signed());
+    }
+
+    /// [`TargetRecord::keep_periods`], with 0 for those that are not set.
+    pub fn periods(&self) -> [u32; 4] {
+        self.keep_periods[..].try_into().unwrap_or_default()
+    }
+
     /// The job that is due. A time in the distant future delays none.
     pub fn due(&self, incarnation: Incarnation, now: u64) -> Option<Job> {
         let writes = !self.is_paused(incarnation);
@@ -161,6 +192,18 @@ impl TargetRecord {
             .saturating_add(OFFSITE_GRACE.as_secs());
         item.taken.is_none_or(|taken| now.abs_diff(taken) > limit)
     }
+}
+
+fn ledger_seconds(state: &State) -> u64 {
+    state.charter.time().as_nanos() / 1_000_000_000
+}
+
+/// The record of the latest backup of a subject's group, if a target is set and has one.
+pub fn latest_backup(state: &State, subject: &Subject) -> Option<ItemRecord> {
+    TargetRecord::of(&state.records)?;
+    let group = state.moves_with(subject).into_iter();
+    let mut items = group.filter_map(|it| state.records.get::<ItemRecord>(&it.key()));
+    items.find(|it| !it.repository.is_empty())
 }
 
 /// The volumes of all services and jobs, grouped as in snapshots, with their agents. No group is empty.

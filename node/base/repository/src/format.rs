@@ -88,6 +88,33 @@ pub(crate) struct Tree {
     pub nodes: Vec<File>,
 }
 
+/// A [`Tree`] as Shoal writes it. Restic restores its files with these times.
+#[derive(Serialize)]
+pub(crate) struct DatedTree<'a> {
+    pub nodes: Vec<DatedFile<'a>>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct DatedFile<'a> {
+    #[serde(flatten)]
+    pub file: &'a File,
+    pub mtime: &'a str,
+    pub atime: &'a str,
+    pub ctime: &'a str,
+}
+
+/// The blobs that any tree refers to. Those of restic also have directories and links.
+#[derive(Deserialize)]
+pub(crate) struct TreeReferences {
+    pub nodes: Vec<NodeReferences>,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct NodeReferences {
+    pub content: Option<Vec<Id>>,
+    pub subtree: Option<Id>,
+}
+
 /// One file of a backup. There are no directories.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct File {

@@ -2,18 +2,24 @@
 //!
 //! All functions block. The crate takes no locks, so the caller ensures that a repository has one writer.
 
+mod catalog;
 mod crypto;
 mod format;
 pub mod limits;
 mod maintenance;
 mod pack;
+mod reader;
 mod repository;
+mod retention;
 mod s3;
 mod store;
 #[cfg(test)]
 mod tests;
 pub mod wire;
 
+pub use catalog::{Moment, StoredBackup};
 pub use format::{Backup, File};
+pub use reader::FileReader;
 pub use repository::Repository;
-pub use store::{Store, Target};
+pub use retention::Retention;
+pub use store::{Store, Target, TargetAccess, is_full};

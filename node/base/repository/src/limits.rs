@@ -14,6 +14,8 @@ pub const UPLOAD_MESSAGES: usize = 8 * 1024 * 1024;
 pub const LINE_BYTES: u64 = 16 * 1024;
 /// The size at which a pack is stored. A crash loses at most this much of an upload.
 pub const PACK_BYTES: usize = 4 * 1024 * 1024;
+/// Chunks that a sequential reader downloads at once.
+pub const READ_AHEAD_CHUNKS: usize = 32;
 /// Packs in one index file. More: another file.
 pub const INDEX_PACKS: usize = 256;
 /// Bytes in one response of S3. More: the request fails.
@@ -28,3 +30,7 @@ pub const S3_CONNECT: Duration = Duration::from_secs(5);
 pub const S3_REQUEST: Duration = Duration::from_secs(100);
 /// How long a signature is valid, and so how far the clock may lag. More: S3 refuses the request.
 pub const S3_SIGNATURE: Duration = Duration::from_secs(900);
+/// The time for one request to a cloud's metadata service. Longer: the operation fails.
+pub const METADATA_REQUEST: Duration = Duration::from_secs(3);
+/// How long the credentials of an instance role are used. The service replaces them five minutes before they expire.
+pub const ROLE_CREDENTIALS: Duration = Duration::from_secs(120);

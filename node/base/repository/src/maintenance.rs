@@ -4,45 +4,94 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::take;
 
-use crate::format::{Backup, Blob, File, Id, Kind};
+use crate::format::{Backup, Blob, File, Id, Kind, TreeReferences};
 use crate::limits::PACK_BYTES;
-use crate::{Repository, pack};
+use crate::{Repository, Retention, pack};
 
 impl Repository {
-    /// Keeps the newest `keep(series)` backups of each series, and rewrites the packs that are mostly unused.
+    /// Deletes the backups that the retention of their series does not keep, and rewrites the packs that are mostly unused.
+    ///
+    /// With `needs_space`, it deletes before it writes, and the chunks of interrupted uploads go even if no backup does.
+    /// Returns whether it has deleted anything.
     ///
     /// # Errors
     /// The target's. No data is deleted while a remaining backup cannot be read.
-    pub fn prune(mut self, keep: impl Fn(&str) -> usize) -> io::Result<()> {
+    pub fn prune(
+        mut self,
+        retention: impl Fn(&str) -> Retention,
+        needs_space: bool,
+    ) -> io::Result<bool> {
         self.check_list()?;
-        let (mut counts, mut kept) = (BTreeMap::new(), Vec::new());
-        for (id, backup) in self.backups.iter().rev() {
-            let count = counts.entry(&backup.series).or_insert(0);
-            *count += 1;
-            match *count > keep(&backup.series) {
-                true => self.delete(&format!("snapshots/{id}"))?,
-                false => kept.push(backup),
-            }
+        let expired = self.expired(retention);
+        if expired.is_empty() && !needs_space && !self.has_stale_index {
+            return Ok(false);
         }
-        if kept.len() == self.backups.len() {
-            return Ok(());
+        for id in &expired {
+            self.delete(&format!("snapshots/{id}"))?;
         }
-        let mut used = BTreeSet::new();
-        for backup in kept {
-            if used.insert((Kind::Tree, backup.tree)) {
-                let chunks = self.files(backup)?.into_iter().flat_map(|it| it.content);
-                used.extend(chunks.map(|id| (Kind::Data, id)));
-            }
-        }
-        let mut sparse = BTreeSet::new();
+        self.backups.retain(|it| !expired.contains(&it.id));
+        let used = self.used_blobs()?;
+        let (mut sparse, mut unused) = (BTreeSet::new(), BTreeSet::new());
         for (id, blobs) in &self.packs {
             let live = blobs.iter().filter(|it| used.contains(&it.key()));
-            let size = blobs.iter().map(|it| it.length).sum();
-            if live.map(|it| 2 * it.length).sum::<usize>() < size {
+            let live: usize = live.map(|it| it.length).sum();
+            if 2 * live < blobs.iter().map(|it| it.length).sum() {
                 sparse.insert(*id);
+                unused.extend((live == 0).then_some(*id));
             }
         }
-        self.rewrite(&sparse, Some(&used))
+        if expired.is_empty() && sparse.is_empty() && !self.has_stale_index {
+            return Ok(false);
+        }
+        // An index may list missing packs, so these make room for the rewrite.
+        if needs_space {
+            self.check_sole_writer()?;
+            unused
+                .iter()
+                .try_for_each(|id| self.delete(&pack::path(*id)))?;
+        }
+        self.rewrite(&sparse, Some(&used)).map(|()| true)
+    }
+
+    fn expired(&self, retention: impl Fn(&str) -> Retention) -> BTreeSet<Id> {
+        let mut by_series = BTreeMap::<&str, Vec<_>>::new();
+        for backup in self.backups().filter(|it| !it.is_foreign) {
+            by_series.entry(&backup.series).or_default().push(backup);
+        }
+        let all = by_series.into_iter().flat_map(|(series, backups)| {
+            let times = Vec::from_iter(backups.iter().map(|it| it.moment.steady));
+            backups.into_iter().zip(retention(series).select(&times))
+        });
+        all.filter(|(_, stays)| !stays).map(|it| it.0.id).collect()
+    }
+
+    fn used_blobs(&self) -> io::Result<BTreeSet<(Kind, Id)>> {
+        let mut open = Vec::from_iter(self.backups().map(|it| it.tree));
+        let mut used = BTreeSet::new();
+        while let Some(tree) = open.pop() {
+            if used.insert((Kind::Tree, tree)) {
+                for node in self.tree::<TreeReferences>(tree)?.nodes {
+                    used.extend(
+                        node.content
+                            .into_iter()
+                            .flatten()
+                            .map(|id| (Kind::Data, id)),
+                    );
+                    open.extend(node.subtree);
+                }
+            }
+        }
+        Ok(used)
+    }
+
+    fn check_sole_writer(&self) -> io::Result<()> {
+        let known = BTreeSet::from_iter(self.backups().map(|it| it.id));
+        match self.list("snapshots")?.is_subset(&known) {
+            true => Ok(()),
+            false => Err(io::Error::other(
+                "another cluster or program writes to the target",
+            )),
+        }
     }
 
     /// Reads every object, and describes the damage. It writes nothing.
@@ -50,7 +99,11 @@ impl Repository {
         let mut paths = self.damaged.clone();
         paths.extend(self.damaged_packs()?.into_iter().map(pack::path));
         let mut found = Vec::from_iter(paths.iter().map(|it| self.damage(it).to_string()));
-        for backup @ Backup { series, time, .. } in self.backups() {
+        // A backup that restic has taken by itself has no note, and may have directories.
+        let own = self
+            .backups()
+            .filter(|it| !it.is_foreign || !it.note.is_empty());
+        for backup @ Backup { series, time, .. } in own.map(|it| &**it) {
             if let Err(error) = self.check(backup) {
                 found.push(format!(
                     "the backup of {series} at {time} is incomplete: {error}"
@@ -134,12 +187,7 @@ impl Repository {
         let indexes = take(&mut self.indexes);
         self.unindexed = self.packs.keys().copied().collect();
         self.write_index()?;
-        let is_known = |id: &Id| self.backups.iter().any(|it| it.0 == *id);
-        if !self.list("snapshots")?.iter().all(is_known) {
-            return Err(io::Error::other(
-                "another cluster or program writes to the target",
-            ));
-        }
+        self.check_sole_writer()?;
         indexes
             .iter()
             .try_for_each(|id| self.delete(&format!("index/{id}")))?;

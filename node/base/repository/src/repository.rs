@@ -1,15 +1,16 @@
 //! Opens, reads and appends to one repository.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write};
 use std::ops::Range;
 use std::sync::Arc;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use crate::catalog::{self, Description, Moment, OwnDescription, StoredBackup};
 use crate::crypto::{Key, password, random};
-use crate::format::{Backup, Blob, File, Id, Index, IndexedPack, Kind, Tree};
+use crate::format::{Backup, Blob, DatedFile, DatedTree, File, Id, Index, IndexedPack, Kind, Tree};
 use crate::limits::{INDEX_PACKS, PACK_BYTES};
 use crate::pack::{self, Pack};
 use crate::store::{Store, if_present};
@@ -17,7 +18,8 @@ use crate::store::{Store, if_present};
 /// A repository, with its index in memory.
 ///
 /// Invariants:
-/// - Packs are stored before their index, and that before the backup. Deletions have the opposite order.
+/// - Packs are stored before their index, and that before the backup. Deletions have the opposite order, except
+///   that a full target loses its unused packs before their index.
 /// - The index is only a cache. A pack that it lacks is read at the start, so an interrupted upload resumes.
 #[derive(Debug)]
 pub struct Repository {
@@ -29,8 +31,10 @@ pub struct Repository {
     pub(crate) blobs: BTreeMap<(Kind, Id), (Id, Blob)>,
     pub(crate) indexes: BTreeSet<Id>,
     pub(crate) unindexed: BTreeSet<Id>,
+    /// Whether an index lists a pack that does not exist.
+    pub(crate) has_stale_index: bool,
     /// Oldest first.
-    pub(crate) backups: Vec<(Id, Backup)>,
+    pub(crate) backups: Vec<StoredBackup>,
     /// The objects other than packs that cannot be decoded.
     pub(crate) damaged: Vec<String>,
     pending: Pack,
@@ -51,13 +55,21 @@ impl Repository {
 
     /// Opens a repository without writing. Only a missing repository is `NotFound`.
     pub fn open(store: &Arc<dyn Store>, name: &str, secret: &str) -> io::Result<Repository> {
+        let mut it = Repository::browse(store, name, secret)?;
+        it.load_index()?;
+        Ok(it)
+    }
+
+    /// Reads only the list of backups. Their files need [`Repository::load_index`].
+    pub fn browse(store: &Arc<dyn Store>, name: &str, secret: &str) -> io::Result<Repository> {
         let mut it = Repository::empty(store, name, secret);
         let config = if_present(store.get(&format!("{name}/config"), None))?;
         for id in it.list("snapshots")? {
             let backup = it.load(format!("snapshots/{id}"))?;
-            it.backups.extend(backup.map(|backup| (id, backup)));
+            it.backups
+                .extend(backup.map(|own| StoredBackup::new(id, own)));
         }
-        it.backups.sort_by_key(|(_, backup)| backup.sequence);
+        catalog::arrange(&mut it.backups);
         if config.is_none() && it.backups.is_empty() && it.damaged.is_empty() {
             return Err(io::Error::new(
                 io::ErrorKind::NotFound,
@@ -72,20 +84,31 @@ impl Repository {
             }
             it.damaged.push("config".to_owned());
         }
-        (it.indexes, it.unindexed) = (it.list("index")?, it.list("data")?);
-        for id in it.indexes.clone() {
-            let index = it.load::<Index>(format!("index/{id}"))?;
+        Ok(it)
+    }
+
+    /// Completes [`Repository::browse`]. Call it once.
+    pub fn load_index(&mut self) -> io::Result<()> {
+        (self.indexes, self.unindexed) = (self.list("index")?, self.list("data")?);
+        for id in self.indexes.clone() {
+            let index = self.load::<Index>(format!("index/{id}"))?;
             for pack in index.into_iter().flat_map(|index| index.packs) {
-                if it.unindexed.remove(&pack.id) {
-                    it.insert(pack.id, pack.blobs);
+                if self.unindexed.remove(&pack.id) {
+                    self.insert(pack.id, pack.blobs);
                 }
+                self.has_stale_index |= !self.packs.contains_key(&pack.id);
             }
         }
-        for id in it.unindexed.clone() {
-            let blobs = pack::header(&it.key, &it.get(&pack::path(id), None)?);
-            it.insert(id, blobs.unwrap_or_default());
+        for id in self.unindexed.clone() {
+            let blobs = pack::header(&self.key, &self.get(&pack::path(id), None)?);
+            self.insert(id, blobs.unwrap_or_default());
         }
-        Ok(it)
+        Ok(())
+    }
+
+    /// Its directory in the target.
+    pub fn name(&self) -> &str {
+        &self.name
     }
 
     fn empty(store: &Arc<dyn Store>, name: &str, secret: &str) -> Repository {
@@ -97,6 +120,7 @@ impl Repository {
             blobs: BTreeMap::new(),
             indexes: BTreeSet::new(),
             unindexed: BTreeSet::new(),
+            has_stale_index: false,
             backups: Vec::new(),
             damaged: Vec::new(),
             pending: Pack::default(),
@@ -104,8 +128,8 @@ impl Repository {
     }
 
     /// The backups, newest first.
-    pub fn backups(&self) -> impl Iterator<Item = &Backup> {
-        self.backups.iter().rev().map(|(_, backup)| backup)
+    pub fn backups(&self) -> impl Iterator<Item = &StoredBackup> {
+        self.backups.iter().rev()
     }
 
     /// Fails if [`Repository::backups`] omits a damaged backup, which may be the newest.
@@ -116,9 +140,13 @@ impl Repository {
 
     /// The files of a backup, in the order of their names.
     pub fn files(&self, backup: &Backup) -> io::Result<Vec<File>> {
+        Ok(self.tree::<Tree>(backup.tree)?.nodes)
+    }
+
+    pub(crate) fn tree<T: DeserializeOwned>(&self, id: Id) -> io::Result<T> {
         let mut text = Vec::new();
-        self.copy(&[self.locate(Kind::Tree, backup.tree)?], &mut text)?;
-        Ok(serde_json::from_slice::<Tree>(&text)?.nodes)
+        self.copy(&[self.locate(Kind::Tree, id)?], &mut text)?;
+        Ok(serde_json::from_slice(&text)?)
     }
 
     /// Writes a file. Each chunk is verified first.
@@ -128,34 +156,38 @@ impl Repository {
 
     /// A part of a file.
     pub fn read_range(&self, file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
-        let (mut chunks, mut bytes, mut end, mut skipped) = (self.chunks(file)?, Vec::new(), 0, 0);
-        chunks.retain(|(_, blob)| {
-            end += blob.size();
-            if end <= range.start {
-                skipped = end;
-            }
-            end > range.start && end - blob.size() < range.end
-        });
-        self.copy(&chunks, &mut bytes)?;
-        bytes.truncate((range.end - skipped) as usize);
-        Ok(bytes.split_off(bytes.len().min((range.start - skipped) as usize)))
+        let (mut reader, mut bytes) = (self.reader(file)?, Vec::new());
+        reader.seek(SeekFrom::Start(range.start))?;
+        reader
+            .take(range.end - range.start)
+            .read_to_end(&mut bytes)?;
+        Ok(bytes)
     }
 
-    /// Makes stored files a backup. `taken` is in seconds since 1970.
+    /// Makes stored files a backup.
     pub fn commit(
         &mut self,
         series: &str,
-        taken: u64,
+        moment: Moment,
         note: Vec<u8>,
         mut nodes: Vec<File>,
     ) -> io::Result<()> {
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         let paths = nodes.iter().map(|it| format!("/{}", it.name)).collect();
-        let tree = self.add(Kind::Tree, &serde_json::to_vec(&Tree { nodes })?)?;
-        self.write_index()?;
-        let time = jiff::Timestamp::from_second(taken.cast_signed())
+        let time = jiff::Timestamp::from_second(moment.taken.cast_signed())
             .unwrap_or_default()
             .to_string();
+        let dated = nodes.iter().map(|file| DatedFile {
+            file,
+            mtime: &time,
+            atime: &time,
+            ctime: &time,
+        });
+        let tree = serde_json::to_vec(&DatedTree {
+            nodes: dated.collect(),
+        })?;
+        let tree = self.add(Kind::Tree, &tree)?;
+        self.write_index()?;
         let sequence = self.backups().next().map_or(0, |it| it.sequence + 1);
         let backup = Backup {
             series: series.to_owned(),
@@ -165,8 +197,14 @@ impl Repository {
             tree,
             paths,
         };
+        let shoal_steady = Some(moment.steady);
+        let own = OwnDescription {
+            backup,
+            shoal_steady,
+        };
+        let id = self.save("snapshots", &own)?;
         self.backups
-            .push((self.save("snapshots", &backup)?, backup));
+            .push(StoredBackup::new(id, Description::Own(own)));
         Ok(())
     }
 
@@ -237,7 +275,7 @@ impl Repository {
     }
 
     /// Adjacent blobs share a request.
-    fn copy(&self, blobs: &[(Id, Blob)], out: &mut dyn Write) -> io::Result<()> {
+    pub(crate) fn copy(&self, blobs: &[(Id, Blob)], out: &mut dyn Write) -> io::Result<()> {
         for run in blobs
             .chunk_by(|a, b| a.0 == b.0 && (a.1.end() == b.1.offset || a.1.offset == b.1.offset))
         {

@@ -13,12 +13,12 @@ use crate::crypto::random;
 use crate::s3::S3;
 
 /// Where repositories are stored.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Target {
     /// `s3:https://HOST/BUCKET[/PREFIX]`, or the absolute path of a directory that exists.
     pub location: String,
-    /// The region of the bucket. Empty means `us-east-1`.
+    /// The region of the bucket. If it is empty or wrong, the server's answer names it.
     pub region: String,
     /// The id of the S3 access key.
     pub access_key: String,
@@ -32,28 +32,65 @@ impl std::fmt::Debug for Target {
     }
 }
 
-impl Target {
-    /// Reads the credentials of a bucket from the variables that restic uses.
-    pub fn from_environment(location: &str) -> Target {
-        let is_bucket = location.starts_with("s3:");
-        let variable = |name| {
-            std::env::var(name)
-                .ok()
-                .filter(|_| is_bucket)
-                .unwrap_or_default()
+/// A target, and how masters connect to it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TargetAccess {
+    /// Its location and its key.
+    #[serde(flatten)]
+    pub target: Target,
+    /// The token of temporary credentials.
+    pub session_token: String,
+    /// Certificates in PEM that are trusted besides the system's.
+    pub ca_certificates: String,
+    /// Whether the credentials come from the cloud's metadata service.
+    pub uses_instance_role: bool,
+}
+
+impl std::fmt::Debug for TargetAccess {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.target.fmt(f)
+    }
+}
+
+impl TargetAccess {
+    /// Reads the settings of a bucket from the variables that restic and Amazon's tools use.
+    ///
+    /// # Errors
+    /// The file with the certificates cannot be read.
+    pub fn from_environment(location: &str, uses_instance_role: bool) -> io::Result<TargetAccess> {
+        let variable = |names: &[&str]| {
+            let values = names.iter().filter_map(|it| std::env::var(it).ok());
+            let mut values = values.filter(|_| location.starts_with("s3:"));
+            values.find(|it| !it.trim().is_empty()).unwrap_or_default()
         };
-        Target {
-            location: location.to_owned(),
-            region: variable("AWS_DEFAULT_REGION"),
-            access_key: variable("AWS_ACCESS_KEY_ID"),
-            secret_key: variable("AWS_SECRET_ACCESS_KEY"),
-        }
+        let credential = |name| match uses_instance_role {
+            true => String::new(),
+            false => variable(&[name]),
+        };
+        let ca_certificates = match variable(&["RESTIC_CACERT", "AWS_CA_BUNDLE"]).trim() {
+            "" => String::new(),
+            path => fs::read_to_string(path).map_err(|it| {
+                io::Error::other(format!("cannot read the certificates in {path}: {it}"))
+            })?,
+        };
+        Ok(TargetAccess {
+            target: Target {
+                location: location.to_owned(),
+                region: variable(&["AWS_DEFAULT_REGION", "AWS_REGION"]),
+                access_key: credential("AWS_ACCESS_KEY_ID"),
+                secret_key: credential("AWS_SECRET_ACCESS_KEY"),
+            },
+            session_token: credential("AWS_SESSION_TOKEN"),
+            ca_certificates,
+            uses_instance_role,
+        })
     }
 
     /// Its objects. The result must not be used or dropped in asynchronous code.
     pub fn open(&self) -> io::Result<Arc<dyn Store>> {
-        let path = Path::new(&self.location);
-        match self.location.strip_prefix("s3:") {
+        let path = Path::new(&self.target.location);
+        match self.target.location.strip_prefix("s3:") {
             Some(url) => Ok(Arc::new(S3::new(url, self)?)),
             None if path.is_absolute() && path.is_dir() => Ok(Arc::new(Directory(path.to_owned()))),
             None => Err(io::Error::other(
@@ -61,6 +98,14 @@ impl Target {
             )),
         }
     }
+}
+
+/// Whether a write has failed because the target has no room.
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+    )
 }
 
 /// Objects, named by relative paths.

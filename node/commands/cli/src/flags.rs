@@ -299,6 +299,21 @@ pub enum BackupCommand {
         /// The backups to keep of each item [default: unchanged, at first 48].
         #[arg(long, value_name = "COUNT")]
         keep: Option<u32>,
+        /// Also keep the last backup of this many hours [default: unchanged, at first 0].
+        #[arg(long, value_name = "COUNT")]
+        keep_hourly: Option<u32>,
+        /// Also keep the last backup of this many days [default: unchanged, at first 0].
+        #[arg(long, value_name = "COUNT")]
+        keep_daily: Option<u32>,
+        /// Also keep the last backup of this many weeks [default: unchanged, at first 0].
+        #[arg(long, value_name = "COUNT")]
+        keep_weekly: Option<u32>,
+        /// Also keep the last backup of this many months [default: unchanged, at first 0].
+        #[arg(long, value_name = "COUNT")]
+        keep_monthly: Option<u32>,
+        /// Let the masters read their credentials from the cloud's instance metadata service.
+        #[arg(long)]
+        instance_role: bool,
     },
     /// Remove the target and its credentials. Its data stays.
     Unset,

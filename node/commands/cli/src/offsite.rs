@@ -3,7 +3,7 @@
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_repository::Target;
+use shoal_repository::TargetAccess;
 use shoal_v1::offsite::{
     NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteRestored, OffsiteStatus, PATH,
 };
@@ -37,25 +37,19 @@ pub(crate) fn run(
             target,
             every,
             keep,
+            keep_hourly,
+            keep_daily,
+            keep_weekly,
+            keep_monthly,
+            instance_role,
         } => {
-            let Target {
-                location,
-                region,
-                access_key,
-                secret_key,
-            } = Target::from_environment(&target);
-            let every_seconds = every.map(|it| it.as_secs());
-            post(
-                "set",
-                to_json(&NewOffsiteTarget {
-                    location,
-                    region,
-                    access_key,
-                    secret_key,
-                    every_seconds,
-                    keep,
-                }),
-            )?
+            let new = NewOffsiteTarget {
+                every_seconds: every.map(|it| it.as_secs()),
+                keep,
+                keep_periods: [keep_hourly, keep_daily, keep_weekly, keep_monthly].into(),
+                ..from_environment(&target, instance_role)?
+            };
+            post("set", to_json(&new))?
         }
         BackupCommand::Unset => order("unset")?,
         BackupCommand::Pause => order("pause")?,
@@ -80,7 +74,30 @@ pub(crate) fn run(
     };
     let status: OffsiteStatus = parse_slow(document.clone())?;
     warn_of_mounts(&status);
+    if let Some(error) = status.write_error.as_deref().map(printable) {
+        warn(
+            Code::NotBackedUp,
+            format!("a trial write to the target failed, so backups will fail too: {error}"),
+        );
+    }
     confirm(form, &document, &(summary(&status) + "\n"))
+}
+
+fn from_environment(location: &str, instance_role: bool) -> Result<NewOffsiteTarget, Failure> {
+    let access = TargetAccess::from_environment(location, instance_role);
+    let access = access.map_err(|it| Failure::new(Exit::Failed, it.to_string(), ""))?;
+    Ok(NewOffsiteTarget {
+        location: access.target.location,
+        region: access.target.region,
+        access_key: access.target.access_key,
+        secret_key: access.target.secret_key,
+        session_token: access.session_token,
+        ca_certificates: access.ca_certificates,
+        instance_role,
+        every_seconds: None,
+        keep: None,
+        keep_periods: Default::default(),
+    })
 }
 
 fn warn_of_mounts(status: &OffsiteStatus) {
@@ -97,12 +114,23 @@ fn warn_of_mounts(status: &OffsiteStatus) {
 
 fn summary(status: &OffsiteStatus) -> String {
     let (seconds, keep) = (status.every_seconds, status.keep);
+    let periods = status
+        .keep_periods
+        .counts()
+        .into_iter()
+        .zip(["hourly", "daily", "weekly", "monthly"]);
+    let periods =
+        periods.filter_map(|(count, name)| Some(format!("{} {name}", count.filter(|it| *it > 0)?)));
+    let more = match Vec::from_iter(periods).join(", ").as_str() {
+        "" => String::new(),
+        list => format!(", and also {list}"),
+    };
     match status.location.as_deref().map(printable) {
         None => "no backup target is set".to_owned(),
         Some(to) if status.paused => {
             format!("backups to {to} are paused; `shoal backup resume` starts them")
         }
-        Some(to) => format!("backups go to {to} every {seconds} s, and {keep} are kept"),
+        Some(to) => format!("backups go to {to} every {seconds} s, and {keep} are kept{more}"),
     }
 }
 
@@ -110,6 +138,9 @@ fn list(form: OutputForm, document: &Value) -> Result<OffsiteStatus, Failure> {
     let status: OffsiteStatus = parse_slow(document.clone())?;
     say(summary(&status));
     warn_of_mounts(&status);
+    if status.full {
+        say("the target is full, and retention frees too little; add space, or keep fewer backups");
+    }
     for problem in status.damage.iter().chain(&status.prune_error) {
         say(printable(problem));
     }

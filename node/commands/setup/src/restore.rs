@@ -16,7 +16,7 @@ use shoal_host::roles::{NodeRole, NodeRoles};
 use shoal_host::{clock, text};
 use shoal_master::State;
 use shoal_master_shell::backups::file;
-use shoal_master_shell::backups::offsite::{self, Target, TargetRecord};
+use shoal_master_shell::backups::offsite::{self, TargetAccess, TargetRecord};
 use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
@@ -42,6 +42,9 @@ pub struct RestoreFlags {
     /// Skip this many of the target's newest backups, and those whose descriptions are damaged
     #[arg(long, value_name = "COUNT")]
     skip: Option<usize>,
+    /// Read the bucket's credentials from the cloud's instance metadata service
+    #[arg(long)]
+    instance_role: bool,
     /// The file with the recovery key that `shoal cluster init` wrote
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
@@ -112,7 +115,7 @@ fn sites_warning(former: &[String], own: &str) -> Option<String> {
 }
 
 /// Copies the ledger of an off-site target to a file in memory. `None` if the backup is a file.
-fn download(flags: &RestoreFlags) -> Result<Option<(Target, File)>, Failure> {
+fn download(flags: &RestoreFlags) -> Result<Option<(TargetAccess, File)>, Failure> {
     let mut location = flags.backup.clone();
     if location.is_dir() {
         location = std::path::absolute(&location).map_err(|it| failed(&it))?;
@@ -128,7 +131,8 @@ fn download(flags: &RestoreFlags) -> Result<Option<(Target, File)>, Failure> {
         return Ok(None);
     }
     let (target, path) = (
-        Target::from_environment(&location.to_string_lossy()),
+        TargetAccess::from_environment(&location.to_string_lossy(), flags.instance_role)
+            .map_err(|it| failed(&it))?,
         &flags.recovery_key,
     );
     let text = text::read_file(path, limits::TOKEN_FILE_BYTES).map_err(cannot("read", path))?;
@@ -149,13 +153,14 @@ fn download(flags: &RestoreFlags) -> Result<Option<(Target, File)>, Failure> {
 /// The backup's record of its target, with the location and the credentials that work now.
 fn target_record(
     flags: &RestoreFlags,
-    target: &Target,
+    target: &TargetAccess,
     state: &State,
     key: &ClusterKey,
 ) -> TargetRecord {
     let mut record = TargetRecord::of(&state.records).unwrap_or_default();
     offsite::set_target(&mut record, target, key);
     record.requested.clear();
+    record.is_full = false;
     if flags.all_machines_lost {
         let nodes = state.records.list::<NodeRecord>();
         record.lost_nodes = nodes.map(|(id, _)| id.to_owned()).collect();

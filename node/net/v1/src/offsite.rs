@@ -12,7 +12,7 @@ pub const PATH: &str = "/shoal/v1/offsite";
 pub struct NewOffsiteTarget {
     /// `s3:https://HOST/BUCKET[/PREFIX]`, or a directory that all masters share.
     pub location: String,
-    /// The region of the bucket. The default is `us-east-1`.
+    /// The region of the bucket. By default, the server's answer names it.
     #[serde(default)]
     pub region: String,
     /// The id of the S3 access key.
@@ -25,6 +25,55 @@ pub struct NewOffsiteTarget {
     pub every_seconds: Option<u64>,
     /// The backups to keep of each item. Null keeps the current number, at first 48.
     pub keep: Option<u32>,
+    /// The further backups to keep.
+    #[serde(default, skip_serializing_if = "KeptPeriods::is_unset")]
+    pub keep_periods: KeptPeriods,
+    /// The token of temporary credentials.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub session_token: String,
+    /// Certificates in PEM to trust besides the system's.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub ca_certificates: String,
+    /// Whether masters read their credentials from the cloud's instance metadata service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub instance_role: bool,
+}
+
+/// For how many periods the last backup of each stays. In a request, null keeps the current number, at first 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct KeptPeriods {
+    /// Hours.
+    pub hourly: Option<u32>,
+    /// Days.
+    pub daily: Option<u32>,
+    /// Weeks.
+    pub weekly: Option<u32>,
+    /// Months.
+    pub monthly: Option<u32>,
+}
+
+impl KeptPeriods {
+    /// Its numbers, from the shortest period.
+    pub fn counts(self) -> [Option<u32>; 4] {
+        [self.hourly, self.daily, self.weekly, self.monthly]
+    }
+
+    /// Whether it has no number.
+    pub fn is_unset(&self) -> bool {
+        *self == KeptPeriods::default()
+    }
+}
+
+impl From<[Option<u32>; 4]> for KeptPeriods {
+    fn from([hourly, daily, weekly, monthly]: [Option<u32>; 4]) -> KeptPeriods {
+        KeptPeriods {
+            hourly,
+            daily,
+            weekly,
+            monthly,
+        }
+    }
 }
 
 impl std::fmt::Debug for NewOffsiteTarget {
@@ -55,6 +104,15 @@ pub struct OffsiteStatus {
     /// The services, jobs and lanes with writable host or NFS mounts, which the backups omit.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted_mounts: Vec<String>,
+    /// The further backups that are kept.
+    #[serde(default)]
+    pub keep_periods: KeptPeriods,
+    /// Whether the target had no room in the last run, even after the pruning.
+    #[serde(default)]
+    pub full: bool,
+    /// In the response that sets a target, why a trial write failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub write_error: Option<String>,
 }
 
 /// The backup or the restore of one item.
@@ -70,6 +128,12 @@ pub struct OffsiteItem {
     pub stale: bool,
     /// Why the latest attempt failed, or null.
     pub error: Option<String>,
+    /// When the last rehearsal of its restore ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsed: Option<u64>,
+    /// Why that failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rehearsal_error: Option<String>,
 }
 
 /// Restores the images that no agent has, and the volumes whose agents are gone.

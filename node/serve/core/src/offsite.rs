@@ -5,6 +5,7 @@ use std::io::{self, Read, Write};
 
 use shoal_agent_shell::runtime::AgentHandle;
 use shoal_client::copy::{Source, Upload};
+use shoal_client::trash::Reason;
 use shoal_images::Digest;
 use shoal_repository::wire::{Paced, Sender, escape};
 use shoal_volumes::copy::Quiesce;
@@ -31,16 +32,40 @@ pub fn upload<'a, Q: Quiesce>(
     let result = match upload {
         Upload::Volumes(source, labels) => users(source).and_then(|users| {
             let (origin, copies) = (window.trash.origin(source)?, &window.trash.copies);
-            copies.export_all(
-                (&origin, &labels[..]),
-                &users,
-                &mut sender,
-                |sender, label| sender.file(&archive_name(label)),
-            )
+            copies
+                .export_all(
+                    (&origin, &labels[..]),
+                    &users,
+                    &mut sender,
+                    |sender, label| sender.file(&archive_name(label)),
+                )
+                .map_err(|error| name_old_copies(window, error))
         }),
         Upload::Image(id) => send_image(window, id, &mut sender),
     };
     sender.finish(result)
+}
+
+/// Adds the replaced and diverged data in the trash to an error about a full disk. Only an operator may delete that.
+fn name_old_copies(window: &AgentHandle, error: io::Error) -> io::Error {
+    if !shoal_repository::is_full(&error) {
+        return error;
+    }
+    let mut all = window.trash.store.list().unwrap_or_default();
+    all.retain(|it| it.reason != Reason::Removed);
+    all.sort_by_key(|it| std::cmp::Reverse(it.size_bytes));
+    let Some(largest) = all.first() else {
+        return error;
+    };
+    let (id, name, mib) = (
+        &largest.id,
+        &largest.service,
+        all.iter().map(|it| it.size_bytes).sum::<u64>() >> 20,
+    );
+    let why = format!(
+        "{error}; replaced and diverged data take {mib} MiB in the agent's trash, and `shoal trash purge {id}` deletes the largest, of {name}"
+    );
+    io::Error::new(error.kind(), why)
 }
 
 fn send_image(window: &AgentHandle, id: &str, sender: &mut Sender<impl Write>) -> io::Result<()> {

@@ -21,6 +21,8 @@ pub fn items(state: &State, target: &TargetRecord, now: u64) -> Vec<(Subject, Of
             repository: it.repository,
             taken: it.taken,
             error: it.error,
+            rehearsed: it.rehearsed,
+            rehearsal_error: it.rehearsal_error,
         })?;
         Some((subject, item))
     });

@@ -160,6 +160,12 @@ pub enum Feature {
     SubnetReuse,
     /// The ledger records a mass outage, and an unreachable instance is kept until its replacement serves.
     MassOutages,
+    /// Restores in place and into new volumes, their rehearsals, and the retention of backups by periods.
+    RestorePoints,
+    /// The ledger keeps the periods of lost writes until an operator acknowledges them.
+    LostWrites,
+    /// Masters grant the lease of a service with failover outside sites.
+    MasterLeases,
 }
 
 impl Feature {

@@ -6,13 +6,13 @@ use shoal_controllers::offsite::LEDGER;
 pub use shoal_controllers::offsite::TargetRecord;
 use shoal_pki::ClusterKey;
 use shoal_repository::Repository;
-pub use shoal_repository::Target;
+pub use shoal_repository::TargetAccess;
 
 const CONTEXT: &str = "backup target";
 
 /// Puts a target into its record.
-pub fn set_target(record: &mut TargetRecord, target: &Target, key: &ClusterKey) {
-    record.location.clone_from(&target.location);
+pub fn set_target(record: &mut TargetRecord, target: &TargetAccess, key: &ClusterKey) {
+    record.location.clone_from(&target.target.location);
     record.encrypted = key.seal(
         CONTEXT,
         &serde_json::to_vec(target).expect("it is plain data"),
@@ -23,7 +23,7 @@ pub fn set_target(record: &mut TargetRecord, target: &Target, key: &ClusterKey) 
 ///
 /// # Errors
 /// The key is not the cluster's.
-pub fn target_of(record: &TargetRecord, key: &ClusterKey) -> io::Result<Target> {
+pub fn target_of(record: &TargetRecord, key: &ClusterKey) -> io::Result<TargetAccess> {
     let text = key
         .open(CONTEXT, &record.encrypted)
         .map_err(|it| io::Error::other(it.to_string()))?;
@@ -35,7 +35,7 @@ pub fn target_of(record: &TargetRecord, key: &ClusterKey) -> io::Result<Target> 
 /// # Errors
 /// The target's. Without `skip`, damage is an error, and never selects an older backup.
 pub fn download(
-    target: &Target,
+    target: &TargetAccess,
     key: &ClusterKey,
     skip: Option<usize>,
     out: &mut dyn Write,

@@ -163,7 +163,9 @@ table! {
         OFFSITE_PAUSED = "offsite_paused", "masters",
             "The cluster does not write to its backup target, after a restore or `shoal backup pause`.";
         OFFSITE_DAMAGED = "offsite_damaged", "masters",
-            "The last verification or pruning of the backup target failed.";
+            "The last verification or pruning of the backup target failed, or the last rehearsal of a restore.";
+        OFFSITE_FULL = "offsite_full", "masters",
+            "The backup target has no room, although retention has deleted all that its settings allow.";
     }
     [networks::problems], Cluster, Operators {
         PRIVATE_NETWORK_FAILING = "private_network_failing", "network",

@@ -1,6 +1,6 @@
 //! The problems of off-site backups.
 
-use crate::conditions::{OFFSITE_DAMAGED, OFFSITE_PAUSED, OFFSITE_STALE};
+use crate::conditions::{OFFSITE_DAMAGED, OFFSITE_FULL, OFFSITE_PAUSED, OFFSITE_STALE};
 use shoal_controllers::offsite::TargetRecord;
 use shoal_v1::status::{Problem, Severity};
 
@@ -33,6 +33,17 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
             "verify",
         ));
     }
+    let items = items(state, &target, inspector.seconds());
+    for (name, error) in items
+        .iter()
+        .filter_map(|it| Some((&it.1.name, it.1.rehearsal_error.as_ref()?)))
+    {
+        let message = format!("the last rehearsal of a restore of {name} failed: {error}");
+        all.push(Problem {
+            object: Some(name.clone()),
+            ..warning(OFFSITE_DAMAGED, message, "restore --rehearse")
+        });
+    }
     if target.is_paused(state.incarnation()) {
         let has_lost_volumes = state.services.volumes.transfers.lost().next().is_some();
         let verb = if has_lost_volumes {
@@ -47,7 +58,11 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         ));
         return all;
     }
-    for (subject, item) in items(state, &target, inspector.seconds()) {
+    if target.is_full {
+        let message = "the off-site target is full, and retention frees too little; add space, or keep fewer backups with `shoal backup set`";
+        all.push(warning(OFFSITE_FULL, message.to_owned(), "status"));
+    }
+    for (subject, item) in items {
         let name = &item.name;
         let message = match &item.error {
             Some(error) => format!("the latest off-site backup of {name} failed: {error}"),

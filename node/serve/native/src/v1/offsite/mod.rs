@@ -5,6 +5,7 @@
 pub mod leader;
 mod restore;
 mod session;
+mod target;
 mod upload;
 
 use std::io;
@@ -12,26 +13,22 @@ use std::io;
 use http::StatusCode;
 use shoal_api::Feature;
 use shoal_consequences::external;
-use shoal_controllers::offsite::{ItemRecord, Job, LEDGER, TargetRecord};
+use shoal_controllers::offsite::{Job, TargetRecord};
 use shoal_http::reply::{self, Reply};
 use shoal_lanes::LaneRecord;
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Refused, State};
-use shoal_master_shell::backups::offsite::set_target;
 use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::{AppliedRecords, read, update};
-use shoal_pki::ClusterKey;
-use shoal_repository::{Repository, Target};
 use shoal_serve_core::route::security::OffsiteRoute;
 use shoal_status::offsite::{item_name, items};
-use shoal_v1::offsite::{NewOffsiteTarget, OffsiteRestore, OffsiteStatus};
+use shoal_v1::offsite::{OffsiteRestore, OffsiteStatus};
 use tokio::task::spawn_blocking;
 
 use self::session::Session;
 use super::trash::patiently;
 use super::volume_data::records::now;
 use super::{Call, Outcome, refusal};
-use crate::limits::{OFFSITE_EVERY, OFFSITE_EVERY_LEAST, OFFSITE_KEEP};
 
 const NO_TARGET: &str = "no backup target is set; run `shoal backup set`";
 const PAUSED: &str =
@@ -61,7 +58,7 @@ impl Call<'_> {
                 let key = key.ok_or_else(|| {
                     conflict("off-site backups need the recovery key of a cluster with TLS")
                 })?;
-                return patiently(set(self.master.clone(), key, self.json()?, incarnation)).await;
+                return patiently(target::set(self.master.clone(), key, self.json()?, state)).await;
             }
             OffsiteRoute::Run => return self.request_offsite_job(&state, Job::Run).await,
             OffsiteRoute::Verify => return self.request_offsite_job(&state, Job::Verify).await,
@@ -115,70 +112,6 @@ impl Call<'_> {
     }
 }
 
-/// Checks a target and records it. Only a cluster's first use of a target starts without a pause.
-async fn set(master: Mailbox, key: ClusterKey, new: NewOffsiteTarget, incarnation: u64) -> Outcome {
-    let NewOffsiteTarget {
-        location,
-        region,
-        access_key,
-        secret_key,
-        every_seconds,
-        keep,
-    } = new;
-    if keep == Some(0) || every_seconds.is_some_and(|it| it < OFFSITE_EVERY_LEAST.as_secs()) {
-        let why =
-            format!("keep at least 1 backup, at an interval of at least {OFFSITE_EVERY_LEAST:?}");
-        return Err(Box::new(reply::problem(
-            StatusCode::BAD_REQUEST,
-            why,
-            "",
-            "",
-        )));
-    }
-    let target = Target {
-        location,
-        region,
-        access_key,
-        secret_key,
-    };
-    let (probed, secret) = (target.clone(), key.text());
-    let probing = blocking(move || {
-        let ledger = Repository::create(&probed.open()?, LEDGER, &secret)?;
-        Ok(ledger.backups().next().is_none())
-    });
-    let is_empty = probing.await.map_err(conflict)?;
-    let updating = update(&master, |records, writes| {
-        let mut record = TargetRecord::of(records).unwrap_or_else(|| TargetRecord {
-            every_seconds: OFFSITE_EVERY.as_secs(),
-            keep: OFFSITE_KEEP,
-            repositories: vec![LEDGER.to_owned()],
-            ..TargetRecord::default()
-        });
-        if is_empty {
-            (record.writer, record.finished, record.verified) = (incarnation, 0, None);
-            (record.damage, record.repositories) = (Vec::new(), vec![LEDGER.to_owned()]);
-            for (name, item) in records.list::<ItemRecord>() {
-                writes.put(
-                    name,
-                    &ItemRecord {
-                        taken: None,
-                        ..item
-                    },
-                );
-            }
-        } else if record.location != target.location {
-            record.writer = 0;
-        }
-        record.every_seconds = every_seconds.unwrap_or(record.every_seconds);
-        record.keep = keep.unwrap_or(record.keep);
-        set_target(&mut record, &target, &key);
-        writes.put("", &record);
-        Ok::<(), Box<Reply>>(())
-    });
-    updating.await.map_err(|it| refusal(&it))??;
-    show(&master).await
-}
-
 /// The records of items stay, because they locate the backups if the target is set again.
 async fn unset(master: &Mailbox) -> io::Result<()> {
     let updating = update(master, |_, writes| {
@@ -227,6 +160,9 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
     });
     OffsiteStatus {
         paused: target.is_paused(state.incarnation()),
+        keep_periods: target.periods().map(Some).into(),
+        full: target.is_full,
+        write_error: None,
         location: Some(target.location),
         every_seconds: target.every_seconds,
         keep: target.keep,

@@ -98,8 +98,8 @@ pub(super) fn run(session: &Session, wanted: &OffsiteRestore) -> io::Result<Offs
             name,
             repository,
             taken: taken.ok(),
-            stale: false,
             error,
+            ..OffsiteItem::default()
         });
     };
     for (_, it) in ImageRecord::all(&state.records) {

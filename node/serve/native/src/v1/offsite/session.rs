@@ -3,6 +3,7 @@
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use shoal_api::{AgentId, Term};
 use shoal_controllers::offsite::{LEDGER, TargetRecord};
@@ -30,6 +31,8 @@ pub(super) struct Session {
     key: ClusterKey,
     /// The term in which this master led at the start of the job.
     term: Option<Term>,
+    /// Whether a write has failed for lack of room.
+    was_full: Arc<AtomicBool>,
 }
 
 impl Session {
@@ -54,6 +57,7 @@ impl Session {
             runtime: Handle::current(),
             key,
             term,
+            was_full: Arc::default(),
         })
     }
 
@@ -102,6 +106,11 @@ impl Session {
             }))
     }
 
+    /// Whether the target has refused a write for lack of room since the last call.
+    pub fn take_full(&self) -> bool {
+        self.was_full.swap(false, Ordering::Relaxed)
+    }
+
     pub fn repositories(&self) -> io::Result<Vec<String>> {
         Ok(TargetRecord::of(&self.view()?.state.records)
             .unwrap_or_default()
@@ -146,7 +155,10 @@ impl Store for Fenced {
 
     fn put(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         self.1.may_write()?;
-        self.0.put(name, bytes)
+        let result = self.0.put(name, bytes);
+        let is_full = result.as_ref().is_err_and(shoal_repository::is_full);
+        self.1.was_full.fetch_or(is_full, Ordering::Relaxed);
+        result
     }
 
     fn delete(&self, name: &str) -> io::Result<()> {

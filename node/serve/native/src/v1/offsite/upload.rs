@@ -13,14 +13,14 @@ use shoal_builtin::services::transfers::Subject;
 use shoal_client::copy::{Order, Source, Upload};
 use shoal_client::limits::COPY_STALL;
 use shoal_controllers::images::record::ImageRecord;
-use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, groups};
+use shoal_controllers::offsite::{IMAGES, ItemRecord, Job, LEDGER, TargetRecord, groups};
 use shoal_controllers::snapshots::contents;
 use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
 use shoal_controllers::volumes::settled_agent;
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_master::State;
 use shoal_master_shell::backups::file;
-use shoal_repository::{File, Repository};
+use shoal_repository::{File, Moment, Repository, Retention};
 use shoal_serve_core::blocking::Received;
 
 use super::restore::await_restore_when_lost;
@@ -32,31 +32,32 @@ type Stored = io::Result<(String, u64)>;
 
 pub(super) fn run(session: &Session, job: Job) -> io::Result<()> {
     let state = session.view()?.state;
-    let item = |key: &str| state.records.get::<ItemRecord>(key).unwrap_or_default();
-    let is_due = |key: &str| job != Job::Retry || item(key).error.is_some();
-    let (groups, mut has_new) = (groups(&state), false);
-    for (_, group) in groups.iter().filter(|it| is_due(&it.1[0].key())) {
-        let key = group[0].key();
-        has_new |= record(
-            session,
-            &key,
-            volumes(session, job, group, item(&key).taken),
-        )?;
+    if session.target.clock_offset.is_none() && state.level().supports(Feature::RestorePoints) {
+        session.record(|it, _, _| it.start_clock(&state, now()))?;
     }
-    if is_due(IMAGES) {
-        has_new |= record(session, IMAGES, images(session))?;
-    }
-    let mut prune_error = session.target.prune_error.clone();
+    let has_new = back_up(session, job, job == Job::Retry)?;
+    let (mut prune_error, mut is_full) = (session.target.prune_error.clone(), session.take_full());
     // A repair must not expire the backups that may be the last intact ones.
-    if (has_new || is_due(LEDGER))
-        && record(session, LEDGER, ledger(session))?
-        && job != Job::Repair
-    {
-        prune_error = prune(session).err().map(|it| it.to_string());
+    if (has_new || is_full) && job != Job::Repair {
+        let mut pruned = prune(session, is_full);
+        if session.take_full() && !is_full {
+            pruned = prune(session, true);
+        }
+        if is_full && !matches!(pruned, Ok(false)) {
+            session.take_full();
+            back_up(session, job, true)?;
+            is_full = session.take_full();
+            pruned = prune(session, is_full);
+        }
+        is_full |= session.take_full();
+        let error = pruned.err().filter(|it| !shoal_repository::is_full(it));
+        prune_error = error.map(|it| it.to_string());
     }
+    let is_full = is_full && state.level().supports(Feature::RestorePoints);
+    let groups = groups(&session.view()?.state);
     let keys = BTreeSet::from_iter(groups.iter().map(|it| it.1[0].key()));
     session.record(|target, records, writes| {
-        (target.failed, target.prune_error) = (None, prune_error.clone());
+        (target.failed, target.prune_error, target.is_full) = (None, prune_error.clone(), is_full);
         for (key, item) in records.list::<ItemRecord>() {
             if !keys.contains(key) && ![LEDGER, IMAGES].contains(&key) {
                 writes.delete::<ItemRecord>(key);
@@ -68,6 +69,36 @@ pub(super) fn run(session: &Session, job: Job) -> io::Result<()> {
             target.finished = now();
         }
     })
+}
+
+/// Backs up all items, or only those that have failed. Returns whether the ledger has a new backup.
+fn back_up(session: &Session, job: Job, only_failed: bool) -> io::Result<bool> {
+    let state = session.view()?.state;
+    let item = |key: &str| state.records.get::<ItemRecord>(key).unwrap_or_default();
+    let is_due = |key: &str| !only_failed || item(key).error.is_some();
+    let (mut groups, mut has_new) = (groups(&state), false);
+    // Opening a repository reads all its descriptions, so each is opened once. Only one index is in memory.
+    groups.sort_by_cached_key(|it| repository_of(&state, it.0));
+    let mut open = None;
+    for (_, group) in groups.iter().filter(|it| is_due(&it.1[0].key())) {
+        let key = group[0].key();
+        let stored = volumes(session, &mut open, job, group, item(&key).taken);
+        has_new |= record(session, &key, stored)?;
+    }
+    drop(open);
+    if is_due(IMAGES) {
+        has_new |= record(session, IMAGES, images(session))?;
+    }
+    Ok((has_new || is_due(LEDGER)) && record(session, LEDGER, ledger(session))?)
+}
+
+/// The time of a backup whose data is from `taken`.
+fn moment(state: &State, taken: u64) -> Moment {
+    let steady = TargetRecord::of(&state.records).and_then(|it| it.steady_time(state));
+    Moment {
+        taken,
+        steady: steady.unwrap_or(taken),
+    }
 }
 
 /// Returns whether the item has a new backup.
@@ -94,8 +125,14 @@ fn record(session: &Session, key: &str, stored: Stored) -> io::Result<bool> {
     Ok(stored.is_ok())
 }
 
-/// Reads the volumes, or a snapshot that is newer than their `last` backup. Each is the other's fallback.
-fn volumes(session: &Session, job: Job, group: &[Subject], last: Option<u64>) -> Stored {
+/// `open` is the repository of the previous group.
+fn volumes(
+    session: &Session,
+    open: &mut Option<Repository>,
+    job: Job,
+    group: &[Subject],
+    last: Option<u64>,
+) -> Stored {
     let state = session.view()?.state;
     let agent = state.services.volumes.agent_of(&group[0]);
     let name = agent.and_then(|it| repository_of(&state, it));
@@ -115,24 +152,13 @@ fn volumes(session: &Session, job: Job, group: &[Subject], last: Option<u64>) ->
         Source::Volumes(owned),
         now(),
     )];
-    let newest = SnapshotRecord::all(&state)
-        .into_iter()
-        .rfind(|it| parts.iter().all(|part| it.has_copy_of(part)));
-    let rank = group
-        .iter()
-        .filter_map(|it| state.volume_generation(it))
-        .map(|it| it.rank())
-        .max();
-    let is_usable = |it: &SnapshotRecord| {
-        Some(it.taken) > last
-            && Some(it.rank()) == rank
-            && it.is_available(&state)
-            && repository_of(&state, it.agent()).as_ref() == Some(&name)
-    };
     // A backup on request promises the present data.
-    if let Some(it) =
-        newest.filter(|it| matches!(job, Job::Scheduled | Job::Retry) && is_usable(it))
-    {
+    let newer = newer_snapshot(&state, group, &parts, last).filter(|it| {
+        matches!(job, Job::Scheduled | Job::Retry)
+            && repository_of(&state, it.agent()).as_ref() == Some(&name)
+    });
+    // Each source is the other's fallback.
+    if let Some(it) = newer {
         let is_old = now().abs_diff(it.taken) > session.target.every_seconds / 2;
         let source = Source::Snapshot {
             id: it.id.clone(),
@@ -141,20 +167,26 @@ fn volumes(session: &Session, job: Job, group: &[Subject], last: Option<u64>) ->
         sources.insert(usize::from(is_old), (Ok(it.agent()), source, it.taken));
     }
     let series = series_of(&parts);
-    let (mut repository, mut errors) = (session.create(&name)?, Vec::new());
+    open.take_if(|it| it.name() != name);
+    let repository = match open {
+        Some(repository) => repository,
+        None => open.insert(session.create(&name)?),
+    };
+    let mut errors = Vec::new();
     for (agent, source, taken) in sources {
         let upload = Upload::Volumes(source, labels.clone());
         match agent
             .map_err(failure)
-            .and_then(|it| fetch(session, &state, it, upload, &mut repository))
+            .and_then(|it| fetch(session, &state, it, upload, repository))
         {
             Ok(files) => {
                 let note = SnapshotRecord {
                     taken,
                     parts,
+                    size_bytes: files.iter().map(|it| it.size).sum(),
                     ..SnapshotRecord::default()
                 };
-                repository.commit(&series, taken, note.encode_to_vec(), files)?;
+                repository.commit(&series, moment(&state, taken), note.encode_to_vec(), files)?;
                 await_restore_when_lost(session, &state, group)?;
                 return Ok((name, taken));
             }
@@ -162,6 +194,20 @@ fn volumes(session: &Session, job: Job, group: &[Subject], last: Option<u64>) ->
         }
     }
     Err(failure(errors.join("; ")))
+}
+
+/// The newest snapshot of a group, if it can be read, is of the current generation, and is newer than the `last` backup.
+fn newer_snapshot(
+    state: &State,
+    group: &[Subject],
+    parts: &[Part],
+    last: Option<u64>,
+) -> Option<SnapshotRecord> {
+    let mut all = SnapshotRecord::all(state).into_iter();
+    let newest = all.rfind(|it| parts.iter().all(|part| it.has_copy_of(part)));
+    let generations = group.iter().filter_map(|it| state.volume_generation(it));
+    let rank = generations.map(|it| it.rank()).max();
+    newest.filter(|it| Some(it.taken) > last && Some(it.rank()) == rank && it.is_available(state))
 }
 
 /// A new volume of the same name starts another series, so it never displaces the backups of its predecessor.
@@ -196,7 +242,8 @@ fn images(session: &Session) -> Stored {
                 Ok(files)
             });
         }
-        if let Err(error) = files.and_then(|it| repository.commit(&image.id, now(), Vec::new(), it))
+        if let Err(error) =
+            files.and_then(|it| repository.commit(&image.id, moment(&state, now()), Vec::new(), it))
         {
             result = Err(failure(format!("{}: {error}", image.name)));
         }
@@ -219,24 +266,36 @@ fn ledger(session: &Session) -> Stored {
             .into_iter()
             .map(|it| it.1.id),
     );
-    repository.commit(LEDGER, now(), serde_json::to_vec(&images)?, vec![stored])?;
+    repository.commit(
+        LEDGER,
+        moment(&view.state, now()),
+        serde_json::to_vec(&images)?,
+        vec![stored],
+    )?;
     Ok((LEDGER.to_owned(), now()))
 }
 
-/// An image stays while any backup of the ledger lists it.
-fn prune(session: &Session) -> io::Result<()> {
+/// Returns whether it has deleted anything. An image stays while any backup of the ledger lists it.
+fn prune(session: &Session, needs_space: bool) -> io::Result<bool> {
     let (ledger, mut images) = (session.open(LEDGER)?, BTreeSet::<String>::new());
     ledger.check_list()?;
-    for backup in ledger.backups() {
+    for backup in ledger.backups().filter(|it| !it.note.is_empty()) {
         images.extend(serde_json::from_slice::<Vec<String>>(&backup.note)?);
     }
-    let mut result = Ok(());
-    for name in session.repositories()? {
-        let keep = |series: &str| match name == IMAGES {
-            true => usize::from(images.contains(series)),
-            false => session.target.keep as usize,
+    let wanted = Retention {
+        last: session.target.keep,
+        periods: session.target.periods(),
+    };
+    let mut result = ledger.prune(|_| wanted, needs_space);
+    for name in session.repositories()?.iter().filter(|it| *it != LEDGER) {
+        let retention = |series: &str| match name == IMAGES {
+            true => Retention::last(images.contains(series).into()),
+            false => wanted,
         };
-        result = result.and(session.open(&name).and_then(|it| it.prune(keep)));
+        let pruned = session
+            .open(name)
+            .and_then(|it| it.prune(retention, needs_space));
+        result = result.and_then(|earlier| Ok(pruned? || earlier));
     }
     result
 }

@@ -152,3 +152,11 @@ pub(super) fn offsite_damaged(case: &mut Case) {
     case.put("", &target);
     case.fires(Warning, &[]);
 }
+
+pub(super) fn offsite_full(case: &mut Case) {
+    let mut target = set_target(case);
+    case.is_quiet();
+    target.is_full = true;
+    case.put("", &target);
+    case.fires(Warning, &[]);
+}
