@@ -186,7 +186,7 @@ impl Tracked {
         }
         if let Some((agent, since)) = away.zip(self.absent) {
             let why = format!("agent {} is not connected", state.agent_label(agent));
-            let is_cutover = phase != Phase::Copying && transfer.snapshot.is_none();
+            let is_cutover = phase != Phase::Copying && !transfer.restores_lost();
             let is_news = is_cutover || transfer.error.as_ref() != Some(&why);
             return fail(&why).filter(|_| is_news && since + CUTOVER_ABSENCE <= now);
         }
@@ -212,7 +212,8 @@ impl Tracked {
 fn next_pass(transfer: &Transfer, state: &State) -> Option<Pass> {
     let (services, is_final) = (&state.services, transfer.phase() == Phase::Finishing);
     let users = services.services_using(transfer.subjects()).into_iter();
-    let users = users.filter(|_| !is_final || transfer.snapshot.is_some());
+    let users =
+        users.filter(|_| !transfer.is_in_place() && (!is_final || transfer.restores_lost()));
     let users = users.filter_map(|service| services.service_of(InstanceId { service, number: 0 }));
     Some(Pass {
         transfer: transfer.id,

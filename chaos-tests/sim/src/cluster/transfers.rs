@@ -59,11 +59,7 @@ pub(super) fn next_command(
     let mut start = Start::of_move(subject.clone(), to);
     if !agents.contains(&from) || (restores == Restores::IfDisconnected && !state.has_session(from))
     {
-        start.restore = Some(Restore {
-            snapshot: "last".to_owned(),
-            holder: to,
-            is_machine_off: true,
-        });
+        start.restore = Some(Restore::of_lost("last".to_owned(), to));
         return Some(transfers::start(start));
     }
     Some(match rng.below(12) {

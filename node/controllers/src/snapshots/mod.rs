@@ -8,6 +8,7 @@ mod plan;
 pub mod record;
 pub mod retention;
 pub mod schedule;
+mod temporary;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ pub use self::plan::{Plan, contents};
 use self::record::{FailureRecord, SnapshotRecord};
 use self::retention::Listing;
 use self::schedule::Schedule;
+use self::temporary::TemporaryCopies;
 use crate::grace::Grace;
 use crate::limits::{SNAPSHOT_DELAY, SNAPSHOT_HOLDER_AWAY, SNAPSHOT_TICK, SNAPSHOTS_AT_ONCE};
 use crate::{Controller, Inputs, Round, volumes};
@@ -55,8 +57,9 @@ pub enum Report {
 /// The controller.
 #[derive(Debug, Default)]
 pub struct Snapshots {
-    /// Whether any service has the key `snapshots`. Otherwise only definitions are inputs.
-    has_policies: bool,
+    /// Whether a service has the key `snapshots`, or a temporary copy exists. Otherwise there are fewer inputs.
+    has_work: bool,
+    temporary: TemporaryCopies,
     timers: BTreeMap<Subject, Timer>,
     /// The disconnected holders of the newest snapshots.
     away: Grace<AgentId>,
@@ -100,13 +103,15 @@ impl Controller for Snapshots {
             records,
             ..
         } = &*view.state;
-        let inputs = match self.has_policies {
+        let inputs = match self.has_work {
             true => Inputs::default()
                 .value(view.state.level().0)
                 .module(services)
                 .tables(offers.agents_hash())
                 .records::<SnapshotRecord>(records),
-            false => Inputs::default().tables(services.definitions_hash()),
+            false => Inputs::default()
+                .tables(services.definitions_hash())
+                .records::<SnapshotRecord>(records),
         };
         // During the hold after a restore, the ledger may name a superseded copy of a volume.
         (view.state.level().supports(Feature::VolumeCopies) && services.hold().is_none())
@@ -115,7 +120,7 @@ impl Controller for Snapshots {
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
         let state = Arc::clone(&round.view.state);
-        self.has_policies = state
+        self.has_work = state
             .services
             .services()
             .any(|(_, row)| schedule::policy(&row.spec).is_some());
@@ -131,6 +136,7 @@ impl Controller for Snapshots {
         self.set_timers(round, &schedules);
         self.start_due(round, &schedules);
         self.record_failures(round, &schedules);
+        self.has_work |= self.temporary.sweep(round);
     }
 
     fn answered(&mut self, round: &mut Round<Self>, subject: Option<Subject>, answer: Answer) {

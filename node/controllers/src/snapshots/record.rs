@@ -45,6 +45,9 @@ pub struct SnapshotRecord {
     /// Whether its holder's inventory lacks it.
     #[prost(bool, tag = "84")]
     pub is_missing: bool,
+    /// The id of the off-site backup of which it is a temporary copy, for one restore. From level 5.
+    #[prost(string, optional, tag = "85")]
+    pub backup: Option<String>,
 }
 
 impl Record for SnapshotRecord {
@@ -110,9 +113,10 @@ impl Part {
 }
 
 impl SnapshotRecord {
-    /// All snapshots, oldest first.
+    /// All snapshots, oldest first, except the temporary copies of backups.
     pub fn all(state: &State) -> Vec<SnapshotRecord> {
         let mut all: Vec<SnapshotRecord> = state.records.list().map(|(_, it)| it).collect();
+        all.retain(|it| it.backup.is_none());
         all.sort_by_key(SnapshotRecord::order);
         all
     }

@@ -146,15 +146,21 @@ impl Copies {
         Ok(progress)
     }
 
-    /// Calls `rename` with the result of a fence's final pass, unless an earlier call has renamed it.
+    /// Calls `rename` with the result of a fence's final pass for each volume. It lacks those that an earlier call has renamed.
     pub fn install(
         &self,
         fence: Fence,
-        volume: &Location,
-        rename: impl FnOnce(&Path) -> io::Result<()>,
+        volumes: &[Location],
+        rename: impl FnOnce(Vec<Option<PathBuf>>) -> io::Result<()>,
     ) -> io::Result<()> {
-        let stage = self.stage(&volume.key())?;
-        stage.result(fence)?.map_or(Ok(()), |tree| rename(&tree))
+        let stages = volumes.iter().map(|it| self.stage(&it.key()));
+        let stages = stages.collect::<io::Result<Vec<_>>>()?;
+        rename(
+            stages
+                .iter()
+                .map(|it| it.result(fence))
+                .collect::<io::Result<_>>()?,
+        )
     }
 
     /// Deletes the staging of a volume, and refuses all further attempts of its transfer.

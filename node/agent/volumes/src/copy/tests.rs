@@ -142,10 +142,15 @@ impl Rig {
     }
 
     fn install(&self, attempt: u64) -> io::Result<()> {
-        self.copies.install(fence(attempt), &self.volume, |tree| {
-            remove_tree(&self.volume.directory)?;
-            fs::rename(tree, &self.volume.directory)
-        })
+        self.copies.install(
+            fence(attempt),
+            std::slice::from_ref(&self.volume),
+            |trees| {
+                let Some(tree) = &trees[0] else { return Ok(()) };
+                remove_tree(&self.volume.directory)?;
+                fs::rename(tree, &self.volume.directory)
+            },
+        )
     }
 
     fn finish(&self, attempt: u64) -> u64 {

@@ -168,7 +168,7 @@ pub fn reconcile(state: &State, agent: AgentId, inventory: &Inventory, basis: u6
 /// Removes the records of lost snapshots whose volumes have others, and the inventories of agents that are gone.
 fn prune(state: &State, all: &BTreeMap<String, SnapshotRecord>, writes: &mut Transaction) {
     let (lost, stored): (Vec<&SnapshotRecord>, Vec<_>) =
-        all.values().partition(|it| it.is_lost(state));
+        (all.values().filter(|it| it.backup.is_none())).partition(|it| it.is_lost(state));
     for record in &lost {
         let is_covered = |part: &Part| {
             let newer = lost.iter().filter(|it| it.order() > record.order());
@@ -240,5 +240,6 @@ fn learn(
         serial: held.serial,
         is_learned: true,
         is_missing: false,
+        backup: None,
     })
 }

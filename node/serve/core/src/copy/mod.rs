@@ -204,9 +204,7 @@ fn execute(
         Order::Pull(pull) => (agent.pull(*pull, &|| Ok(()), out)).and_then(|it| done(out, it)),
         Order::NextSerial(floor) => done(out, agent.serials.issue(floor)?),
         Order::Install(fence, volumes) => {
-            volumes
-                .iter()
-                .try_for_each(|volume| trash.install(fence, volume, view))?;
+            trash.install(fence, &volumes, view)?;
             done(out, ())
         }
         Order::Upload(it, rate) => upload(window, freezer, (&it, rate), body, out),

@@ -147,9 +147,8 @@ fn of_services(command: &ServicesCommand) -> FormatLevel {
             Feature::IndexedUpdates.level()
         }
         ServicesCommand::Prefetched(_) => Feature::Prefetch.level(),
-        ServicesCommand::Transfer(_) | ServicesCommand::RemoveVolume(_) => {
-            Feature::VolumeCopies.level()
-        }
+        ServicesCommand::Transfer(command) => command.0.feature().level(),
+        ServicesCommand::RemoveVolume(_) => Feature::VolumeCopies.level(),
         ServicesCommand::Override(_) => Feature::Overrides.level(),
         ServicesCommand::Attribute(_) => Feature::ReleaseAuthors.level(),
         ServicesCommand::Verified(_) => Feature::UpdateProbes.level(),

@@ -178,7 +178,7 @@ impl State {
             .or_else(|| self.unconfirmed_move(first))
             .filter(|it| it.snapshot.is_none());
         // A failover must not overtake a restore that an operator has ordered.
-        let is_stopped = running.is_some_and(|it| it.snapshot.is_some())
+        let is_stopped = running.is_some_and(Transfer::restores_lost)
             || self.offers.is_down(agent)
             || (self.drains.get(agent).is_some() && moving.is_none());
         let wanted = site.services.iter().filter(|(_, row)| {

@@ -128,6 +128,9 @@ impl State {
         start: &Start,
         subjects: &BTreeSet<Subject>,
     ) -> Result<Vec<Change>, String> {
+        if start.is_in_place() {
+            return Ok(Vec::new());
+        }
         let (fleet, target) = (self.fleet(), self.agent_label(start.to));
         let refuse = |why| format!("agent {target} cannot take the volumes: {why}");
         let changes = self
@@ -188,6 +191,8 @@ impl State {
             >= SUPERSEDED_COPIES
         {
             "too many old copies are on disconnected agents; see `shoal agents`".to_owned()
+        } else if start.is_in_place() {
+            return self.check_in_place(start, from, sender).map(|()| from);
         } else if start.restore.is_some() && self.has_session(from) {
             format!(
                 "agent {source} is connected and has the current data of {name}; use `shoal volumes move`"
@@ -206,6 +211,24 @@ impl State {
             return Ok(from);
         };
         Err(why)
+    }
+
+    fn check_in_place(&self, start: &Start, from: AgentId, holder: AgentId) -> Result<(), String> {
+        let source = self.agent_label(from);
+        if let Some(away) = [from, holder].into_iter().find(|it| !self.has_session(*it)) {
+            Err(format!("agent {} is not connected", self.agent_label(away)))
+        } else if from != start.to {
+            Err(format!(
+                "the volumes have moved to agent {source}; try again"
+            ))
+        } else if (self.fleet().agent(from)).is_some_and(|it| !it.supports(Feature::RestorePoints))
+        {
+            Err(format!(
+                "agent {source} is too old to restore volumes in place; upgrade it first"
+            ))
+        } else {
+            Ok(())
+        }
     }
 
     pub(crate) fn is_of_system_service(&self, subject: &Subject) -> bool {
@@ -251,6 +274,10 @@ impl State {
             Some("the agent with the data is gone")
         } else if agents.any(|it| it != Some(from)) {
             Some("the volumes were removed")
+        } else if transfer.is_in_place() {
+            transfer
+                .is_in_doubt
+                .then_some("the cluster was restored from a backup")
         } else if transfer.is_in_doubt {
             let is_decided = self.has_session(from)
                 && self.has_session(to)
@@ -341,7 +368,10 @@ impl Applier<'_> {
             .active()
             .cloned()
         {
-            if transfer.is_in_doubt && self.state.is_target_used(&transfer) {
+            if transfer.is_in_doubt
+                && !transfer.is_in_place()
+                && self.state.is_target_used(&transfer)
+            {
                 self.change_services(|it, now, out| it.complete_transfer(transfer, now, out));
             } else if let Some(why) = self.state.transfer_obstacle(&transfer) {
                 self.fail_transfer(transfer, why);

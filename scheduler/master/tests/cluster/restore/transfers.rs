@@ -1,7 +1,9 @@
 //! Moves and restores of volumes. The tests report the passes, as the leader's controller does.
 
 use shoal_api::service::{Constraint, Field, Rule};
-use shoal_builtin::services::transfers::{self, Phase, Restore, Start, Subject, Transfer};
+use shoal_builtin::services::transfers::{
+    self, Phase, Restore, RestoreKind, Start, Subject, Transfer,
+};
 use shoal_master::drains::{DrainCommand, DrainOptions};
 use shoal_offers::AgentOrder;
 
@@ -59,9 +61,8 @@ impl World {
 
     fn restore_command(&self, is_machine_off: bool) -> ServicesCommand {
         let restore = Some(Restore {
-            snapshot: "last".to_owned(),
-            holder: self.id_of(1),
             is_machine_off,
+            ..Restore::of_lost("last".to_owned(), self.id_of(1))
         });
         transfers::start(Start {
             restore,
@@ -126,6 +127,35 @@ fn a_move_stops_the_instance_only_for_the_final_pass() {
     world.succeed(1);
     assert_eq!((world.running(), world.trashed()), ([0, 1], [1, 0]));
     assert!(world.is_unreserved(0) && world.services().volumes.transfers.is_idle());
+}
+
+#[test]
+fn a_restore_in_place_stops_the_instance_only_for_the_final_pass_and_keeps_its_home() {
+    let mut world = World::with_database();
+    let in_place = |world: &World, at| {
+        let restore = Some(Restore {
+            kind: RestoreKind::InPlace,
+            ..Restore::of_lost("last".to_owned(), world.id_of(1))
+        });
+        transfers::start(Start {
+            restore,
+            ..world.move_to(at)
+        })
+    };
+    world.assert_refused(in_place(&world, 1), "have moved");
+    world.command(in_place(&world, 0));
+    assert_eq!(world.running(), [1, 0]);
+    world.succeed(1);
+    assert_eq!(world.running(), [0, 0]);
+    let Transfer { id, attempt, .. } = world.transfer();
+    world.command(transfers::pass_failed(id, attempt, "the holder is away"));
+    assert_eq!(world.running(), [1, 0]);
+    world.succeed(2);
+    assert_eq!(world.transfer().phase(), Phase::Done);
+    assert_eq!((world.running(), world.trashed()), ([1, 0], [0, 0]));
+    assert!(world.services().volumes.transfers.is_idle());
+    let generation = world.state().volume_generation(&world.move_to(0).subject);
+    assert_eq!(generation.unwrap().transfer, id);
 }
 
 #[test]

@@ -184,29 +184,34 @@ impl VolumeTrash {
         Ok(replaced)
     }
 
-    /// Makes the final pass of a fence the contents of a volume. Repeating it changes nothing.
+    /// Makes the final pass of a fence the contents of volumes, all together. Repeating it changes nothing.
     ///
     /// # Errors
-    /// The fence is superseded or has no final pass, a task uses the volume, or I/O fails. No data was lost.
+    /// The fence is superseded or has no final pass, a task uses a volume, or I/O fails. No data was lost.
     pub fn install(
         &self,
         fence: Fence,
-        target: &OwnedVolume,
+        targets: &[OwnedVolume],
         view: impl FnOnce() -> Option<AgentView>,
     ) -> io::Result<()> {
-        let location = self.locate(target)?;
-        self.copies.install(fence, &location, |tree| {
-            // As in a restore, no task can start meanwhile.
-            let _held = lock(&self.sandboxes.folders);
-            if view().is_none_or(|view| is_used(&view, target)) {
-                return Err(TrashError::TargetInUse.into());
-            }
-            let (store, previous) = (self.store_for(target), entry(target, Reason::Replaced));
-            let replaced = store.replace(&location.directory, tree, previous)?;
-            let service = &target.owner.service;
-            tracing::info!(service, replaced, "installed the copy of a volume");
-            Ok(())
-        })
+        self.copies
+            .install(fence, &self.locate_all(targets)?, |trees| {
+                let steps = trees.into_iter().zip(targets);
+                let steps =
+                    Vec::from_iter(steps.filter_map(|(tree, it)| Some((tree?, it.clone()))));
+                if steps.is_empty() {
+                    return Ok(());
+                }
+                // As in a restore, no task can start meanwhile.
+                let _held = lock(&self.sandboxes.folders);
+                if view().is_none_or(|view| steps.iter().any(|it| is_used(&view, &it.1))) {
+                    return Err(TrashError::TargetInUse.into());
+                }
+                self.write_journal(&steps)?;
+                let (replaced, service) = (self.complete(&steps)?, &targets[0].owner.service);
+                tracing::info!(service, ?replaced, "installed the copies of volumes");
+                Ok(())
+            })
     }
 
     /// Locates the source of a copy.
@@ -449,8 +454,11 @@ mod tests {
             .receive(&target, copy::Pass::Final, &mut &sent[..], &mut |_| Ok(()))
             .unwrap();
 
-        let install =
-            |target, state| trash.install(fence, target, || view(volume("data", 2), state));
+        let install = |target, state| {
+            trash.install(fence, std::slice::from_ref(target), || {
+                view(volume("data", 2), state)
+            })
+        };
         assert!(install(&new, TaskState::Running).is_err());
         assert_eq!(fs::read(file(&new)).unwrap(), b"previous");
         install(&new, TaskState::Killed).unwrap();

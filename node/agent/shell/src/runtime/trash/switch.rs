@@ -56,10 +56,14 @@ impl VolumeTrash {
             return Err(TrashError::TargetInUse.into());
         }
         let steps = Vec::from_iter(staged.trees().zip(volumes.iter().cloned()));
-        let journal = self.sandboxes.root.join(JOURNAL);
-        shoal_disk::atomic_write(&journal, &serde_json::to_vec(&steps)?)
-            .inspect_err(|_| drop(fs::remove_file(&journal)))?;
+        self.write_journal(&steps)?;
         Ok(self.complete(&steps))
+    }
+
+    pub(super) fn write_journal(&self, steps: &[(PathBuf, OwnedVolume)]) -> io::Result<()> {
+        let journal = self.sandboxes.root.join(JOURNAL);
+        shoal_disk::atomic_write(&journal, &serde_json::to_vec(steps)?)
+            .inspect_err(|_| drop(fs::remove_file(&journal)))
     }
 
     /// Installs staged trees as copies that no generation names yet. No task can use those, so it needs no journal.
@@ -95,7 +99,7 @@ impl VolumeTrash {
     }
 
     /// Removes the journal even after an error, because tasks may use the volumes before the next start.
-    fn complete(&self, steps: &[(PathBuf, OwnedVolume)]) -> io::Result<Vec<String>> {
+    pub(super) fn complete(&self, steps: &[(PathBuf, OwnedVolume)]) -> io::Result<Vec<String>> {
         let replaced = steps
             .iter()
             .filter(|(tree, _)| tree.exists())

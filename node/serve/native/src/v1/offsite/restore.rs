@@ -215,9 +215,8 @@ fn volumes(
             writes.put(&record.id, &record);
         }))?;
     let restore = Some(Restore {
-        snapshot: record.id,
-        holder: to,
         is_machine_off: false,
+        ..Restore::of_lost(record.id, to)
     });
     let start = Start {
         restore,

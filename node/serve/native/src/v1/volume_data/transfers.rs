@@ -112,9 +112,8 @@ impl Call<'_> {
                 to,
                 ignore_constraints: wanted.ignore_constraints,
                 restore: Some(Restore {
-                    holder: snapshot.agent(),
-                    snapshot: snapshot.id,
                     is_machine_off: wanted.machine_is_off,
+                    ..Restore::of_lost(snapshot.id.clone(), snapshot.agent())
                 }),
             });
             restore.transfer = Some(self.change_transfer(&subject, command).await?);

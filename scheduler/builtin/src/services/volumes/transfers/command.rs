@@ -1,6 +1,6 @@
 //! The commands about transfers, and their protobuf encoding.
 
-use shoal_api::AgentId;
+use shoal_api::{AgentId, Feature};
 use shoal_ledger::Proto;
 
 use super::Subject;
@@ -31,6 +31,11 @@ impl Start {
             restore: None,
         }
     }
+
+    /// Whether it is a restore on the volumes' own agent.
+    pub fn is_in_place(&self) -> bool {
+        (self.restore.as_ref()).is_some_and(|it| it.kind == RestoreKind::InPlace)
+    }
 }
 
 /// The source of a restore.
@@ -42,6 +47,46 @@ pub struct Restore {
     pub holder: AgentId,
     /// The operator has confirmed that the machine with the volumes is off.
     pub is_machine_off: bool,
+    /// Why the data is restored.
+    pub kind: RestoreKind,
+    /// The id of the off-site backup, if the snapshot is a temporary copy of one. From level 5.
+    pub backup: Option<String>,
+}
+
+impl Restore {
+    /// The restore of volumes whose machine is off.
+    pub fn of_lost(snapshot: String, holder: AgentId) -> Restore {
+        Restore {
+            snapshot,
+            holder,
+            is_machine_off: true,
+            kind: RestoreKind::Lost,
+            backup: None,
+        }
+    }
+}
+
+/// Why data is restored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub enum RestoreKind {
+    /// The volumes' agent is lost.
+    Lost = 0,
+    /// The snapshot replaces the data on the volumes' own agent. From level 5.
+    InPlace = 1,
+}
+
+/// A named volume whose directory an agent has filled.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct NewVolume {
+    #[prost(string, tag = "1")]
+    pub(super) name: String,
+    #[prost(message, required, tag = "2")]
+    pub(super) agent: AgentRef,
+    #[prost(uint64, tag = "3")]
+    pub(super) created: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub(super) users: Vec<String>,
 }
 
 /// A command about a transfer. The functions of this module create one.
@@ -51,7 +96,7 @@ pub struct TransferCommand {
     pub(super) id: u64,
     #[prost(uint64, tag = "2")]
     pub(super) attempt: u64,
-    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -73,6 +118,8 @@ pub(super) enum Kind {
     HasSnapshots(String),
     #[prost(string, tag = "10")]
     HasNoSnapshots(String),
+    #[prost(message, tag = "11")]
+    AddVolume(NewVolume),
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -89,6 +136,10 @@ pub(super) struct StartBody {
     snapshot: String,
     #[prost(bool, tag = "6")]
     is_machine_off: bool,
+    #[prost(enumeration = "RestoreKind", tag = "7")]
+    kind: i32,
+    #[prost(string, optional, tag = "8")]
+    backup: Option<String>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -113,8 +164,31 @@ impl TransferCommand {
                 snapshot: body.snapshot.clone(),
                 holder: holder.into(),
                 is_machine_off: body.is_machine_off,
+                kind: body.kind(),
+                backup: body.backup.clone(),
             }),
         })
+    }
+
+    /// The feature that masters need in order to apply it.
+    pub fn feature(&self) -> Feature {
+        match &self.kind {
+            Some(Kind::Start(body)) if body.kind != 0 || body.backup.is_some() => {
+                Feature::RestorePoints
+            }
+            Some(Kind::AddVolume(_)) => Feature::RestorePoints,
+            Some(
+                Kind::Start(_)
+                | Kind::Cancel(())
+                | Kind::BeginPass(())
+                | Kind::PassSucceeded(())
+                | Kind::PassFailed(_)
+                | Kind::Progress(_)
+                | Kind::HasSnapshots(_)
+                | Kind::HasNoSnapshots(_),
+            )
+            | None => Feature::VolumeCopies,
+        }
     }
 
     /// The transfer, if this command reports that one of its passes succeeded.
@@ -136,9 +210,31 @@ pub fn start(start: Start) -> ServicesCommand {
         ignore_constraints: start.ignore_constraints,
         holder: start.restore.as_ref().map(|it| it.holder.into()),
         is_machine_off: start.restore.as_ref().is_some_and(|it| it.is_machine_off),
+        kind: start.restore.as_ref().map_or(0, |it| it.kind.into()),
+        backup: start.restore.as_ref().and_then(|it| it.backup.clone()),
         snapshot: start.restore.map(|it| it.snapshot).unwrap_or_default(),
     };
     command(0, 0, Kind::Start(body))
+}
+
+/// Records a named volume that no task has created. `created` names its directory on the agent.
+pub fn add_volume(
+    name: String,
+    agent: AgentId,
+    created: u64,
+    users: Vec<String>,
+) -> ServicesCommand {
+    let agent = agent.into();
+    command(
+        0,
+        0,
+        Kind::AddVolume(NewVolume {
+            name,
+            agent,
+            created,
+            users,
+        }),
+    )
 }
 
 /// Cancels a transfer. Stopped instances restart on the source.

@@ -144,6 +144,7 @@ impl Services {
         fleet: &dyn Fleet,
     ) -> Vec<OwnedVolume> {
         match subject {
+            _ if transfer.is_in_place() => self.volumes_of(subject, fleet),
             Subject::Home(home) => self.home_volumes(*home, transfer.to(), fleet),
             Subject::Named(name) => vec![OwnedVolume {
                 terms: Arc::new(named::terms(name, transfer.created())),

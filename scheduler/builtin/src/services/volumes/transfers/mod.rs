@@ -2,7 +2,7 @@
 //!
 //! Only a home's row, or a named volume's binding, defines which copy is authoritative. A transfer fills a second copy,
 //! and one entry then switches to it. The other copy becomes *superseded*, and goes to its agent's trash once no task
-//! uses it.
+//! uses it. A restore *in place* has the phases of a move and switches nothing: the agent replaces the data atomically.
 //!
 //! This file holds the tables. `admit` validates a target and `phases` advances a transfer. `scheduler/master` joins
 //! them with the agents' resources, and a controller on the leader runs the passes that copy the data.
@@ -21,8 +21,8 @@ use crate::services::section;
 use crate::services::snapshot::tables;
 
 pub use command::{
-    Restore, Start, TransferCommand, begin_pass, cancel, pass_failed, pass_succeeded, progress,
-    set_snapshotted, start,
+    Restore, RestoreKind, Start, TransferCommand, add_volume, begin_pass, cancel, pass_failed,
+    pass_succeeded, progress, set_snapshotted, start,
 };
 pub use copies::VolumePair;
 pub use row::{Phase, Subject, Transfer, VolumeCopy};

@@ -1,13 +1,14 @@
 //! Advances a transfer. A move copies while its instances run, stops them, and copies again. When that final pass
-//! succeeds, the target becomes authoritative. A restore has only the final pass.
+//! succeeds, the target becomes authoritative. The restore of lost volumes has only the final pass.
 
 use std::collections::BTreeSet;
 
 use shoal_api::{AgentId, InstanceId, ServiceRefusal};
 use shoal_ledger::Proto;
 
-use super::command::Kind;
+use super::command::{Kind, NewVolume};
 use super::{Phase, Start, Subject, Transfer, TransferCommand, VolumeCopy};
+use crate::Fleet;
 use crate::limits::{ENDED_TRANSFERS, TRANSFER_CUTOVERS, TRANSFER_FAILURES};
 use crate::services::compat::level3;
 use crate::services::counters::Counter;
@@ -40,6 +41,25 @@ impl Volumes {
         tables.ended.insert(transfer.id, Proto(transfer));
     }
 
+    fn add_named(&mut self, new: &NewVolume, fleet: &dyn Fleet) -> Result<(), ServiceRefusal> {
+        let users = Vec::from_iter(new.users.iter().map(String::as_str));
+        let why = if self.named.is_full() {
+            "would exceed the limit of named volumes"
+        } else if fleet.agent(new.agent.into()).is_none() {
+            "was on an agent that is gone"
+        } else if !self
+            .named
+            .bind(&new.name, new.agent.into(), new.created, &users)
+        {
+            "already exists"
+        } else {
+            return Ok(());
+        };
+        Err(ServiceRefusal::Volume(
+            format!("volume {} {why}", new.name).into(),
+        ))
+    }
+
     /// Suspends the transfers of a restored backup until running tasks show which copy is authoritative.
     pub(crate) fn doubt_transfers(&mut self) {
         for mut transfer in self.transfers.active().cloned().collect::<Vec<_>>() {
@@ -64,7 +84,7 @@ impl Services {
             .volumes()
             .pop();
         let mut phase = Phase::Copying;
-        if start.restore.is_some() {
+        if start.restore.is_some() && !start.is_in_place() {
             phase = Phase::Finishing;
             for subject in subjects {
                 self.note_snapshots(subject, now.fleet);
@@ -78,6 +98,7 @@ impl Services {
             from: from.into(),
             to: start.to.into(),
             sender: start.restore.as_ref().map_or(from, |it| it.holder).into(),
+            backup: start.restore.as_ref().and_then(|it| it.backup.clone()),
             snapshot: start.restore.map(|it| it.snapshot),
             started_nanos: now.wall.as_nanos(),
             users: volume.map(|it| it.owner.users).unwrap_or_default(),
@@ -107,6 +128,7 @@ impl Services {
             Some(Kind::HasNoSnapshots(key)) => {
                 self.volumes.forget_snapshots(&Subject::parse(&key), out)
             }
+            Some(Kind::AddVolume(new)) => self.volumes.add_named(&new, now.fleet)?,
             Some(Kind::Cancel(())) => {
                 let mut transfer = active.ok_or_else(|| refusal("has already ended"))?;
                 transfer.error = None;
@@ -156,7 +178,7 @@ impl Services {
         transfer.error = Some(error);
         if transfer.failures >= TRANSFER_FAILURES || transfer.cutovers >= TRANSFER_CUTOVERS {
             self.abandon(transfer, Phase::Failed, now, out);
-        } else if transfer.snapshot.is_some() {
+        } else if transfer.restores_lost() {
             self.volumes.enter_phase(Phase::Finishing, transfer);
         } else {
             self.volumes.enter_phase(Phase::Copying, transfer);
@@ -190,14 +212,16 @@ impl Services {
             if self.volumes.agent_of(&subject) != Some(from) {
                 continue;
             }
-            self.switch_copy(&subject, (from, to), transfer.created(), now, out);
+            if !transfer.is_in_place() {
+                self.switch_copy(&subject, (from, to), transfer.created(), now, out);
+            }
             let generation = self.volumes.generation_of(&subject, now.fleet);
             if let Some(mut generation) =
                 generation.filter(|_| !level3::lacks_generations(now.level))
             {
                 (generation.transfer, generation.loss) = (transfer.id, None);
                 self.volumes.store_generation(generation);
-                if transfer.snapshot.is_some() {
+                if transfer.restores_lost() {
                     self.volumes.transfers.mark_diverged(from, &subject);
                 }
             }
@@ -255,7 +279,7 @@ impl Services {
         let (to, fleet) = (transfer.to(), now.fleet);
         for subject in transfer.subjects() {
             // After a restore of the ledger, an orphan may have made the target authoritative.
-            if self.volumes.agent_of(&subject) != Some(to) {
+            if self.volumes.agent_of(&subject) != Some(to) && !transfer.is_in_place() {
                 let volumes = self.target_volumes(&transfer, &subject, fleet);
                 self.volumes
                     .supersede(&subject, to, VolumeCopy::new(to, &volumes, fleet), fleet);

@@ -49,7 +49,7 @@ pub enum Phase {
     Copying = 0,
     /// The tasks that use the source are stopping.
     Stopping = 1,
-    /// No task uses the source, and the final pass runs. A restore starts here.
+    /// No task uses the source, and the final pass runs. The restore of lost volumes starts here.
     Finishing = 2,
     /// The target is authoritative.
     Done = 3,
@@ -131,6 +131,9 @@ pub struct Transfer {
     /// The users of the volumes, for the ACLs of a copy whose service is removed.
     #[prost(string, repeated, tag = "20")]
     pub(super) users: Vec<String>,
+    /// The id of the off-site backup, if `snapshot` is a temporary copy of one.
+    #[prost(string, optional, tag = "21")]
+    pub backup: Option<String>,
 }
 
 impl Transfer {
@@ -152,6 +155,16 @@ impl Transfer {
     /// The agent that sends the data. In a restore it is the holder of the snapshot.
     pub fn sender(&self) -> AgentId {
         self.sender.into()
+    }
+
+    /// Whether it restores a snapshot on the volumes' own agent.
+    pub fn is_in_place(&self) -> bool {
+        self.from == self.to
+    }
+
+    /// Whether it restores the volumes of an agent that has no session.
+    pub fn restores_lost(&self) -> bool {
+        self.snapshot.is_some() && !self.is_in_place()
     }
 
     pub fn started(&self) -> Timestamp {
