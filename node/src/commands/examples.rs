@@ -517,7 +517,25 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
         &["volumes", "delete-snapshot"],
         &["shoal volumes delete-snapshot 5f0c1d9e77ab"],
     ),
-    (&["volumes", "restore"], &["shoal volumes restore db"]),
+    (
+        &["volumes", "restore-points"],
+        &["shoal volumes restore-points shop"],
+    ),
+    (
+        &["volumes", "restore"],
+        &[
+            "shoal volumes restore db",
+            "shoal volumes restore db --at 2h --yes",
+            "shoal volumes restore db --at 24h --into db-yesterday",
+        ],
+    ),
+    (
+        &["volumes", "files"],
+        &[
+            "shoal volumes files db --at 24h",
+            "shoal volumes files db etc/app.conf --to old",
+        ],
+    ),
     (&["volumes", "export"], &["shoal volumes export db db.tar"]),
     (&["volumes", "import"], &["shoal volumes import db db.tar"]),
     (&["volumes", "list"], &["shoal volumes list -o json"]),

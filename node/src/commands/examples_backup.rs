@@ -17,6 +17,8 @@ pub(super) const EXAMPLES: &[(&[&str], &[&str])] = &[
         &[
             "shoal backup restore",
             "shoal backup restore /shop/db --skip 1",
+            "shoal backup restore /shop/db --at 2h --replace",
+            "shoal backup restore --rehearse",
         ],
     ),
 ];

@@ -29,6 +29,7 @@ mod volumes;
 pub use job::{CompiledJob, VALIDATED_AT, job};
 pub use key::KeyError;
 pub use lane::lane;
+pub use named::is_volume_name;
 pub use service::{CompiledService, service, together};
 pub use volumes::{components, mount_point};
 

@@ -119,7 +119,7 @@ fn unescape(mut name: &[u8]) -> Vec<u8> {
 }
 
 /// Stores the target byte for byte: `append_link` normalizes a target that fits in the header.
-fn append_symlink(
+pub(crate) fn append_symlink(
     archive: &mut tar::Builder<impl Write>,
     mut header: Header,
     name: &Path,

@@ -75,9 +75,9 @@ impl KnownVolumes {
         counter(&catalogue::MISSING_VOLUME_REFUSALS, &[]).increment(1);
         Err(Failure::NotFound.error(format!(
             "the volume's data is missing from {}; mount its disk, and the service recovers by itself; if the data is \
-             lost, run `shoal scale --wait SERVICE 0`, then restore a snapshot with `shoal volumes export SERVICE \
-             --snapshot ID | shoal volumes import SERVICE` or start empty with `tar -c --no-recursion . | shoal \
-             volumes import SERVICE`, and scale up again",
+             lost, `shoal volumes restore SERVICE` restores a snapshot or a backup; without one, run `shoal scale \
+             --wait SERVICE 0`, start empty with `tar -c --no-recursion . | shoal volumes import SERVICE`, and scale \
+             up again",
             volume.display()
         )))
     }

@@ -12,6 +12,7 @@ pub mod copy;
 mod databases;
 mod known;
 pub mod limits;
+pub mod members;
 pub mod sync;
 mod trash;
 mod tree;

@@ -2,6 +2,7 @@
 //!
 //! All functions block. The crate takes no locks, so the caller ensures that a repository has one writer.
 
+mod cache;
 mod catalog;
 mod crypto;
 mod format;
@@ -17,6 +18,7 @@ mod store;
 mod tests;
 pub mod wire;
 
+pub use cache::CachedReads;
 pub use catalog::{Moment, StoredBackup};
 pub use format::{Backup, File};
 pub use reader::FileReader;

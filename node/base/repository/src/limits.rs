@@ -34,3 +34,5 @@ pub const S3_SIGNATURE: Duration = Duration::from_secs(900);
 pub const METADATA_REQUEST: Duration = Duration::from_secs(3);
 /// How long the credentials of an instance role are used. The service replaces them five minutes before they expire.
 pub const ROLE_CREDENTIALS: Duration = Duration::from_secs(120);
+/// Descriptions of backups in a master's memory, of about 500 bytes each. More: others are downloaded again.
+pub const CACHED_DESCRIPTIONS: usize = 20_000;

@@ -331,13 +331,25 @@ pub enum BackupCommand {
     Pause,
     /// Write to the target and prune it, after a pause or a restore of the cluster.
     Resume,
-    /// Restore the images that no agent has, and the volumes whose agents are gone.
+    /// Restore the images that no agent has and the volumes whose agents are gone, or with --replace a service's current data.
     Restore {
         /// Restore only the volumes of this service, or this named volume.
         name: Option<String>,
         /// Skip this many of the newest backups, and those whose descriptions are damaged.
         #[arg(long, value_name = "COUNT")]
         skip: Option<usize>,
+        /// An id from `shoal volumes restore-points`, a time such as 2027-01-04T12:00, or an age such as 24h.
+        #[arg(long, value_name = "POINT", conflicts_with = "skip")]
+        at: Option<String>,
+        /// Replace the current data of NAME. Its services restart, and that data goes to the trash.
+        #[arg(long, requires = "name")]
+        replace: bool,
+        /// With --at or --replace, the instance index, if several instances have volumes.
+        #[arg(long, requires = "name")]
+        index: Option<u32>,
+        /// Restore into scratch space, verify the data, remove it, and record the result.
+        #[arg(long, conflicts_with_all = ["replace", "skip", "index"])]
+        rehearse: bool,
     },
 }
 

@@ -8,12 +8,14 @@ use shoal_v1::offsite::{
     NewOffsiteTarget, OffsiteItem, OffsiteRestore, OffsiteRestored, OffsiteStatus, PATH,
 };
 use shoal_v1::responses::Empty;
+use shoal_v1::volumes::{RehearseRestore, RestoreVolumes};
 use shoal_v1::warning::Code;
 
 use crate::flags::BackupCommand;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, calendar, print_rows, printable, say, warn};
 use crate::response::{parse_slow, to_json};
+use crate::volumes::{Consent, from_backup};
 
 const COLUMNS: [ColumnOf<OffsiteItem>; 4] = [
     ColumnOf::new("NAME", |row| row.name.clone()),
@@ -59,16 +61,51 @@ pub(crate) fn run(
         BackupCommand::Verify { repair } => {
             return verified(form, &order(if repair { "repair" } else { "verify" })?);
         }
-        BackupCommand::Restore { name, skip } => {
-            let document = post("restore", to_json(&OffsiteRestore { name, skip }))?;
-            let OffsiteRestored { items } = parse_slow(document.clone())?;
-            if items.is_empty() {
-                return confirm(form, &document, "no image or volume needs a restore\n");
-            }
-            print_rows(form, &document, &items, &COLUMNS)?;
-            return succeeded(
-                &items,
-                "repeat the command when the cause is fixed; --skip selects an older backup",
+        BackupCommand::Restore {
+            name,
+            at,
+            rehearse: true,
+            ..
+        } => return rehearse(client, form, &RehearseRestore { name, at }),
+        BackupCommand::Restore {
+            name,
+            skip,
+            at: None,
+            replace: false,
+            index: None,
+            ..
+        } => {
+            return restore_lost(
+                form,
+                &post("restore", to_json(&OffsiteRestore { name, skip }))?,
+            );
+        }
+        BackupCommand::Restore {
+            name,
+            skip,
+            at,
+            replace,
+            index,
+            ..
+        } => {
+            let name = name
+                .ok_or_else(|| Failure::new(Exit::Usage, "--at needs a service or a volume", ""))?;
+            let wanted = RestoreVolumes {
+                name,
+                index,
+                at,
+                skip_backups: skip,
+                ..RestoreVolumes::default()
+            };
+            return from_backup(
+                client,
+                form,
+                wanted,
+                if replace {
+                    Consent::Given
+                } else {
+                    Consent::Withheld
+                },
             );
         }
     };
@@ -81,6 +118,29 @@ pub(crate) fn run(
         );
     }
     confirm(form, &document, &(summary(&status) + "\n"))
+}
+
+fn restore_lost(form: OutputForm, document: &Value) -> Result<(), Failure> {
+    let OffsiteRestored { items } = parse_slow(document.clone())?;
+    if items.is_empty() {
+        let line = "no image or volume needs a restore; to replace current data, name it and pass --replace\n";
+        return confirm(form, document, line);
+    }
+    print_rows(form, document, &items, &COLUMNS)?;
+    succeeded(
+        &items,
+        "repeat the command when the cause is fixed; --skip selects an older backup",
+    )
+}
+
+fn rehearse(client: &Client, form: OutputForm, wanted: &RehearseRestore) -> Result<(), Failure> {
+    let document = client.post(
+        &format!("{}/rehearse", shoal_v1::volumes::PATH),
+        &to_json(wanted),
+    )?;
+    let OffsiteRestored { items } = parse_slow(document.clone())?;
+    print_rows(form, &document, &items, &COLUMNS)?;
+    succeeded(&items, "`shoal backup verify` checks the whole target")
 }
 
 fn from_environment(location: &str, instance_role: bool) -> Result<NewOffsiteTarget, Failure> {
@@ -145,6 +205,15 @@ fn list(form: OutputForm, document: &Value) -> Result<OffsiteStatus, Failure> {
         say(printable(problem));
     }
     print_rows(form, document, &status.items, &COLUMNS)?;
+    for item in status.items.iter().filter(|it| it.rehearsed.is_some()) {
+        let result = (item.rehearsal_error.as_ref())
+            .map_or_else(|| "succeeded".to_owned(), |it| format!("failed: {it}"));
+        let time = calendar(item.rehearsed.map(|it| it as f64));
+        say(printable(&format!(
+            "the rehearsal of {} at {time} {result}",
+            item.name
+        )));
+    }
     Ok(status)
 }
 

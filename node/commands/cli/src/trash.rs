@@ -212,7 +212,8 @@ fn restore(client: &Client, form: OutputForm, flags: &RestoreFlags) -> Result<()
     confirm(form, &to_json(&done), &text)
 }
 
-fn copy(client: &Client, form: OutputForm, entry: &str, to: &Path) -> Result<(), Failure> {
+/// Unpacks the archive of a route into a new or empty directory, and returns its absolute path.
+pub(crate) fn unpack(client: &Client, route: &str, to: &Path) -> Result<String, Failure> {
     let failed = |error: io::Error| {
         let why = format!("cannot restore into {}: {error}", to.display());
         Failure::new(Exit::Failed, why, "")
@@ -227,14 +228,18 @@ fn copy(client: &Client, form: OutputForm, entry: &str, to: &Path) -> Result<(),
         let hint = "give --to a new directory; a restore never overwrites files";
         return Err(Failure::new(Exit::Failed, why, hint));
     }
-    let mut stream = client.stream(&format!("{PATH}/{}/archive", encode(entry)))?;
+    let mut stream = client.stream(route)?;
     archive::unpack(BufReader::new(&mut stream), &directory).map_err(|error| Failure {
         hint: "the copy is incomplete; empty the directory and try again".to_owned(),
         ..failed(error)
     })?;
     // The agent releases the entry before it ends the stream.
     let _ended = io::copy(&mut stream, &mut io::sink());
-    let directory = directory.display().to_string();
+    Ok(directory.display().to_string())
+}
+
+fn copy(client: &Client, form: OutputForm, entry: &str, to: &Path) -> Result<(), Failure> {
+    let directory = unpack(client, &format!("{PATH}/{}/archive", encode(entry)), to)?;
     let line = format!(
         "copied {entry} to {}; the entry remains in the trash\n",
         to.display()

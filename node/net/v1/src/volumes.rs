@@ -33,8 +33,8 @@ pub struct MoveVolumes {
     pub ignore_constraints: bool,
 }
 
-/// Starts a restore from a snapshot.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+/// Starts a restore from a snapshot or an off-site backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreVolumes {
     /// A service or a named volume.
@@ -57,17 +57,131 @@ pub struct RestoreVolumes {
     /// Only report what would be restored.
     #[serde(default)]
     pub dry_run: bool,
+    /// The id of a restore point, a time such as `2027-01-04T12:00`, or an age such as `24h`. A time or an age selects
+    /// the newest point that is not later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+    /// Consider only off-site backups, and skip this many of the newest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub skip_backups: Option<usize>,
+    /// Consider only off-site backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub backups_only: bool,
+    /// If the volumes' agent is connected, replace their data there. The current data goes to the trash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub replace: bool,
+    /// Restore one volume into a new named volume with this full name, and leave the original as it is.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub into: Option<String>,
+    /// With `into`, the path of the volume, if the instance has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 /// What a restore does.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VolumeRestore {
-    /// The snapshot. Later writes are lost.
+    /// The snapshot, or the off-site backup in the same form. Later writes are lost.
     pub snapshot: VolumeSnapshot,
     /// The agent that has the volumes, unless it is marked as gone. Its machine must be off.
     pub must_be_off: Option<String>,
-    /// The restore in progress. Absent in a dry run.
+    /// The restore in progress. Absent in a dry run, and with `into`.
     pub transfer: Option<VolumeTransfer>,
+    /// What is restored.
+    #[serde(default)]
+    pub point: Option<RestorePoint>,
+    /// The agent that receives the data.
+    #[serde(default)]
+    pub agent: String,
+    /// Whether it replaces the current data on the volumes' own agent.
+    #[serde(default)]
+    pub in_place: bool,
+    /// The services that it stops and starts again.
+    #[serde(default)]
+    pub services: Vec<String>,
+    /// What can go wrong afterwards.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub findings: Vec<Warning>,
+}
+
+impl VolumeRestore {
+    /// A restore onto an agent that stops no service.
+    pub fn of_point(point: RestorePoint, snapshot: VolumeSnapshot, agent: String) -> VolumeRestore {
+        VolumeRestore {
+            snapshot,
+            must_be_off: None,
+            transfer: None,
+            point: Some(point),
+            agent,
+            in_place: false,
+            services: Vec::new(),
+            findings: Vec::new(),
+        }
+    }
+}
+
+/// A snapshot or an off-site backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestorePoint {
+    /// Twelve hexadecimal digits. That of a backup begins its id in restic.
+    pub id: String,
+    /// `snapshot` or `backup`.
+    pub kind: String,
+    /// The volumes, which were captured at one instant.
+    pub volumes: Vec<SnapshotVolume>,
+    /// The name of the agent that stores a snapshot, or `off-site`.
+    pub place: String,
+    /// False if that agent is not connected.
+    pub available: bool,
+    /// When it was taken, in seconds since 1970.
+    pub taken: u64,
+    /// Its age by the master's clock.
+    pub age_seconds: u64,
+    /// The size of the data.
+    pub size_bytes: u64,
+}
+
+/// Snapshots and off-site backups.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct RestorePointList {
+    /// Oldest first.
+    pub restore_points: Vec<RestorePoint>,
+    /// Why off-site backups are missing from the list.
+    pub incomplete: Option<String>,
+}
+
+/// The files of one volume at a restore point.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeContents {
+    /// What was read.
+    pub point: RestorePoint,
+    /// Sorted by path.
+    pub files: Vec<VolumeFile>,
+    /// Whether there are more files than one response lists.
+    pub truncated: bool,
+}
+
+/// A file at a restore point.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct VolumeFile {
+    /// Relative to the volume.
+    pub path: String,
+    /// `file`, `directory`, `symlink`, `hardlink` or `fifo`.
+    pub kind: String,
+    /// Including holes.
+    pub size_bytes: u64,
+    /// In seconds since 1970.
+    pub modified: u64,
+}
+
+/// Restores off-site backups into scratch space, verifies them and removes them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct RehearseRestore {
+    /// A service or a named volume. Default: all volumes whose data the caller may read.
+    pub name: Option<String>,
+    /// As in a restore. Default: the newest backup.
+    pub at: Option<String>,
 }
 
 /// A move or a restore.
@@ -85,6 +199,9 @@ pub struct VolumeTransfer {
     pub to: String,
     /// The id of the snapshot, if this is a restore.
     pub snapshot: Option<String>,
+    /// The id of the off-site backup, if that snapshot is a temporary copy of one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backup: Option<String>,
     /// `copying`, `stopping`, `finishing`, `done`, `failed` or `cancelled`.
     pub phase: String,
     /// The bytes that the current pass has compared or sent.

@@ -188,6 +188,12 @@ pub const OFFSITE_KEEP: u32 = 48;
 pub const OFFSITE_TICK: Duration = Duration::from_secs(1);
 /// Findings of one verification of the backup target. Further ones are dropped.
 pub const OFFSITE_FINDINGS: usize = 50;
+/// Requests of one master that list or read off-site backups at once. More: they wait.
+pub const OFFSITE_READERS: usize = 4;
+/// Files in one listing of a restore point. More: the listing is marked as truncated.
+pub const LISTED_FILES: usize = 10_000;
+/// How long the export of a restore point waits for an early error. Longer: the response begins.
+pub const POINT_EXPORT_START: Duration = Duration::from_secs(5);
 /// Bytes that a restore sends to an agent at once.
 pub const OFFSITE_PIECE_BYTES: usize = 64 * 1024;
 /// The agents whose access logs one request merges. More: 400.

@@ -82,6 +82,11 @@ fn qualify(root: &Key, scope: (&str, &str), demands: &mut [Demand]) {
     }
 }
 
+/// Whether a definition could mount a volume with this full name.
+pub fn is_volume_name(name: &str) -> bool {
+    is_path(name) && name.len() <= VOLUME_NAME_BYTES
+}
+
 /// Whether a name has the form `data`, `shop/data` or `/shop/data`.
 pub(super) fn is_path(name: &str) -> bool {
     let is_segment = |part: &str| {

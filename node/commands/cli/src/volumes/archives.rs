@@ -38,6 +38,9 @@ pub struct ExportFlags {
     /// Export this snapshot of the volume. This also works after its service was removed.
     #[arg(long, value_name = "ID")]
     snapshot: Option<String>,
+    /// Export a restore point: its id, a time such as 2027-01-04T12:00, or an age such as 24h.
+    #[arg(long, value_name = "POINT", conflicts_with = "snapshot")]
+    at: Option<String>,
 }
 
 /// What `shoal volumes export -o json` prints.
@@ -82,8 +85,22 @@ pub(super) fn export(
     form: OutputForm,
     flags: &ExportFlags,
 ) -> Result<(), Failure> {
-    let ExportFlags { archive, snapshot } = flags;
-    let path = archive.route("export", ("snapshot", snapshot.as_deref()));
+    let ExportFlags {
+        archive,
+        snapshot,
+        at,
+    } = flags;
+    let path = match at {
+        None => archive.route("export", ("snapshot", snapshot.as_deref())),
+        Some(at) => {
+            // A master of an earlier release would ignore `at`, and export the present data. It lacks this route.
+            client.get(&route(
+                "restore-points",
+                &[("name", Some(&archive.selection.name))],
+            ))?;
+            archive.route("export", ("at", Some(at)))
+        }
+    };
     if archive.is_piped() {
         return match io::stdout().is_terminal() {
             true => Err(terminal()),

@@ -1,6 +1,8 @@
 //! The subcommands of `shoal volumes` that copy data: moves, snapshots, restores and archives.
 
 mod archives;
+mod points;
+mod restore;
 mod snapshots;
 mod transfers;
 
@@ -12,6 +14,7 @@ use shoal_v1::volumes::{PATH, VolumeSelector};
 
 use crate::output::OutputForm;
 pub(crate) use archives::{import_directory, upload};
+pub(crate) use restore::{Consent, from_backup};
 
 /// The subcommands.
 #[derive(Clone, Debug, Subcommand)]
@@ -26,9 +29,13 @@ pub enum DataCommand {
     Snapshots(NameFilter),
     /// Delete a snapshot permanently.
     DeleteSnapshot(snapshots::DeleteFlags),
-    /// Restore a service from a snapshot after its machine is lost, or in place at an agent of a site.
-    Restore(transfers::RestoreFlags),
-    /// Write a volume, or a snapshot of it, as a tar archive.
+    /// List snapshots and off-site backups, oldest first.
+    RestorePoints(points::PointsFlags),
+    /// Restore a snapshot or a backup: in place, into a new volume, or on another agent after a machine is lost.
+    Restore(restore::RestoreFlags),
+    /// List or fetch the files in a snapshot or a backup.
+    Files(points::FilesFlags),
+    /// Write a volume, or a snapshot or a backup of it, as a tar archive.
     Export(archives::ExportFlags),
     /// Fill an unused volume from a tar archive. Its previous contents go to the trash.
     Import(archives::ArchiveFlags),
@@ -71,7 +78,9 @@ pub fn run(client: &Client, form: OutputForm, command: &DataCommand) -> Result<(
         DataCommand::Snapshot(selection) => snapshots::take(client, form, selection),
         DataCommand::Snapshots(filter) => snapshots::list(client, form, filter),
         DataCommand::DeleteSnapshot(flags) => snapshots::delete(client, form, flags),
-        DataCommand::Restore(flags) => transfers::restore(client, form, flags),
+        DataCommand::RestorePoints(flags) => points::list(client, form, flags),
+        DataCommand::Restore(flags) => restore::restore(client, form, flags),
+        DataCommand::Files(flags) => points::files(client, form, flags),
         DataCommand::Export(flags) => archives::export(client, form, flags),
         DataCommand::Import(flags) => archives::import(client, form, flags),
     }

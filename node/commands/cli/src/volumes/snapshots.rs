@@ -4,7 +4,7 @@ use clap::Args;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
-use shoal_v1::volumes::{VolumeSnapshot, VolumeSnapshotList};
+use shoal_v1::volumes::{SnapshotVolume, VolumeSnapshot, VolumeSnapshotList};
 
 use super::{NameFilter, Selection, bytes, route};
 use crate::list::confirm;
@@ -24,7 +24,7 @@ pub struct DeleteFlags {
 
 const COLUMNS: [ColumnOf<VolumeSnapshot>; 7] = [
     ColumnOf::new("ID", |row| row.id.clone()),
-    ColumnOf::new("NAME", names),
+    ColumnOf::new("NAME", |row| names(&row.volumes)),
     ColumnOf::new("INDEX", |row| {
         optional(row.volumes.iter().find_map(|it| it.index))
     }),
@@ -37,8 +37,8 @@ const COLUMNS: [ColumnOf<VolumeSnapshot>; 7] = [
     }),
 ];
 
-fn names(snapshot: &VolumeSnapshot) -> String {
-    let mut names = Vec::from_iter(snapshot.volumes.iter().map(|it| it.name.as_str()));
+pub(super) fn names(volumes: &[SnapshotVolume]) -> String {
+    let mut names = Vec::from_iter(volumes.iter().map(|it| it.name.as_str()));
     names.dedup();
     names.join(",")
 }
@@ -61,7 +61,7 @@ pub(super) fn take(
     let taken = client.post(&route("snapshot", &[]), &to_json(&selection.selector()))?;
     let list: VolumeSnapshotList = parse_slow(taken)?;
     let lines = list.snapshots.iter().map(|it| {
-        let (names, size) = (names(it), bytes(it.size_bytes));
+        let (names, size) = (names(&it.volumes), bytes(it.size_bytes));
         format!(
             "snapshot {} of {names} ({size}) is stored on {}; frozen for {}ms\n",
             it.id, it.agent, it.frozen_ms

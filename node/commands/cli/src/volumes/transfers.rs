@@ -1,23 +1,17 @@
-//! `shoal volumes move`, `moves` and `restore`.
+//! `shoal volumes move` and `moves`, and following a transfer.
 
-use std::io::{self, IsTerminal as _};
 use std::time::Instant;
 
 use clap::Args;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::local::RestoreLocally;
-use shoal_v1::volumes::{
-    MoveVolumes, RestoreVolumes, VolumeRestore, VolumeTransfer, VolumeTransferList,
-};
+use shoal_v1::volumes::{MoveVolumes, VolumeTransfer, VolumeTransferList};
 
 use super::{NameFilter, Selection, bytes, route};
 use crate::limits::{TRANSFER_OUTAGE, TRANSFER_POLL};
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, say};
-use crate::page::span;
 use crate::response::{parse, to_json};
-use crate::{ask, local};
 
 /// `shoal volumes move`.
 #[derive(Clone, Debug, Args)]
@@ -34,38 +28,14 @@ pub struct MoveFlags {
     options: TransferOptions,
 }
 
-/// `shoal volumes restore`.
-#[derive(Clone, Debug, Args)]
-pub struct RestoreFlags {
-    #[command(flatten)]
-    selection: Selection,
-    /// The id from `shoal volumes snapshots`; the newest by default.
-    #[arg(long, value_name = "ID")]
-    snapshot: Option<String>,
-    /// The target agent, by name or id; by default, one that has room.
-    #[arg(long, value_name = "AGENT")]
-    to: Option<String>,
-    /// Confirm that the volumes' machine is off. Not needed after `shoal gone`.
-    #[arg(long)]
-    machine_is_off: bool,
-    /// Accept that volumes which were added after the snapshot start empty.
-    #[arg(long)]
-    allow_empty: bool,
-    /// At an agent of a site, replace the current data without asking.
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    options: TransferOptions,
-}
-
-#[derive(Clone, Debug, Args)]
-struct TransferOptions {
+#[derive(Clone, Debug, Default, Args)]
+pub(super) struct TransferOptions {
     /// Accept a target that the service's constraints exclude, in order to change them afterwards.
     #[arg(long)]
-    ignore_constraints: bool,
+    pub ignore_constraints: bool,
     /// Return once the copy has started.
     #[arg(long)]
-    detach: bool,
+    pub detach: bool,
 }
 
 const COLUMNS: [ColumnOf<VolumeTransfer>; 6] = [
@@ -73,7 +43,9 @@ const COLUMNS: [ColumnOf<VolumeTransfer>; 6] = [
     ColumnOf::new("INDEX", |row| optional(row.index)),
     ColumnOf::new("KIND", |row| kind(row).to_owned()),
     ColumnOf::new("FROM", |row| {
-        row.snapshot.as_ref().unwrap_or(&row.from).clone()
+        (row.backup.as_ref().or(row.snapshot.as_ref()))
+            .unwrap_or(&row.from)
+            .clone()
     }),
     ColumnOf::new("TO", |row| row.to.clone()),
     ColumnOf::new("STATUS", progress),
@@ -128,72 +100,7 @@ pub(super) fn start_move(
     finish(client, form, started, &flags.options)
 }
 
-pub(super) fn restore(
-    client: &Client,
-    form: OutputForm,
-    flags: &RestoreFlags,
-) -> Result<(), Failure> {
-    let at_agent = || {
-        if flags.allow_empty || flags.options.detach {
-            return Err(local::needs_master("--allow-empty or --detach"));
-        }
-        let Selection { name, index } = flags.selection.clone();
-        local::restore(
-            client,
-            form,
-            RestoreLocally {
-                name,
-                index,
-                snapshot: flags.snapshot.clone(),
-                dry_run: !flags.yes,
-                to: flags.to.clone(),
-                machine_is_off: flags.machine_is_off,
-            },
-        )
-    };
-    local::either(client, || restore_at_master(client, form, flags), at_agent)
-}
-
-fn restore_at_master(
-    client: &Client,
-    form: OutputForm,
-    flags: &RestoreFlags,
-) -> Result<(), Failure> {
-    let send = |wanted: &RestoreVolumes| {
-        parse::<VolumeRestore>(client.post(&route("restore", &[]), &to_json(wanted))?)
-    };
-    let mut wanted = RestoreVolumes {
-        name: flags.selection.name.clone(),
-        index: flags.selection.index,
-        snapshot: flags.snapshot.clone(),
-        to: flags.to.clone(),
-        ignore_constraints: flags.options.ignore_constraints,
-        machine_is_off: flags.machine_is_off,
-        allow_empty: flags.allow_empty,
-        dry_run: true,
-    };
-    let plan = send(&wanted)?;
-    let (id, age) = (plan.snapshot.id, span(plan.snapshot.age_seconds as f64));
-    say(format_args!(
-        "snapshot {id} is {age} old; later writes will not be restored"
-    ));
-    if let Some(agent) = plan.must_be_off.filter(|_| !flags.machine_is_off) {
-        let risk = format!("agent {agent} is disconnected, but may still run the service");
-        if !io::stdin().is_terminal() {
-            let hint = format!(
-                "switch its machine off and pass --machine-is-off, or run `shoal gone {agent}`"
-            );
-            return Err(Failure::new(Exit::Usage, risk, hint));
-        }
-        ask::ask(&format!("{risk}. If its machine is off, type off: "), "off")?;
-        wanted.machine_is_off = true;
-    }
-    (wanted.snapshot, wanted.dry_run) = (Some(id), false);
-    let started = send(&wanted)?.transfer.ok_or_else(unlisted)?;
-    finish(client, form, started, &flags.options)
-}
-
-fn finish(
+pub(super) fn finish(
     client: &Client,
     form: OutputForm,
     started: VolumeTransfer,
@@ -213,13 +120,21 @@ fn finish(
     let line = match &ended.snapshot {
         _ if ended.phase != "done" => {
             let why = format!("{what} did not complete: {}", progress(&ended));
-            return Err(Failure::new(
-                Exit::Failed,
-                why,
-                "the original data is unchanged",
-            ));
+            let hint = match from == to {
+                true => "the original data is unchanged, or in the trash",
+                false => "the original data is unchanged",
+            };
+            return Err(Failure::new(Exit::Failed, why, hint));
         }
-        Some(id) => format!("restored {name} on {to} from snapshot {id}\n"),
+        Some(id) => {
+            let source = (ended.backup.as_ref())
+                .map_or_else(|| format!("snapshot {id}"), |it| format!("backup {it}"));
+            let trash = match from == to {
+                true => format!("; `shoal trash list --service {name}` shows the previous data"),
+                false => String::new(),
+            };
+            format!("restored {name} on {to} from {source}{trash}\n")
+        }
         None => {
             let seconds = ended.stopped_ms.unwrap_or_default() as f64 / 1000.0;
             format!(
@@ -251,7 +166,7 @@ fn follow(client: &Client, mut transfer: VolumeTransfer) -> Result<VolumeTransfe
     Ok(transfer)
 }
 
-fn unlisted() -> Failure {
+pub(super) fn unlisted() -> Failure {
     let hint = "`shoal volumes` shows where the volumes are";
     Failure::new(Exit::Failed, "the master does not list the transfer", hint)
 }

@@ -1,22 +1,61 @@
 //! The operations that move, snapshot, restore, export and import volumes.
 
 use super::Operation;
+use crate::offsite::OffsiteRestored;
 use crate::responses::{Empty, SlowResult};
 use crate::volumes::{
-    CompareFiles, FileComparison, FilesWritten, MoveVolumes, RestoreVolumes, VolumeImport,
-    VolumeRestore, VolumeSelector, VolumeSnapshotList, VolumeTransfer, VolumeTransferList,
+    CompareFiles, FileComparison, FilesWritten, MoveVolumes, RehearseRestore, RestorePointList,
+    RestoreVolumes, VolumeContents, VolumeImport, VolumeRestore, VolumeSelector,
+    VolumeSnapshotList, VolumeTransfer, VolumeTransferList,
 };
 
 const NAME: &str = "A service or a named volume.";
+const AT: &str = "The id of a restore point, a time or an age.";
 const TAR: &str = "application/x-tar";
 
+fn archive(method: &'static str, route: &'static str, summary: &'static str) -> Operation {
+    Operation::new(method, route, summary)
+        .requires::<String>("name", NAME)
+        .query::<u32>("index", "The instance, if several have volumes.")
+        .query::<String>("path", "The volume, if the instance has several.")
+}
+
 pub(super) fn operations() -> Vec<Operation> {
-    let archive = |method, route, summary| {
-        Operation::new(method, route, summary)
-            .requires::<String>("name", NAME)
-            .query::<u32>("index", "The instance, if several have volumes.")
-            .query::<String>("path", "The volume, if the instance has several.")
-    };
+    copies().into_iter().chain(restores()).collect()
+}
+
+fn restores() -> Vec<Operation> {
+    vec![
+        Operation::post(
+            "volumes/restore",
+            "Restore volumes from a snapshot or a backup",
+        )
+        .takes::<RestoreVolumes>()
+        .returns::<SlowResult<VolumeRestore>>(),
+        Operation::get(
+            "volumes/restore-points",
+            "List snapshots and off-site backups",
+        )
+        .query::<String>("name", "A project, a service or a named volume.")
+        .returns::<SlowResult<RestorePointList>>(),
+        archive(
+            "GET",
+            "volumes/contents",
+            "List the files at a restore point",
+        )
+        .query::<String>("at", AT)
+        .query::<String>("file", "Only this file or directory.")
+        .returns::<SlowResult<VolumeContents>>(),
+        Operation::post(
+            "volumes/rehearse",
+            "Rehearse the restore of off-site backups",
+        )
+        .takes::<RehearseRestore>()
+        .returns::<SlowResult<OffsiteRestored>>(),
+    ]
+}
+
+fn copies() -> Vec<Operation> {
     vec![
         Operation::get("volumes/transfers", "List moves and restores")
             .query::<String>("name", NAME)
@@ -28,9 +67,6 @@ pub(super) fn operations() -> Vec<Operation> {
         Operation::post("volumes/cancel", "Cancel a move or a restore")
             .takes::<VolumeSelector>()
             .returns::<VolumeTransfer>(),
-        Operation::post("volumes/restore", "Restore the volumes of a lost agent")
-            .takes::<RestoreVolumes>()
-            .returns::<VolumeRestore>(),
         Operation::post("volumes/snapshot", "Take a snapshot of each instance")
             .takes::<VolumeSelector>()
             .returns::<SlowResult<VolumeSnapshotList>>(),
@@ -51,6 +87,8 @@ pub(super) fn operations() -> Vec<Operation> {
             "Download a volume as a tar archive",
         )
         .query::<String>("snapshot", "Read this snapshot of the volume.")
+        .query::<String>("at", AT)
+        .query::<String>("file", "With `at`, only this file or directory.")
         .responds_raw(200, TAR),
         archive(
             "PUT",

@@ -24,8 +24,7 @@ use crate::world::World;
 
 /// The fewest agents that grant a lease.
 const LEASE_AGENTS: u32 = 3;
-const RESTORE_OR_REMOVE: &str =
-    "`shoal volumes restore` starts it from a snapshot, and `shoal volumes remove` starts it empty";
+const RESTORE_OR_REMOVE: &str = "`shoal volumes restore` starts it from a snapshot, `shoal backup restore` from a backup, and `shoal volumes remove` starts it empty";
 
 /// What happens to the instances of one service that are on departing agents.
 enum Verdict {

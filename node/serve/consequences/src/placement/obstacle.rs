@@ -101,8 +101,8 @@ fn volume_state(state: &VolumeState) -> &'static str {
         VolumeState::Elsewhere => "is on another agent; see `shoal volumes`",
         VolumeState::Locked => "is being moved or restored",
         VolumeState::Absent => {
-            "is on an agent that is down or gone; if it is gone, run `shoal volumes restore`, or `shoal volumes remove` \
-             to start empty"
+            "is on an agent that is down or gone; if it is gone, run `shoal volumes restore` for a snapshot, \
+             `shoal backup restore` for an off-site backup, or `shoal volumes remove` to start empty"
         }
         VolumeState::OverLimit => {
             "would exceed the limit of named volumes; run `shoal volumes remove`"

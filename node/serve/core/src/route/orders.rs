@@ -142,8 +142,14 @@ pub enum VolumeRoute {
     Move,
     /// Cancel a move or a restore.
     Cancel,
-    /// Start a restore from a snapshot.
+    /// Start a restore from a snapshot or a backup.
     Restore,
+    /// List the snapshots and the backups.
+    RestorePoints,
+    /// List the files at a restore point.
+    Contents,
+    /// Restore backups into scratch space.
+    Rehearse,
     /// Take a snapshot.
     Snapshot,
     /// List the snapshots.

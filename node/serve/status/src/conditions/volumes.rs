@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::conditions;
 use shoal_api::AgentId;
 use shoal_builtin::services::transfers::{Subject, Transfer};
-use shoal_controllers::offsite::TargetRecord;
+use shoal_controllers::offsite::latest_backup;
 use shoal_controllers::snapshots::inventory::{InventoryRecord, connected_members};
 use shoal_controllers::snapshots::schedule::{self, Schedule};
 use shoal_v1::status::{Problem, Severity};
@@ -254,7 +254,7 @@ fn lost_volume(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
             "wait for a restore".to_owned(),
             format!("shoal volumes restore {name}{index}"),
         )
-    } else if TargetRecord::of(&state.records).is_some() {
+    } else if latest_backup(state, subject).is_some() {
         let outlook = format!(
             "wait for a restore from the off-site backups; `{empty_start}` gives up the data"
         );

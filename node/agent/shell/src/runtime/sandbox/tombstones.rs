@@ -47,8 +47,8 @@ pub(crate) fn check(data: &Path, volume: &Path) -> io::Result<()> {
     match is_in(DIRECTORY)? || is_in(LEGACY)? {
         false => Ok(()),
         true => Err(io::Error::other(
-            "the volume was moved or removed after the backup that the cluster was restored from; scale the service \
-             to 0, and fill the volume with `shoal volumes import` or `shoal trash restore`",
+            "the volume was moved or removed after the backup that the cluster was restored from; run `shoal volumes \
+             restore`, or scale the service to 0 and fill the volume with `shoal trash restore` or `shoal volumes import`",
         )),
     }
 }

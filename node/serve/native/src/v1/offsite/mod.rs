@@ -2,9 +2,10 @@
 //!
 //! Only the leader writes to the target, one job at a time. Other masters request a job through the ledger.
 
+pub(super) mod backups;
 pub mod leader;
 mod restore;
-mod session;
+pub(super) mod session;
 mod target;
 mod upload;
 
@@ -121,7 +122,7 @@ async fn unset(master: &Mailbox) -> io::Result<()> {
     updating.await.map_err(failure)?
 }
 
-async fn change(
+pub(super) async fn change(
     master: &Mailbox,
     mut edit: impl FnMut(&mut TargetRecord, &Records, &mut Transaction),
 ) -> io::Result<()> {
@@ -178,7 +179,7 @@ pub(super) fn describe(state: &State) -> OffsiteStatus {
     }
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     spawn_blocking(work).await.map_err(failure)?

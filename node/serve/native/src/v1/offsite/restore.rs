@@ -3,37 +3,27 @@
 //! The backup of a group of volumes becomes a snapshot on a new agent, and an ordinary restore installs that. Until
 //! then the ledger binds the volumes to their lost agent, so no task starts on empty ones.
 
-use std::io::{self, Write};
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use prost::Message as _;
 use shoal_agent::image::Digest;
 use shoal_api::service::ServiceKind;
-use shoal_api::trash::VolumeOwner;
-use shoal_api::{AgentId, Feature};
-use shoal_builtin::services::transfers::{self, Phase, Restore, Start, Subject};
-use shoal_client::copy::{Order, Snapshot};
+use shoal_builtin::services::transfers::{self, Phase, Start, Subject};
 use shoal_controllers::images::candidates;
 use shoal_controllers::images::record::ImageRecord;
 use shoal_controllers::offsite::{DestroyedAgent, IMAGES, ItemRecord, groups};
-use shoal_controllers::snapshots::record::{Part, SnapshotRecord};
+use shoal_controllers::snapshots::record::SnapshotRecord;
 use shoal_controllers::volumes::{is_moving, known_agent, subjects};
-use shoal_host::entropy;
-use shoal_http::reply::ReplyBody;
 use shoal_master::{Request, State};
 use shoal_pki::records::NodeRecord;
-use shoal_repository::wire::Paced;
-use shoal_repository::{File, Repository};
 use shoal_serve_core::blobs::{self, Offer};
-use shoal_serve_core::blocking::Outgoing;
-use shoal_serve_core::offsite::archive_name;
 use shoal_v1::offsite::{OffsiteItem, OffsiteRestore, OffsiteRestored};
 
 use super::super::volume_data::select::full_name;
-use super::session::{Session, bandwidth, repository_of};
-use super::{blocking, change, failure, item_name, now};
-use crate::limits::{HTTP_STREAM_PIECES, OFFSITE_PIECE_BYTES, OFFSITE_TICK};
+use super::session::Session;
+use super::{backups, blocking, change, failure, item_name, now};
+use crate::limits::OFFSITE_TICK;
 
 /// Evicts the nodes of a destroyed cluster, which frees their names and their places in sites.
 pub(super) fn evict_lost_nodes(session: &Session) -> io::Result<()> {
@@ -123,6 +113,10 @@ pub(super) fn run(session: &Session, wanted: &OffsiteRestore) -> io::Result<Offs
             .get::<ItemRecord>(&group[0].key())
             .unwrap_or_default();
         let result = match known_agent(&state, agent) {
+            Some(name) if state.has_session(agent) => Err(failure(format!(
+                "agent {name} has the current data; to replace it, run `shoal backup restore {} --replace`",
+                wanted.name.as_deref().unwrap_or("NAME")
+            ))),
             Some(name) => Err(failure(format!(
                 "agent {name} still has the volumes; if it is lost, run `shoal gone {agent}`"
             ))),
@@ -177,18 +171,16 @@ fn volumes(
     name: &str,
     skip: Option<usize>,
 ) -> io::Result<u64> {
-    let (repository, state, subject) = (session.open(name)?, session.view()?.state, &group[0]);
+    let (repository, state, subject) = (session.browse(name)?, session.view()?.state, &group[0]);
     if is_moving(&state, subject) {
         return Err(failure(
             "a restore is in progress; see `shoal volumes moves`",
         ));
     }
     let is_complete = |it: &SnapshotRecord| group.iter().all(|one| has_all(&state, it, one));
-    let all = repository
-        .backups()
-        .filter_map(|it| Some((it, SnapshotRecord::decode(&it.note[..]).ok()?)));
-    let found = all.filter(|it| is_complete(&it.1)).nth(skip.unwrap_or(0));
-    let (backup, mut record) =
+    let all = backups::records(&repository).map(|it| it.1);
+    let found = all.filter(is_complete).nth(skip.unwrap_or(0));
+    let record =
         found.ok_or_else(|| failure("the target has no such backup of all these volumes"))?;
     if skip.is_none() {
         repository.check_list()?;
@@ -201,23 +193,8 @@ fn volumes(
             ));
         }
     }
-    let (to, files) = (
-        choose_agent(&state, subject, name)?,
-        repository.files(backup)?,
-    );
-    (record.id, record.holder) = (format!("{:012x}", entropy::bits() >> 80), to.to_string());
-    record.size_bytes = files.iter().map(|it| it.size).sum();
-    download(session, &repository, &files, &record, bandwidth(&state, to))?;
-    session
-        .runtime
-        .block_on(change(&session.copier.master, |_, records, writes| {
-            record.revision = records.revision();
-            writes.put(&record.id, &record);
-        }))?;
-    let restore = Some(Restore {
-        is_machine_off: false,
-        ..Restore::of_lost(record.id, to)
-    });
+    let to = backups::choose_agent(&state, subject, name)?;
+    let restore = Some(backups::stage(session, name, &record, to)?);
     let start = Start {
         restore,
         ..Start::of_move(subject.clone(), to)
@@ -248,106 +225,6 @@ fn has_all(state: &State, record: &SnapshotRecord, subject: &Subject) -> bool {
         .into_iter()
         .flat_map(|(_, row)| &row.spec.holding.volumes);
     !own.is_empty() && sized.all(|volume| own.iter().any(|it| *it.path == *volume.path))
-}
-
-/// The agent with the fewest tasks that can take the volumes, in the site that they were in.
-fn choose_agent(state: &State, subject: &Subject, repository: &str) -> io::Result<AgentId> {
-    let agents = state.offers.agents().filter(|(id, row)| {
-        row.is_connected()
-            && row.info.supports(Feature::OffsiteBackups)
-            && repository_of(state, *id).as_deref() == Some(repository)
-    });
-    let (mut agents, group) = (
-        Vec::from_iter(agents.map(|it| it.0)),
-        state.moves_with(subject),
-    );
-    agents.sort_by_cached_key(|it| state.offers.held_on(*it).count());
-    let mut why = "no upgraded agent of the volumes' site is connected; join one".to_owned();
-    for to in agents {
-        match state.services.prepare_target(
-            &Start::of_move(subject.clone(), to),
-            &group,
-            &state.standby_room(to, &group),
-            &state.fleet(),
-        ) {
-            Ok(_) => return Ok(to),
-            Err(error) => {
-                why = format!(
-                    "agent {} cannot take the volumes: {error}",
-                    state.agent_label(to)
-                )
-            }
-        }
-    }
-    Err(failure(why))
-}
-
-/// Creates the snapshot of a record on its holder.
-fn download(
-    session: &Session,
-    repository: &Repository,
-    files: &[File],
-    record: &SnapshotRecord,
-    bandwidth: u64,
-) -> io::Result<()> {
-    let first = record.parts[0].clone();
-    let about = Snapshot {
-        id: record.id.clone(),
-        series: first.subject,
-        owner: VolumeOwner {
-            service: first.name,
-            index: first.index,
-            users: first.users,
-        },
-        paths: record.parts.iter().map(Part::label).collect(),
-        origins: record
-            .parts
-            .iter()
-            .map(|it| it.origin.unwrap_or(0))
-            .collect(),
-        taken: record.taken,
-        ..Snapshot::default()
-    };
-    let archives = about
-        .paths
-        .iter()
-        .map(|label| files.iter().find(|it| it.name == archive_name(label)));
-    let archives: Vec<&File> = archives
-        .collect::<Option<_>>()
-        .ok_or_else(|| failure("the backup lacks a volume"))?;
-    let order = Order::Download(about, archives.iter().map(|it| it.size).collect());
-    let (pieces, body) = tokio::sync::mpsc::channel(HTTP_STREAM_PIECES);
-    let (copier, to) = (session.copier.clone(), record.agent());
-    let sending = session
-        .runtime
-        .spawn(async move { copier.send::<()>(to, order, ReplyBody::Stream(body)).await });
-    let mut out = Pieces(Paced(Outgoing(pieces, session.runtime.clone()), bandwidth));
-    let read = archives
-        .iter()
-        .try_for_each(|it| repository.read(it, &mut out));
-    drop(out);
-    let sent = session
-        .runtime
-        .block_on(sending)
-        .map_err(failure)?
-        .map_err(failure);
-    match read {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
-        read => sent.and(read),
-    }
-}
-
-/// Splits writes, so that the pauses of a low bandwidth limit do not look like a stall.
-struct Pieces<W>(W);
-
-impl<W: Write> Write for Pieces<W> {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.write(&bytes[..bytes.len().min(OFFSITE_PIECE_BYTES)])
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
-    }
 }
 
 fn wait(session: &Session, is_ready: impl Fn(&State) -> bool) -> io::Result<Arc<State>> {

@@ -14,7 +14,7 @@ use shoal_master_shell::drive::mailbox::Mailbox;
 use shoal_master_shell::records::read;
 use shoal_pki::ClusterKey;
 use shoal_repository::wire::escape;
-use shoal_repository::{Repository, Store};
+use shoal_repository::{CachedReads, Repository, Store};
 use shoal_serve_core::state::Api;
 use tokio::runtime::Handle;
 
@@ -23,7 +23,7 @@ use super::{NO_TARGET, PAUSED, change, failure};
 
 /// The context of one job.
 #[derive(Clone, Debug)]
-pub(super) struct Session {
+pub(in crate::v1) struct Session {
     pub copier: Copier,
     /// As at the start of the job.
     pub target: TargetRecord,
@@ -121,6 +121,12 @@ impl Session {
         Repository::open(&self.store()?, name, &self.key.text())
     }
 
+    /// Lists a repository's backups, for reading only.
+    pub fn browse(&self, name: &str) -> io::Result<Repository> {
+        let store: Arc<dyn Store> = Arc::new(CachedReads(self.store()?));
+        Repository::browse(&store, name, &self.key.text())
+    }
+
     /// Opens or creates a repository. A target without the ledger's, such as an unmounted directory, is refused.
     pub fn create(&self, name: &str) -> io::Result<Repository> {
         let store = self.store()?;
@@ -172,7 +178,7 @@ impl Store for Fenced {
 }
 
 /// The only repository of volumes with which a registered agent exchanges data.
-pub(super) fn repository_of(state: &State, agent: AgentId) -> Option<String> {
+pub(in crate::v1) fn repository_of(state: &State, agent: AgentId) -> Option<String> {
     let site = state.offers.agent(agent)?.info.site();
     Some(site.map_or_else(
         || "volumes".to_owned(),

@@ -56,6 +56,10 @@ pub async fn upload(
 impl Call<'_> {
     pub(super) async fn export_volume(&self) -> Outcome {
         let (name, state) = (self.archive_name()?, self.volume_view().await?.state);
+        if self.parameter("at").is_some() {
+            return self.export_point(&state).await;
+        }
+        let path = self.parameter("path");
         let (agent, users, source) = match self.parameter("snapshot") {
             Some(id) => {
                 let mut record = self.find_snapshot(&state, &id)?;
@@ -67,7 +71,8 @@ impl Call<'_> {
                     (it.name == name || own.contains(&Subject::parse(&it.subject)))
                         && it.index.zip(index).is_none_or(|(a, b)| a == b)
                 });
-                let part = &record.parts[self.choose_part(&state, &name, &record.parts)?];
+                let part = &record.parts
+                    [self.choose_part(&state, &name, &record.parts, path.as_deref())?];
                 self.may_change_data(&part.name, &part.users)?;
                 let paths = vec![part.label()];
                 (
@@ -165,11 +170,22 @@ impl Call<'_> {
             all.extend(volumes.into_iter().map(|it| (subject.clone(), agent, it)));
         }
         let parts = Vec::from_iter(all.iter().map(|(subject, _, it)| Part::of(subject, it)));
-        Ok(all.swap_remove(self.choose_part(state, name, &parts)?))
+        Ok(all.swap_remove(self.choose_part(
+            state,
+            name,
+            &parts,
+            self.parameter("path").as_deref(),
+        )?))
     }
 
-    /// The position of the only volume that the parameter `path` matches.
-    fn choose_part(&self, state: &State, name: &str, parts: &[Part]) -> Result<usize, Box<Reply>> {
+    /// The position of the only volume that has the `wanted` path.
+    pub(super) fn choose_part(
+        &self,
+        state: &State,
+        name: &str,
+        parts: &[Part],
+        wanted: Option<&str>,
+    ) -> Result<usize, Box<Reply>> {
         let path_of = |part: &Part| {
             let mut mounts = select::service(state, name)
                 .into_iter()
@@ -177,12 +193,7 @@ impl Call<'_> {
             let mount = mounts.find(|it| Subject::Named(it.name.to_string()).key() == part.subject);
             mount.map_or_else(|| part.path.clone(), |it| it.at.to_string())
         };
-        let wanted = self.parameter("path");
-        let matches = |path: String| {
-            wanted
-                .as_ref()
-                .is_none_or(|it| *it == path || volume_name(it) == path)
-        };
+        let matches = |path: String| wanted.is_none_or(|it| it == path || volume_name(it) == path);
         let choices = parts.iter().map(|it| match it.index {
             Some(index) => format!("--index {index} --path {}", path_of(it)),
             None => format!("--path {}", path_of(it)),

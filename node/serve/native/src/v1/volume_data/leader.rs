@@ -22,7 +22,7 @@ use crate::limits::{VOLUME_PREFETCH, VOLUME_PROGRESS};
 /// Runs until it is dropped.
 pub async fn run_transfers(driver: Driver, api: Arc<Api>) {
     counter(&catalogue::VOLUME_COPY_BYTES, &["relayed"]).increment(0);
-    for kind in ["transfer", "snapshot", "import", "edit"] {
+    for kind in ["transfer", "snapshot", "import", "edit", "rehearsal"] {
         for result in ["ok", "failed"] {
             counter(&catalogue::VOLUME_COPIES, &[kind, result]).increment(0);
         }

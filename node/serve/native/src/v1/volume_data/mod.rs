@@ -4,9 +4,13 @@
 
 mod archives;
 mod baseline;
+mod contents;
 pub mod leader;
 pub(super) mod lost;
+mod points;
 pub(super) mod records;
+mod rehearsal;
+mod restore;
 pub(super) mod select;
 pub(super) mod snapshots;
 pub(super) mod sync;
@@ -20,7 +24,17 @@ use shoal_serve_core::route::orders::VolumeRoute;
 
 pub(super) use self::archives::upload;
 use super::copy::Copier;
+use super::trash::patiently;
 use super::{Call, Outcome, refusal};
+
+/// The requests that may wait for the off-site target.
+#[derive(Clone, Copy, Debug)]
+enum Slow {
+    Points,
+    Contents,
+    Restore,
+    Rehearse,
+}
 
 impl Call<'_> {
     pub(super) async fn volume_data(&self, route: VolumeRoute) -> Outcome {
@@ -29,6 +43,9 @@ impl Call<'_> {
             VolumeRoute::Move => self.move_volumes().await,
             VolumeRoute::Cancel => self.cancel_transfer().await,
             VolumeRoute::Restore => self.restore_volumes().await,
+            VolumeRoute::RestorePoints => self.slowly(Slow::Points).await,
+            VolumeRoute::Contents => self.slowly(Slow::Contents).await,
+            VolumeRoute::Rehearse => self.slowly(Slow::Rehearse).await,
             VolumeRoute::Snapshot => self.take_snapshots().await,
             VolumeRoute::Snapshots => self.list_snapshots().await,
             VolumeRoute::DeleteSnapshot(id) => self.delete_snapshot(&id).await,
@@ -38,14 +55,47 @@ impl Call<'_> {
         }
     }
 
-    /// The current ledger, if its level allows the request.
+    /// Answers in a task of its own, which keeps the connection alive and continues if the client leaves.
+    async fn slowly(&self, request: Slow) -> Outcome {
+        if let Some(name) = self.parameter("name") {
+            shoal_auth::audit::request::name_object(&select::full_name(&name));
+        }
+        let (api, caller, master) = (self.api.clone(), self.caller.clone(), self.master.clone());
+        let (query, headers, body) = (
+            self.query.map(str::to_owned),
+            self.headers.clone(),
+            self.body.to_vec(),
+        );
+        patiently(async move {
+            let call = Call {
+                api: &api,
+                caller: &caller,
+                master: &master,
+                query: query.as_deref(),
+                review: Default::default(),
+                headers: &headers,
+                body: &body,
+            };
+            match request {
+                Slow::Points => call.list_points().await,
+                Slow::Contents => call.list_contents().await,
+                Slow::Restore => call.restore().await,
+                Slow::Rehearse => call.rehearse().await,
+            }
+        })
+        .await
+    }
+
     async fn volume_view(&self) -> Result<View, Box<Reply>> {
+        self.view_with(Feature::VolumeCopies).await
+    }
+
+    /// The current ledger, if its level has a feature.
+    async fn view_with(&self, feature: Feature) -> Result<View, Box<Reply>> {
         let view = self.ask_for_view(shoal_master::Request::Read).await?;
-        match !view.state.level().supports(Feature::VolumeCopies) {
-            true => Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::VolumeCopies.level(),
-            )))),
-            false => Ok(view),
+        match view.state.level().supports(feature) {
+            true => Ok(view),
+            false => Err(Box::new(refusal(&Refused::NeedsLevel(feature.level())))),
         }
     }
 

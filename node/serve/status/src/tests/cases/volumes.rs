@@ -102,6 +102,15 @@ pub(super) fn volume_lost(case: &mut Case) {
     case.remove("b");
     assert_eq!(remedy(case), "shoal volumes remove /data");
     set_target(case);
+    assert_eq!(remedy(case), "shoal volumes remove /data");
+    let repository = "volumes".to_owned();
+    case.put(
+        &subject.key(),
+        &ItemRecord {
+            repository,
+            ..backup(1)
+        },
+    );
     assert_eq!(remedy(case), "shoal backup restore");
 }
 
