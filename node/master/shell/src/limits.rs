@@ -91,8 +91,8 @@ pub const BACKUP_SETTLE: Duration = Duration::from_secs(10);
 /// How long the inventory connection of an agent without snapshots stays open. Ours: too short for a keepalive probe
 /// on a site's uplink.
 pub const EMPTY_INVENTORY_LINGER: Duration = Duration::from_secs(15);
-/// The pause after a scheduled backup has failed.
-pub const BACKUP_RETRY: Duration = Duration::from_secs(60);
+/// The pause after a scheduled backup has failed. The status reports the failure until the next attempt.
+pub const BACKUP_RETRY: Duration = Duration::from_secs(20);
 /// Attempts to commit a transaction of records while other masters commit theirs.
 pub const RECORD_ATTEMPTS: usize = 32;
 /// The pause before a crashed controller restarts.
