@@ -212,7 +212,7 @@ def restore_masters(op: Operator) -> None:
     act(op, "wipe", masters, reinstall)()
     op.terminal.note(f"shoal cluster restore {backup.name} --recovery-key recovery.key")
     first.enrol("master", "restore", str(backup), "--recovery-key", str(fleet.directory / "recovery.key"))
-    until("the restore has written a context", (first.directory / "admin.toml").exists, 60)
+    until("the restore has written a context", (first.directory / "admin.toml").exists, 120)
     fleet.keep_credentials()
     until("the master has a leader", lambda: op.terminal.read("shoal status").get("nodes", {}).get("leader"), 120, 1)
     for machine in others:
