@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use prost::Message as _;
 use shoal_api::overrides::{Command, Override, Refusal};
 use shoal_api::ring::Ring;
 use shoal_api::{Bug, Bugs, Generation, Instant, NodeId, Timestamp};
@@ -14,7 +15,7 @@ use crate::failures::Failures;
 use crate::fault::{Fault, Kind};
 use crate::limits;
 use crate::neighbour::Neighbour;
-use crate::note::{Datagram, Mark, Note, Process, State, Wanted};
+use crate::note::{Datagram, Mark, Note, Process, Removal, State, Wanted};
 use crate::overrides::Overrides;
 use crate::plan::Plan;
 use crate::takeover::{Census, Entry, Takeover};
@@ -344,8 +345,13 @@ impl Site {
 
     /// Returns whether the datagram changed anything that cannot wait for the next deadline.
     fn receive(&mut self, from: NodeId, bytes: Bytes) -> bool {
-        let neighbour = self.neighbours.get_mut(&from);
-        let Some((neighbour, datagram)) = neighbour.zip(Datagram::parse(bytes)) else {
+        let Some(datagram) = Datagram::parse(bytes.clone()) else {
+            return self.neighbours.contains_key(&from) && self.receive_removal(bytes);
+        };
+        let Some(neighbour) = self.neighbours.get_mut(&from) else {
+            if datagram.part == 0 && from != self.config.node {
+                self.send_removal(from);
+            }
             return false;
         };
         let received = neighbour.receive(self.now, datagram);
@@ -353,6 +359,24 @@ impl Site {
             self.send_soon();
         }
         received.has_returned || received.has_changed
+    }
+
+    /// A machine that was marked gone keeps its old plan, and may reach only its former neighbours.
+    fn send_removal(&mut self, to: NodeId) {
+        let removal = self.plan.as_ref().map(|plan| Removal {
+            site: plan.site.clone(),
+            incarnation: plan.incarnation,
+            index: plan.index,
+        });
+        let bytes = removal.map(|it| Bytes::from(it.encode_to_vec()));
+        self.outputs
+            .extend(bytes.map(|bytes| Output::Note { to, bytes }));
+    }
+
+    fn receive_removal(&mut self, bytes: Bytes) -> bool {
+        let is_own = |it: &Removal| self.plan.as_ref().is_some_and(|plan| plan.site == it.site);
+        let removal = Removal::decode(bytes).ok().filter(is_own);
+        removal.is_some_and(|it| self.volumes.note_removal((it.incarnation, it.index)))
     }
 
     /// Takes the services from the newest plan that any member has reported, including members that are down.

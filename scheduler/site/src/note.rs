@@ -197,6 +197,19 @@ pub struct Datagram {
     pub content: Bytes,
 }
 
+/// The answer to a note from a node that the sender's plan does not list.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(crate) struct Removal {
+    /// The sender's site. The tags differ from those of the other datagrams.
+    #[prost(string, tag = "70")]
+    pub site: String,
+    /// With `index`, the version of the sender's plan.
+    #[prost(uint64, tag = "71")]
+    pub incarnation: u64,
+    #[prost(uint64, tag = "72")]
+    pub index: u64,
+}
+
 impl Note {
     /// The version of the sender's plan.
     pub(crate) fn version(&self) -> (u64, u64) {

@@ -133,6 +133,8 @@ pub struct Volumes {
     note: Option<VolumeNote>,
     listening_since: Option<Instant>,
     has_listened: bool,
+    /// The version of the newest plan of a neighbour that does not list this member.
+    removed_in: (u64, u64),
 }
 
 impl Volumes {
@@ -181,6 +183,17 @@ impl Volumes {
         let mut notes = scene.neighbours.values().map(|it| &it.note);
         self.has_listened |= *self.listening_since.get_or_insert(scene.now) + limit <= scene.now
             || notes.all(|it| it.version() != (0, 0));
+    }
+
+    /// Returns whether it is news.
+    pub(crate) fn note_removal(&mut self, version: (u64, u64)) -> bool {
+        let newest = self.removed_in.max(version);
+        std::mem::replace(&mut self.removed_in, newest) < newest
+    }
+
+    /// Whether a neighbour has a newer plan that does not list this member.
+    pub fn is_removed(&self, plan: &Plan) -> bool {
+        self.removed_in > plan.version()
     }
 
     pub(crate) fn note(&self) -> Option<VolumeNote> {
@@ -234,6 +247,13 @@ impl Volumes {
             match current.rank() == Default::default() {
                 true => Access::Wait(why),
                 false => Access::Superseded(why),
+            }
+        } else if self.is_removed(plan) {
+            let why = format!("this agent was removed from site {}", plan.site);
+            // Restored masters may only not have met this agent yet.
+            match self.removed_in.0 == plan.incarnation {
+                true => Access::Superseded(why),
+                false => Access::Wait(why),
             }
         } else if !self.has_listened {
             Access::Wait(

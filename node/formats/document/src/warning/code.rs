@@ -96,6 +96,8 @@ codes! {
         StaysOnAgent,
         /// A volume gains a second writer.
         SecondWriter,
+        /// A removed machine could run a service on an old copy of its volumes.
+        OldCopyMayStart,
         /// The data in an image's `VOLUME` does not last.
         ImageVolumeDiscarded,
         /// Instances restart under other indexes, without their data.

@@ -4,6 +4,7 @@ pub(crate) mod copies;
 mod directories;
 pub(crate) mod losses;
 pub(crate) mod policies;
+pub(crate) mod stale;
 pub(crate) mod writers;
 
 use std::collections::BTreeMap;
@@ -95,6 +96,7 @@ pub(crate) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
     losses::compare(both, out);
     directories::compare(both, out);
     policies::compare(both, out);
+    stale::compare(&both.after, out);
     let mut unused = BTreeMap::new();
     for edit in &both.edits {
         detached(both, edit, (out, &mut unused));

@@ -9,9 +9,12 @@
 //!
 //! Nothing here is checkpointed. After a restart of the agent, the keeper reports the exit again.
 
+use std::time::Duration;
+
 use shoal_api::check::Findings;
 use shoal_api::policy::{Finished, PROCESS_EXITED, RestartPolicy};
 use shoal_api::{Source, TaskKey, TaskState, Timestamp};
+use shoal_site::limits::VOLUME_LISTEN;
 
 use crate::agent::{Agent, Keeper};
 use crate::io::{Output, Start, Timer};
@@ -69,7 +72,17 @@ impl Agent {
         }
         self.report(task, exited.with_message(&message));
         self.tasks[task].retries = Some(Box::new(retries));
-        let until = (!stays_finished).then_some(retries.until);
+        // The volumes may have been restored elsewhere while the machine was off. In a site, neighbours know that too.
+        let spec = self.store[task].spec();
+        let asks_master = end.is_interruption()
+            && spec.site_task().is_none()
+            && spec.volume_terms().next().is_some();
+        let listens = if asks_master {
+            VOLUME_LISTEN
+        } else {
+            Duration::ZERO
+        };
+        let until = (!stays_finished).then_some(retries.until.max(self.io.now + listens));
         self.tasks
             .hold_until(&self.store, &mut self.io, task, Some(end), until);
     }

@@ -49,7 +49,8 @@ impl Agent {
     }
 
     pub(crate) fn is_superseded(&self, task: &TaskKey) -> bool {
-        self.store.generations.is_some()
+        let is_removed = |plan: &_| self.site.volumes().is_removed(plan);
+        (self.store.generations.is_some() || self.site.plan().is_some_and(|it| is_removed(it)))
             && matches!(self.volume_access(task), Access::Superseded(_))
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use http::StatusCode;
-use shoal_api::{AgentId, Feature};
+use shoal_api::{AgentId, Feature, ServiceId, ServiceSpec};
 use shoal_builtin::services::transfers::{self, Restore, RestoreKind, Start, Subject};
+use shoal_consequences::stale_copy;
 use shoal_controllers::limits::{INVENTORY_TICK, INVENTORY_WAIT};
 use shoal_controllers::offsite::latest_backup;
 use shoal_controllers::snapshots::inventory::{self, InventoryRecord};
@@ -88,6 +89,8 @@ impl Call<'_> {
                 agent_name(&state, to),
             )
         };
+        let is_user = |id: &ServiceId, _: &ServiceSpec| restore.services.contains(&id.to_string());
+        restore.findings = Vec::from_iter(agent.and_then(|it| stale_copy(&state, it, is_user)));
         if !wanted.dry_run {
             let start = Start {
                 ignore_constraints: wanted.ignore_constraints,
