@@ -18,6 +18,7 @@ PATIENCE_SECONDS = 8
 POLL_SECONDS = 0.7
 # Conditions that record a past event, and so outlast its repair.
 RECORDS = {"rollout_failed", "project_incomplete", "volume_writes_lost", "volume_diverged"}
+RECORDS |= {"volume_loss_unacknowledged"}
 # The beginnings of the remedies that the operator follows without a second thought.
 REPAIRS = ("shoal restart ", "shoal volumes restore ", "shoal volumes snapshot ", "shoal volumes remove ", "shoal force-leave ")
 INSPECTIONS = ("shoal why ", "shoal logs ", "shoal status ", "shoal get ", "shoal site status ", "shoal volumes snapshots ")

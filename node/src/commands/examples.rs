@@ -510,6 +510,10 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
             "shoal volumes move db --cancel",
         ],
     ),
+    (
+        &["volumes", "acknowledge"],
+        &["shoal volumes acknowledge db"],
+    ),
     (&["volumes", "moves"], &["shoal volumes moves db"]),
     (&["volumes", "snapshot"], &["shoal volumes snapshot db"]),
     (&["volumes", "snapshots"], &["shoal volumes snapshots db"]),

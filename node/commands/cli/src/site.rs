@@ -200,6 +200,17 @@ fn write_status(page: &mut Page, site: &SiteStatus) {
         ["SERVICE", "LOCAL OVERRIDE", "BY", "WHEN"],
         overrides.into_iter(),
     );
+    let lost = site
+        .services
+        .iter()
+        .flat_map(|it| it.lost_writes.iter().map(move |lost| (it, lost)));
+    let lost = Vec::from_iter(lost.map(|(it, lost)| {
+        [
+            it.service.clone(),
+            crate::volumes::describe_loss(page, lost),
+        ]
+    }));
+    page.table(["SERVICE", "LOST"], lost.into_iter());
     let tasks = site.services.iter().flat_map(|service| &service.tasks);
     let tasks = tasks.map(|task| {
         let (id, state, agent) = (task.id.clone(), task.state.clone(), task.agent.clone());
@@ -297,6 +308,7 @@ mod tests {
                 takeover_after_seconds: 30.0,
                 published: vec![8080],
                 overridden: None,
+                lost_writes: Vec::new(),
                 tasks: vec![task("old", "unreachable"), task("new", "serving")],
             }],
             uncovered: vec![Uncovered {

@@ -118,6 +118,9 @@ pub struct SiteService {
     /// Present while a local suspension or rollback is in force. `instances` is 0 during a suspension.
     #[serde(default, rename = "override")]
     pub overridden: Option<SiteOverride>,
+    /// The writes that its volumes have lost, until an operator acknowledges them.
+    #[serde(default)]
+    pub lost_writes: Vec<crate::volumes::LostWrites>,
 }
 
 /// What an operator has decided about a service inside its site.

@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use shoal_api::site_volumes::{Loss, VolumeGeneration};
 use shoal_client::sync::Listing;
 use shoal_document::warning::Warning;
 
@@ -258,8 +259,11 @@ pub struct VolumeProtection {
     pub index: Option<u32>,
     /// The newest snapshot on another agent that masters know. A dark site may have newer ones.
     pub last_copy: Option<VolumeSnapshot>,
-    /// Present if the site has replaced the volumes with a snapshot.
+    /// Present if a failover, or a restore within a site, has made the current copy.
     pub lost: Option<LostWrites>,
+    /// The losses that no operator has acknowledged, oldest first. Beyond eight, the oldest are merged.
+    #[serde(default)]
+    pub unacknowledged: Vec<LostWrites>,
 }
 
 /// The writes that a failover or a restore within a site has lost.
@@ -271,6 +275,44 @@ pub struct LostWrites {
     pub from: u64,
     /// When the previous agent was last heard, in seconds since 1970.
     pub until: u64,
+}
+
+/// The losses that a request has acknowledged.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct AcknowledgedLosses {
+    /// Oldest first.
+    pub acknowledged: Vec<LostWrites>,
+}
+
+impl LostWrites {
+    /// The unacknowledged losses of volumes. Those that failed over together have the same.
+    pub fn unacknowledged<'a>(
+        all: impl IntoIterator<Item = &'a VolumeGeneration>,
+    ) -> Vec<LostWrites> {
+        let mut merged = VolumeGeneration::default();
+        (all.into_iter()).for_each(|it| merged.keep_losses(&it.unacknowledged));
+        merged
+            .unacknowledged
+            .into_iter()
+            .map(LostWrites::from)
+            .collect()
+    }
+}
+
+impl From<Loss> for LostWrites {
+    fn from(
+        Loss {
+            snapshot,
+            from,
+            until,
+        }: Loss,
+    ) -> LostWrites {
+        LostWrites {
+            snapshot,
+            from,
+            until,
+        }
+    }
 }
 
 /// One volume in a snapshot or an archive.

@@ -48,6 +48,9 @@ pub(crate) fn generations_reported(replica: &mut Replica, agent: AgentId, bytes:
             && new.encoded_len() <= shoal_site::limits::PART_BYTES
             && state.is_of_site(&Subject::parse(&new.subject), &site)
     });
+    if !state.level().supports(Feature::LostWrites) {
+        (report.generations.iter_mut()).for_each(|it| it.unacknowledged.clear());
+    }
     if !report.generations.is_empty() {
         replica.submit_repeated(LedgerCommand::Services(ServicesCommand::AdoptGenerations(
             Proto(report),

@@ -168,10 +168,11 @@ impl Proposer {
     fn commit(&mut self, own: &Proposal, register: &mut Register) {
         self.failures
             .retain(|it, _| !own.group.services.contains(it));
-        own.group
-            .generations
-            .iter()
-            .for_each(|it| register.raise(it));
+        for (new, base) in own.group.generations.iter().zip(&own.base) {
+            let mut new = new.clone();
+            new.keep_losses(&base.unacknowledged);
+            register.raise(&new);
+        }
     }
 
     fn fail(&mut self, scene: &Scene<'_>, group: &VolumeGroup, why: &str) {
@@ -267,6 +268,8 @@ impl Proposal {
             .saturating_sub(scene.silence(group.owner()?).as_secs());
         for (at, new) in group.generations.iter_mut().enumerate() {
             (new.epoch, new.nonce, new.owner, new.loss) = (epoch, nonce, node.into(), None);
+            // Votes compare proposals, and older members drop this field.
+            new.unacknowledged.clear();
             match cause {
                 Cause::Failover | Cause::Command => {
                     new.copy = spare_copy(scene, planned, new)?;

@@ -184,9 +184,9 @@ impl Register {
                 }
                 let is_open = current.owner == scene.config.node.into()
                     && self.accepted(&current.subject).is_none();
-                if is_open && has_user && !self.state.used.contains(current) {
+                if is_open && has_user && !self.state.used.contains(&current.identity()) {
                     self.state.used.retain(|it| it.subject != current.subject);
-                    self.state.used.push(current.clone());
+                    self.state.used.push(current.identity());
                 }
             }
         }
@@ -223,7 +223,10 @@ impl Register {
             .is_some_and(|it| (it.id, it.from) == (new.transfer, new.owner));
         let is_justified = match new.loss {
             Some(_) => group.failover && scene.is_lost(current.owner.into(), &group),
-            None => current.owner == new.owner || (undoes && !self.state.used.contains(current)),
+            None => {
+                current.owner == new.owner
+                    || (undoes && !self.state.used.contains(&current.identity()))
+            }
         };
         Some(is_informed && is_justified && new.rank() > current.rank())
     }

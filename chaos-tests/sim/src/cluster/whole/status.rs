@@ -18,6 +18,7 @@ const RECORDS_OF_FAULTS: &[Condition] = &[
     conditions::PROJECT_INCOMPLETE,
     conditions::VOLUME_DIVERGED,
     conditions::VOLUME_WRITES_LOST,
+    conditions::VOLUME_LOSS_UNACKNOWLEDGED,
 ];
 
 impl Cluster {

@@ -131,13 +131,13 @@ fn protection(page: &mut Page, volumes: &VolumeProtection) {
         let note = if copy.available { "" } else { " (unavailable)" };
         page.field("Snapshot", &format!("{name}: {age} old, on {agent}{note}"));
     }
-    if let Some(lost) = &volumes.lost {
-        let length = span(lost.until.saturating_sub(lost.from) as f64);
-        let from = page.moment(lost.from as f64);
-        page.field(
-            "Lost",
-            &format!("{name}: up to {length} of writes after {from}"),
-        );
+    let latest = volumes
+        .lost
+        .iter()
+        .filter(|it| !volumes.unacknowledged.contains(it));
+    for lost in volumes.unacknowledged.iter().chain(latest) {
+        let period = crate::volumes::describe_loss(page, lost);
+        page.field("Lost", &format!("{name}: {period}"));
     }
 }
 

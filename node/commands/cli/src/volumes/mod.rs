@@ -1,6 +1,7 @@
 //! The subcommands of `shoal volumes` that copy data: moves, snapshots, restores and archives.
 
 mod archives;
+mod losses;
 mod points;
 mod restore;
 mod snapshots;
@@ -14,6 +15,7 @@ use shoal_v1::volumes::{PATH, VolumeSelector};
 
 use crate::output::OutputForm;
 pub(crate) use archives::{import_directory, upload};
+pub(crate) use losses::describe_loss;
 pub(crate) use restore::{Consent, from_backup};
 
 /// The subcommands.
@@ -33,6 +35,8 @@ pub enum DataCommand {
     RestorePoints(points::PointsFlags),
     /// Restore a snapshot or a backup: in place, into a new volume, or on another agent after a machine is lost.
     Restore(restore::RestoreFlags),
+    /// Acknowledge the writes that failovers have lost, so that the status stops reporting them.
+    Acknowledge(Selection),
     /// List or fetch the files in a snapshot or a backup.
     Files(points::FilesFlags),
     /// Write a volume, or a snapshot or a backup of it, as a tar archive.
@@ -80,6 +84,7 @@ pub fn run(client: &Client, form: OutputForm, command: &DataCommand) -> Result<(
         DataCommand::DeleteSnapshot(flags) => snapshots::delete(client, form, flags),
         DataCommand::RestorePoints(flags) => points::list(client, form, flags),
         DataCommand::Restore(flags) => restore::restore(client, form, flags),
+        DataCommand::Acknowledge(selection) => losses::acknowledge(client, form, selection),
         DataCommand::Files(flags) => points::files(client, form, flags),
         DataCommand::Export(flags) => archives::export(client, form, flags),
         DataCommand::Import(flags) => archives::import(client, form, flags),

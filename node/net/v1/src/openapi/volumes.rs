@@ -67,6 +67,9 @@ fn copies() -> Vec<Operation> {
         Operation::post("volumes/cancel", "Cancel a move or a restore")
             .takes::<VolumeSelector>()
             .returns::<VolumeTransfer>(),
+        Operation::post("volumes/acknowledge", "Acknowledge lost writes")
+            .takes::<VolumeSelector>()
+            .returns::<crate::volumes::AcknowledgedLosses>(),
         Operation::post("volumes/snapshot", "Take a snapshot of each instance")
             .takes::<VolumeSelector>()
             .returns::<SlowResult<VolumeSnapshotList>>(),

@@ -245,6 +245,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET    "volumes/transfers"            VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::Transfers;
         POST   "volumes/move"                 DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Move;
         POST   "volumes/cancel"               DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Cancel;
+        POST   "volumes/acknowledge"          DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Acknowledge;
         POST   "volumes/restore"              DEPLOY some(RunTasks)        Method Writes Node All "volumes" => VolumeRoute::Restore;
         GET    "volumes/restore-points"       VIEW   READ                  Method Writes Node All "volumes" => VolumeRoute::RestorePoints;
         GET    "volumes/contents"             DEPLOY some(AccessSandboxes) Write  Always Node All "volumes" => VolumeRoute::Contents;

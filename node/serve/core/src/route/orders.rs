@@ -142,6 +142,8 @@ pub enum VolumeRoute {
     Move,
     /// Cancel a move or a restore.
     Cancel,
+    /// Acknowledge lost writes.
+    Acknowledge,
     /// Start a restore from a snapshot or a backup.
     Restore,
     /// List the snapshots and the backups.

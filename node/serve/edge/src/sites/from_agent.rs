@@ -7,6 +7,7 @@ use shoal_site::{ProcessView, State, View};
 use shoal_v1::sites::{
     FloatingAddress, SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered,
 };
+use shoal_v1::volumes::LostWrites;
 
 /// Describes what the caller may see of a site. `is_connected` says whether the agent has a session.
 pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Instant) -> SiteStatus {
@@ -26,7 +27,12 @@ pub(super) fn describe(view: &View, sight: &Sight, is_connected: bool, now: Inst
     let services = services.map(|(plan, seen)| {
         let mut tasks: Vec<_> = seen.processes.iter().map(|one| task(view, one)).collect();
         tasks.sort_by(|a, b| (a.standby, &a.agent).cmp(&(b.standby, &b.agent)));
+        let groups = view
+            .volumes
+            .iter()
+            .filter(|it| it.services.contains(&plan.id));
         SiteService {
+            lost_writes: LostWrites::unacknowledged(groups.flat_map(|it| &it.generations)),
             service: plan.id.clone(),
             instances: seen.wanted,
             overridden: describe_override(seen.overridden.as_ref(), &mut tasks),

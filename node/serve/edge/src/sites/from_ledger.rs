@@ -185,7 +185,10 @@ fn service(
     (tasks.listed).sort_by(|a, b| (a.standby, &a.agent).cmp(&(b.standby, &b.agent)));
     let (policy, overridden) = (row.goal.spec.site(), state.services.override_of(id));
     let exposed = exposures(&row.spec).into_values();
+    let subjects = shoal_controllers::volumes::subjects(state, id.as_str());
+    let generations = Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
     let service = SiteService {
+        lost_writes: shoal_v1::volumes::LostWrites::unacknowledged(&generations),
         service: id.to_string(),
         instances: tasks.placement.wanted,
         overridden: super::from_agent::describe_override(overridden, &mut tasks.listed),

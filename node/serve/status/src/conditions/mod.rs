@@ -219,7 +219,9 @@ table! {
         VOLUME_DIVERGED = "volume_diverged", "volume",
             "An agent's trash has a superseded copy of a volume, which may contain writes that the current copy lacks.";
         VOLUME_WRITES_LOST = "volume_writes_lost", "volume",
-            "A site replaced a volume with a snapshot in the last 24 hours.";
+            "A failover or a site replaced a volume with a snapshot in the last 24 hours.";
+        VOLUME_LOSS_UNACKNOWLEDGED = "volume_loss_unacknowledged", "volume",
+            "A volume has lost writes in an earlier failover, and no operator has acknowledged that.";
         VOLUME_LOST = "volume_lost", "volume",
             "The agent of a volume with snapshots is gone, and its service waits for a restore.";
     }

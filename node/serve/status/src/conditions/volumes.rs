@@ -61,6 +61,8 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         all.extend(colocated_snapshots(inspector, subject, held).filter(|_| is_unscheduled()));
         all.extend(lost_writes(inspector, subject));
     }
+    let losses = state.services.volumes.with_losses().filter(is_wanted);
+    all.extend(losses.filter_map(|it| unacknowledged_losses(inspector, &it)));
     all.extend(diverged_data(inspector, |name| {
         related.is_some_and(|all| all.iter().any(|it| it.as_str() == name))
             || is_wanted(&Subject::Named(name.to_owned()))
@@ -92,16 +94,15 @@ pub(super) fn volume_protection(inspector: &Inspector<'_>, service: &str) -> Vec
                 && state.services.volumes.agent_of(subject) != Some(it.agent())
                 && is_snapshot_visible(it, inspector.sight)
         });
-        let loss = state.volume_generation(subject).and_then(|it| it.loss);
-        (last.is_some() || loss.is_some()).then(|| VolumeProtection {
+        let generation = state.volume_generation(subject);
+        let unacknowledged = LostWrites::unacknowledged(&generation);
+        let loss = generation.and_then(|it| it.loss);
+        (last.is_some() || loss.is_some() || !unacknowledged.is_empty()).then(|| VolumeProtection {
             name,
             index,
             last_copy: last.map(|it| describe_snapshot(it, state, inspector.seconds())),
-            lost: loss.map(|it| LostWrites {
-                snapshot: it.snapshot,
-                from: it.from,
-                until: it.until,
-            }),
+            lost: loss.map(LostWrites::from),
+            unacknowledged,
         })
     });
     described.collect()
@@ -182,9 +183,8 @@ fn lost_writes(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
         .filter(|it| it.until.abs_diff(inspector.seconds()) < LOST_WRITES_WARNING.as_secs())?;
     let (name, _) = name_of(state, subject)?;
     let (id, seconds) = (&loss.snapshot, loss.until.saturating_sub(loss.from));
-    let message = format!(
-        "the site restored {name} from snapshot {id}; up to {seconds}s of writes were lost"
-    );
+    let message =
+        format!("{name} was restored from snapshot {id}; up to {seconds}s of writes were lost");
     let next = format!("shoal status {}", services_of(state, subject).first()?);
     Some(
         problem(
@@ -195,6 +195,25 @@ fn lost_writes(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
         )
         .about(inspector.volume(&name)),
     )
+}
+
+/// The losses that [`lost_writes`] no longer reports.
+fn unacknowledged_losses(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> {
+    let state = &inspector.view.state;
+    let mut generation = state.volume_generation(subject)?;
+    if lost_writes(inspector, subject).is_some() {
+        (generation.unacknowledged).retain(|it| Some(it) != generation.loss.as_ref());
+    }
+    let all = generation.unacknowledged;
+    let (name, index) = name_of(state, subject).filter(|_| !all.is_empty())?;
+    let seconds: u64 = all.iter().map(|it| it.until.saturating_sub(it.from)).sum();
+    let message = format!(
+        "{name} has lost up to {seconds}s of writes in earlier failovers, and nobody has acknowledged that"
+    );
+    let index = index.map(|it| format!(" --index {it}")).unwrap_or_default();
+    let next = format!("shoal volumes acknowledge {name}{index}");
+    let condition = conditions::VOLUME_LOSS_UNACKNOWLEDGED;
+    Some(problem(Severity::Warning, condition, message, next).about(inspector.volume(&name)))
 }
 
 fn diverged_data(inspector: &Inspector<'_>, is_wanted: impl Fn(&str) -> bool) -> Vec<Problem> {

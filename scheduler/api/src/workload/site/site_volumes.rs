@@ -33,10 +33,16 @@ pub struct VolumeGeneration {
     /// The `created` number of a named volume's directory. 0 for a home.
     #[prost(uint64, tag = "7")]
     pub copy: u64,
-    /// Present if the site made this copy from a snapshot.
+    /// Present if a failover, or a restore within a site, made this copy from a snapshot.
     #[prost(message, optional, tag = "8")]
     pub loss: Option<Loss>,
+    /// The losses that no operator has acknowledged, oldest first. From level 5.
+    #[prost(message, repeated, tag = "9")]
+    pub unacknowledged: Vec<Loss>,
 }
+
+/// The most entries of [`VolumeGeneration::unacknowledged`]. A further one merges the two oldest.
+pub const LOST_PERIODS: usize = 8;
 
 /// The writes that a restored copy lacks. Times are in seconds since 1970.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -117,6 +123,26 @@ impl VolumeGeneration {
         (self.epoch, self.nonce, self.transfer)
     }
 
+    /// Adds these periods and its own loss to the unacknowledged ones. A period within another adds nothing.
+    pub fn keep_losses(&mut self, earlier: &[Loss]) {
+        let all = &mut self.unacknowledged;
+        all.extend(earlier.iter().chain(&self.loss).cloned());
+        all.sort_by_key(|it| (it.from, std::cmp::Reverse(it.until)));
+        all.dedup_by(|later, kept| later.until <= kept.until);
+        while all.len() > LOST_PERIODS {
+            let second = all.remove(1);
+            all[0].until = second.until;
+        }
+    }
+
+    /// A copy without the unacknowledged losses, which change while the generation stays the same.
+    pub fn identity(&self) -> VolumeGeneration {
+        VolumeGeneration {
+            unacknowledged: Vec::new(),
+            ..self.clone()
+        }
+    }
+
     /// Whether both are generations of one volume.
     pub fn is_of_same_volume(&self, other: &VolumeGeneration) -> bool {
         self.subject == other.subject && self.origin == other.origin
@@ -175,5 +201,35 @@ impl VolumeGroup {
             ))
         });
         all.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_losses_merge_and_a_repeated_one_adds_nothing() {
+        let mut generation = VolumeGeneration::default();
+        let mut all = Vec::new();
+        for from in (0..10).map(|it| it * 100) {
+            let (snapshot, until) = (from.to_string(), from + 10);
+            generation.loss = Some(Loss {
+                snapshot,
+                from,
+                until,
+            });
+            all.extend(generation.loss.clone());
+            generation.keep_losses(&all);
+        }
+        let periods = Vec::from_iter(
+            generation
+                .unacknowledged
+                .iter()
+                .map(|it| (it.from, it.until)),
+        );
+        assert_eq!(periods.len(), LOST_PERIODS);
+        assert_eq!(periods[..2], [(0, 210), (300, 310)]);
+        assert_eq!(periods[LOST_PERIODS - 1], (900, 910));
     }
 }

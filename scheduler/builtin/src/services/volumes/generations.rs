@@ -24,6 +24,23 @@ impl Volumes {
         })
     }
 
+    /// The subjects that have unacknowledged losses.
+    pub fn with_losses(&self) -> impl Iterator<Item = Subject> {
+        let all = self
+            .generations
+            .iter()
+            .filter(|it| !it.1.0.unacknowledged.is_empty());
+        all.map(|it| Subject::parse(it.0))
+    }
+
+    /// Forgets the losses that ended at or before `until`.
+    pub(super) fn acknowledge_losses(&mut self, key: &str, until: u64) {
+        if let Some(mut generation) = self.generations.get(&key.to_owned()).map(|it| it.0.clone()) {
+            generation.unacknowledged.retain(|it| it.until > until);
+            self.store_generation(generation);
+        }
+    }
+
     pub(super) fn store_generation(&mut self, generation: VolumeGeneration) {
         let key = generation.subject.clone();
         debug_assert!(self.exists(&key), "volume {key} does not exist");

@@ -42,6 +42,7 @@ impl Call<'_> {
             VolumeRoute::Transfers => self.list_transfers().await,
             VolumeRoute::Move => self.move_volumes().await,
             VolumeRoute::Cancel => self.cancel_transfer().await,
+            VolumeRoute::Acknowledge => self.acknowledge_losses().await,
             VolumeRoute::Restore => self.restore_volumes().await,
             VolumeRoute::RestorePoints => self.slowly(Slow::Points).await,
             VolumeRoute::Contents => self.slowly(Slow::Contents).await,

@@ -7,7 +7,9 @@ use shoal_consequences::of_move;
 use shoal_http::reply::{self, Reply};
 use shoal_master::{Request, State};
 use shoal_serve_core::review::with_context;
-use shoal_v1::volumes::{MoveVolumes, VolumeSelector, VolumeTransfer, VolumeTransferList};
+use shoal_v1::volumes::{
+    AcknowledgedLosses, LostWrites, MoveVolumes, VolumeSelector, VolumeTransfer, VolumeTransferList,
+};
 
 use super::super::names::agent_named;
 use super::super::{Call, Outcome, done, listing, unexpected};
@@ -60,6 +62,24 @@ impl Call<'_> {
             .change_transfer(&subject, transfers::cancel(active.id))
             .await?;
         Ok(reply::json(StatusCode::OK, &transfer))
+    }
+
+    /// A loss that the ledger learns of meanwhile stays.
+    pub(super) async fn acknowledge_losses(&self) -> Outcome {
+        let VolumeSelector { name, index } = self.json()?;
+        let state = self.view_with(shoal_api::Feature::LostWrites).await?.state;
+        let subjects = Vec::from_iter(state.moves_with(&self.select_group(&state, &name, index)?));
+        let generations =
+            Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
+        let acknowledged = LostWrites::unacknowledged(&generations);
+        if let Some(last) = acknowledged.last() {
+            let command = transfers::acknowledge(&subjects, last.until);
+            done(&self.master.ask(Request::ChangeServices(command)).await)?;
+        }
+        Ok(reply::json(
+            StatusCode::OK,
+            &AcknowledgedLosses { acknowledged },
+        ))
     }
 
     pub(super) async fn change_transfer(

@@ -62,7 +62,8 @@ pub(super) fn volume_diverged(case: &mut Case) {
     case.fires(Warning, &["volume /data"]);
 }
 
-pub(super) fn volume_writes_lost(case: &mut Case) {
+/// Adopts a failover that has just lost a minute of writes.
+fn lose_writes(case: &mut Case) -> Subject {
     let subject = database(case, VOLUME);
     case.snapshot("/data", "b", 60);
     case.is_quiet();
@@ -80,8 +81,26 @@ pub(super) fn volume_writes_lost(case: &mut Case) {
     case.command(ServicesCommand::AdoptGenerations(Proto(GenerationReport {
         generations,
     })));
+    subject
+}
+
+pub(super) fn volume_writes_lost(case: &mut Case) {
+    lose_writes(case);
     case.fires(Warning, &["volume /data"]);
     case.skip(24 * 60);
+    case.is_quiet();
+}
+
+pub(super) fn volume_loss_unacknowledged(case: &mut Case) {
+    let (subject, until) = (lose_writes(case), NOW.as_seconds() as u64);
+    case.is_quiet();
+    case.skip(24 * 60);
+    case.command(transfers::acknowledge(
+        std::slice::from_ref(&subject),
+        until - 1,
+    ));
+    case.fires(Warning, &["volume /data"]);
+    case.command(transfers::acknowledge(&[subject], until));
     case.is_quiet();
 }
 

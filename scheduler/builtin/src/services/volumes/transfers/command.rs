@@ -96,7 +96,7 @@ pub struct TransferCommand {
     pub(super) id: u64,
     #[prost(uint64, tag = "2")]
     pub(super) attempt: u64,
-    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11")]
+    #[prost(oneof = "Kind", tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12")]
     pub(super) kind: Option<Kind>,
 }
 
@@ -120,6 +120,16 @@ pub(super) enum Kind {
     HasNoSnapshots(String),
     #[prost(message, tag = "11")]
     AddVolume(NewVolume),
+    #[prost(message, tag = "12")]
+    Acknowledge(Acknowledgement),
+}
+
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub(super) struct Acknowledgement {
+    #[prost(string, repeated, tag = "1")]
+    pub(super) subjects: Vec<String>,
+    #[prost(uint64, tag = "2")]
+    pub(super) until: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -177,6 +187,7 @@ impl TransferCommand {
                 Feature::RestorePoints
             }
             Some(Kind::AddVolume(_)) => Feature::RestorePoints,
+            Some(Kind::Acknowledge(_)) => Feature::LostWrites,
             Some(
                 Kind::Start(_)
                 | Kind::Cancel(())
@@ -235,6 +246,12 @@ pub fn add_volume(
             users,
         }),
     )
+}
+
+/// Forgets the lost writes of these subjects up to a time, in seconds since 1970.
+pub fn acknowledge(subjects: &[Subject], until: u64) -> ServicesCommand {
+    let subjects = subjects.iter().map(Subject::key).collect();
+    command(0, 0, Kind::Acknowledge(Acknowledgement { subjects, until }))
 }
 
 /// Cancels a transfer. Stopped instances restart on the source.

@@ -21,8 +21,8 @@ use crate::services::section;
 use crate::services::snapshot::tables;
 
 pub use command::{
-    Restore, RestoreKind, Start, TransferCommand, add_volume, begin_pass, cancel, pass_failed,
-    pass_succeeded, progress, set_snapshotted, start,
+    Restore, RestoreKind, Start, TransferCommand, acknowledge, add_volume, begin_pass, cancel,
+    pass_failed, pass_succeeded, progress, set_snapshotted, start,
 };
 pub use copies::VolumePair;
 pub use row::{Phase, Subject, Transfer, VolumeCopy};

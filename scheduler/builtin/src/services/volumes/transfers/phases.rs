@@ -129,6 +129,9 @@ impl Services {
                 self.volumes.forget_snapshots(&Subject::parse(&key), out)
             }
             Some(Kind::AddVolume(new)) => self.volumes.add_named(&new, now.fleet)?,
+            Some(Kind::Acknowledge(it)) => {
+                (it.subjects.iter()).for_each(|key| self.volumes.acknowledge_losses(key, it.until))
+            }
             Some(Kind::Cancel(())) => {
                 let mut transfer = active.ok_or_else(|| refusal("has already ended"))?;
                 transfer.error = None;

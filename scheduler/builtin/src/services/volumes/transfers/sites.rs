@@ -2,7 +2,7 @@
 
 use shoal_api::site_volumes::{GenerationReport, VolumeGeneration};
 use shoal_api::trash::VolumeKey;
-use shoal_api::{AgentId, NodeId, named};
+use shoal_api::{AgentId, Feature, NodeId, named};
 
 use super::Subject;
 use crate::Fleet;
@@ -88,6 +88,10 @@ impl Services {
                     self.volumes.transfers.mark_diverged(agent, subject);
                 }
             }
+        }
+        if now.level.supports(Feature::LostWrites) {
+            let known = self.volumes.generation_of(subject, now.fleet);
+            new.keep_losses(&known.unwrap_or_default().unacknowledged);
         }
         self.volumes.store_generation(new);
     }
