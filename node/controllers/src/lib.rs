@@ -8,6 +8,7 @@ pub mod alerts;
 pub mod autoscaler;
 pub mod certificates;
 pub mod evictions;
+pub mod failovers;
 mod grace;
 pub mod health;
 pub mod images;

@@ -292,3 +292,9 @@ pub const OPERATION_KEEP: Duration = Duration::from_secs(10 * 60);
 pub const FAILED_OPERATION_KEEP: Duration = Duration::from_secs(24 * 60 * 60);
 /// Characters of the error of a project operation. Longer: it is cut. Ours.
 pub const OPERATION_ERROR_BYTES: usize = 1_000;
+/// How often the leader checks the agents of services that fail over without a site.
+pub const FAILOVER_TICK: Duration = Duration::from_secs(1);
+/// The pause between two attempts to start such a failover.
+pub const FAILOVER_RETRY: Duration = Duration::from_secs(2);
+/// How long it waits for a machine that stopped the service before it left.
+pub const FAILOVER_REBOOT: Duration = Duration::from_secs(300);

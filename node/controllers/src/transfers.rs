@@ -10,13 +10,15 @@ use shoal_api::{AgentId, InstanceId, Instant, ServiceId, Timestamp};
 use shoal_builtin::ServicesCommand;
 pub use shoal_builtin::services::transfers::VolumePair;
 use shoal_builtin::services::transfers::{
-    Phase, Transfer, begin_pass, pass_failed, pass_succeeded,
+    Phase, Transfer, begin_pass, pass_failed, pass_succeeded, start,
 };
 use shoal_master::{Answer, Request, State, View};
 
+use crate::failovers::Failovers;
 use crate::limits::{
     CUTOVER_ABSENCE, CUTOVER_STOP, EARLY_PASSES, LEADER_TICK, PASS_RETRY, SHORT_PASS,
 };
+use crate::snapshots::record::SnapshotRecord;
 use crate::{Controller, Inputs, Round};
 
 /// One copy of the differences between a source and a target.
@@ -66,6 +68,7 @@ pub struct Report {
 #[derive(Debug, Default)]
 pub struct Transfers {
     tracked: BTreeMap<u64, Tracked>,
+    failovers: Failovers,
 }
 
 /// What the leader knows about the current attempt of a transfer.
@@ -97,13 +100,15 @@ impl Controller for Transfers {
 
     fn inputs(&self, view: &View, _: Timestamp) -> Option<Inputs> {
         let state = &view.state;
-        let has_work =
-            !self.tracked.is_empty() || shoal_master::transfers::any_active(&state.records);
-        has_work.then(|| {
-            Inputs::default()
-                .module(&state.services)
-                .module(&state.offers)
-        })
+        if !self.tracked.is_empty() || shoal_master::transfers::any_active(&state.records) {
+            let inputs = Inputs::default().module(&state.services);
+            return Some(inputs.module(&state.offers));
+        }
+        // A failover needs a snapshot, so other clusters run no rounds.
+        let has_snapshots = state.records.version::<SnapshotRecord>().0 > 0;
+        let inputs = Inputs::default().tables(state.services.definitions_hash());
+        (has_snapshots || self.failovers.has_work)
+            .then(|| inputs.records::<SnapshotRecord>(&state.records))
     }
 
     fn reconcile(&mut self, round: &mut Round<Self>) {
@@ -122,8 +127,20 @@ impl Controller for Transfers {
                 .extend(ended.map(|it| Effect::Ended(Box::new(it.clone()))));
             transfer.is_some() && ended.is_none()
         });
+        if let Some(failover) = self
+            .failovers
+            .next(state, (now, round.calendar), &mut round.wake)
+        {
+            (round.requests).push_back((Request::ChangeServices(start(failover)), None));
+        }
         for transfer in transfers.active().filter(|it| !it.is_in_doubt) {
             let own = self.tracked.entry(transfer.id).or_default();
+            // No pass runs, and so no restore completes, while the source may have a lease.
+            own.retry_at = (self
+                .failovers
+                .lease_end(state, transfer)
+                .unwrap_or_default())
+            .max(own.retry_at);
             if own.attempt != transfer.attempt {
                 (own.attempt, own.since, own.activity) = (transfer.attempt, now, Activity::Idle);
             }
@@ -160,6 +177,7 @@ impl Controller for Transfers {
     }
 
     fn reset(&mut self) -> Vec<Effect> {
+        self.failovers = Failovers::default();
         std::mem::take(&mut self.tracked)
             .into_keys()
             .map(Effect::Abort)

@@ -445,6 +445,7 @@ pub(super) fn said_by_agent(message: AgentMessage) {
         | AgentMessage::Override(_)
         | AgentMessage::SitePlanHeld(_)
         | AgentMessage::Generations(_)
+        | AgentMessage::RenewLeases(_)
         | AgentMessage::Words(_)
         | AgentMessage::FilePiece { .. } => return,
     };

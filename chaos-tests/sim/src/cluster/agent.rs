@@ -383,6 +383,7 @@ impl Cluster {
             | AgentMessage::Override(_)
             | AgentMessage::SitePlanHeld(_)
             | AgentMessage::Generations(_)
+            | AgentMessage::RenewLeases(_)
             | AgentMessage::Words(_)
             | AgentMessage::FilePiece { .. } => return,
         };

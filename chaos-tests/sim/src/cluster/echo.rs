@@ -34,6 +34,7 @@ pub(super) fn fence_of(message: &mut MasterMessage) -> Option<&mut Fence> {
         | MasterMessage::Dependencies { fence, .. }
         | MasterMessage::RemoveVolume { fence, .. } => Some(fence),
         MasterMessage::Welcome { .. }
+        | MasterMessage::LeasesGranted(_)
         | MasterMessage::Refused(_)
         | MasterMessage::UpdateDurable { .. }
         | MasterMessage::Ping

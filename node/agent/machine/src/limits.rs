@@ -186,3 +186,7 @@ pub const INTERIM_AFTER: Duration = Duration::from_secs(10);
 
 /// How long the source of a completed move waits for a task on the target before it proposes to undo the move.
 pub const MOVE_STALLED: Duration = Duration::from_secs(45);
+/// How often the agent asks masters to renew a lease, within its duration.
+pub const LEASE_RENEWALS: u32 = 15;
+/// The agent changes its master when such requests have had no answer for this fraction of the duration.
+pub const LEASE_PATIENCE_DIVISOR: u32 = 4;

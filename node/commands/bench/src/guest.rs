@@ -239,6 +239,7 @@ impl Played {
                 | MasterMessage::TrashVolume { .. }
                 | MasterMessage::TrashDiverged { .. }
                 | MasterMessage::Dependencies { .. }
+                | MasterMessage::LeasesGranted(_)
                 | MasterMessage::RemoveVolume { .. } => {}
             }
         }

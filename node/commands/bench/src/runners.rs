@@ -87,6 +87,7 @@ pub async fn serve(mut connection: Connection, running: Arc<AtomicU32>) -> Resul
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::TrashDiverged { .. }
             | MasterMessage::Dependencies { .. }
+            | MasterMessage::LeasesGranted(_)
             | MasterMessage::RemoveVolume { .. } => continue,
         };
         say(&mut connection, &reply).await?;

@@ -30,6 +30,8 @@ pub(crate) enum Link {
     Ingress,
     /// The workload needs the lease of this site.
     Lease(Arc<str>),
+    /// The workload needs the lease of the masters.
+    MasterLease,
     /// The workload is a job or has a published port, and only some agents may serve it.
     Selective,
 }
@@ -59,6 +61,7 @@ pub(crate) fn links(own: &Definition<'_>) -> BTreeSet<Link> {
     };
     let site = own.site().filter(|_| spec.supervision().is_exclusive);
     all.extend(site.cloned().map(Link::Lease));
+    all.extend(spec.supervision().lease.map(|_| Link::MasterLease));
     for (_, port) in Decoded::of(spec).exposures() {
         all.extend(port.publish.map(|it| Link::Address(format!(":{it}"))));
         all.extend(

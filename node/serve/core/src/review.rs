@@ -155,18 +155,16 @@ pub fn refusal_among(findings: &[Warning]) -> Option<&Warning> {
     findings.iter().find(|it| it.severity == Severity::Refusal)
 }
 
-/// The response for such a finding. The analysis refuses only a second writer.
+/// The response for such a finding.
 pub fn refusal(finding: &Warning) -> Reply {
     let Warning {
         message, remedy, ..
     } = finding;
-    reply::coded(
-        ErrorCode::SecondWriter,
-        StatusCode::CONFLICT,
-        message,
-        "",
-        remedy,
-    )
+    let code = match finding.code == shoal_v1::warning::Code::SecondWriter {
+        true => ErrorCode::SecondWriter,
+        false => ErrorCode::Conflict,
+    };
+    reply::coded(code, StatusCode::CONFLICT, message, "", remedy)
 }
 
 /// The response to a change that was made.

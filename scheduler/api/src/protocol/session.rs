@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use crate::Instant;
 use crate::base::feature::Feature;
 use crate::base::id::{AgentId, ClusterId, Epoch, Fence, Generation, TaskKey};
 use crate::base::level::Protocol;
@@ -93,6 +94,17 @@ pub enum AgentMessage {
     SitePlanHeld(Bytes),
     /// An encoded [`crate::site_volumes::GenerationReport`]. Requires protocol 4.
     Generations(Bytes),
+    /// Asks for the leases of tasks that have [`crate::supervision::Rule::Lease`].
+    RenewLeases(LeaseRenewal),
+}
+
+/// The request for leases, and its answer.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaseRenewal {
+    /// When the request was sent, by the agent's monotonic clock. The leases count from then.
+    pub sent: Instant,
+    /// In the answer, only the tasks whose lease is granted.
+    pub tasks: Vec<TaskKey>,
 }
 
 impl AgentMessage {
@@ -128,6 +140,7 @@ impl AgentMessage {
             AgentMessage::VolumeTrashed(_) => Feature::Trash.protocol(),
             AgentMessage::SitePlanHeld(_) => Feature::Feed.protocol(),
             AgentMessage::Generations(_) => Feature::VolumeGenerations.protocol(),
+            AgentMessage::RenewLeases(_) => Feature::MasterLeases.protocol(),
         }
     }
 }
@@ -278,6 +291,8 @@ pub enum MasterMessage {
         /// An encoded [`crate::dependencies::Dependencies`].
         graph: Bytes,
     },
+    /// The reply to [`AgentMessage::RenewLeases`]. A master without a majority sends none.
+    LeasesGranted(LeaseRenewal),
 }
 
 impl MasterMessage {
@@ -302,6 +317,7 @@ impl MasterMessage {
             MasterMessage::SitePlanUpdate { .. } => Feature::Feed.protocol(),
             MasterMessage::TrashDiverged { .. } => Feature::VolumeGenerations.protocol(),
             MasterMessage::Dependencies { .. } => Feature::DependencyOrder.protocol(),
+            MasterMessage::LeasesGranted(_) => Feature::MasterLeases.protocol(),
         }
     }
 }

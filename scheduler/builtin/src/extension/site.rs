@@ -57,14 +57,22 @@ pub fn policy(extension: &Extension) -> Result<Option<SitePolicy>, Invalid> {
         return Err(Invalid::new("standby", why));
     }
     let takeover_after = takeover_after.unwrap_or(TAKEOVER_AFTER);
-    if !(TAKEOVER_MIN..=TAKEOVER_MAX).contains(&takeover_after) {
-        let (min, max) = (TAKEOVER_MIN.as_secs(), TAKEOVER_MAX.as_secs() / 3_600);
-        let why = format!("must be between {min}s and {max}h");
-        return Err(Invalid::new("takeover_after", why));
-    }
+    check_takeover(takeover_after).map_err(|why| Invalid::new("takeover_after", why))?;
     Ok(Some(SitePolicy {
         site: Arc::from(site.as_str()),
         standby,
         takeover_after,
     }))
+}
+
+/// Checks the range of `takeover_after`.
+///
+/// # Errors
+/// The range.
+pub fn check_takeover(after: Duration) -> Result<(), String> {
+    let (min, max) = (TAKEOVER_MIN.as_secs(), TAKEOVER_MAX.as_secs() / 3_600);
+    match (TAKEOVER_MIN..=TAKEOVER_MAX).contains(&after) {
+        true => Ok(()),
+        false => Err(format!("must be between {min}s and {max}h")),
+    }
 }

@@ -480,6 +480,9 @@ impl Master {
             AgentMessage::Words(words) => self.frameworks.relay(replica, Via::Here, agent, words),
             AgentMessage::Override(bytes) => override_reported(replica, agent, &bytes),
             AgentMessage::Generations(bytes) => generations_reported(replica, agent, bytes),
+            AgentMessage::RenewLeases(wanted) => {
+                self.after_read(AfterRead::Leases(conn, (agent, epoch), wanted))
+            }
             AgentMessage::SitePlanHeld(version) => self.plans.subscribe(conn, &version),
             AgentMessage::VolumeTrashed(volume) => volume_trashed(replica, agent, volume),
             // The agent repeats this report with every pong.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shoal_api::call::{FrameworkCall, ReconcileTask};
-use shoal_api::session::FileRead;
-use shoal_api::{FrameworkId, Instant, RaftId, StreamId, TaskId};
+use shoal_api::session::{FileRead, LeaseRenewal, MasterMessage};
+use shoal_api::{AgentId, Epoch, FrameworkId, Instant, RaftId, StreamId, TaskId};
 use shoal_offers::allocator::Explanation;
 use shoal_quorum::{Input as RaftInput, ReadId};
 
 use super::Master;
 use super::kv::{Toucher, kv_synced, refuse_touch};
-use crate::input::{Answer, Ask};
+use crate::input::{Answer, Ask, Conn};
 use crate::ledger::refusal::Refused;
 use crate::limits::ASKS;
 use crate::peer::LedgerMessage;
@@ -40,6 +40,8 @@ pub(crate) enum AfterRead {
     KvSync(Ask),
     /// As leader, renew sessions of the coordination store.
     KvTouch(Toucher, Vec<i64>),
+    /// Answer an agent's request for leases.
+    Leases(Conn, (AgentId, Epoch), LeaseRenewal),
 }
 
 /// Pending reads and queries.
@@ -122,6 +124,7 @@ impl Master {
                 self.replica.answer(ask, Answer::State(view));
             }
             AfterRead::KvSync(ask) => kv_synced(&mut self.replica, ask),
+            AfterRead::Leases(conn, session, wanted) => self.grant_leases(conn, session, wanted),
             AfterRead::KvTouch(toucher, sessions) => self.touch(toucher, sessions),
             AfterRead::Call(ask, call) => self.call_after_read(ask, call),
             AfterRead::Reconcile(ask, framework, stream, tasks) => {
@@ -135,6 +138,15 @@ impl Master {
             AfterRead::Kill(ask, framework, task, grace) => {
                 self.kill_task(ask, &framework, &task, grace);
             }
+        }
+    }
+
+    fn grant_leases(&mut self, conn: Conn, session: (AgentId, Epoch), mut wanted: LeaseRenewal) {
+        // A read-only replica answers reads without a majority.
+        if !self.replica.is_read_only() && self.sessions.conn_of(session.0) == Some(conn) {
+            (wanted.tasks).retain(|it| self.replica.state.grants_lease(session, it));
+            self.replica
+                .send_agent(conn, MasterMessage::LeasesGranted(wanted));
         }
     }
 
@@ -153,6 +165,8 @@ impl Master {
             | AfterRead::Kill(ask, ..) => ask,
             // The call is already acknowledged. The framework repeats it if no update arrives.
             AfterRead::ReconcileHere(..) => return,
+            // The agent asks again, and then another master.
+            AfterRead::Leases(..) => return,
             AfterRead::KvSync(ask) => return self.replica.kv_answer(ask, Err(refused)),
             AfterRead::KvTouch(toucher, _) => {
                 return refuse_touch(&mut self.replica, toucher, refused);

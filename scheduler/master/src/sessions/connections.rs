@@ -102,6 +102,7 @@ fn is_reply(message: &AgentMessage) -> bool {
         | AgentMessage::Override(_)
         | AgentMessage::SitePlanHeld(_)
         | AgentMessage::Generations(_)
+        | AgentMessage::RenewLeases(_)
         | AgentMessage::VolumeTrashed(_)
         | AgentMessage::Room(_)
         | AgentMessage::Lends { .. } => false,

@@ -1,6 +1,7 @@
 //! The keys that `exclusive` and `snapshots.failover` rule out.
 
 use shoal_api::ServiceSpec;
+use shoal_builtin::extension::site::check_takeover;
 
 use super::key::Key;
 use crate::model::{Instances, Percent, Runtime, Service, Short};
@@ -16,10 +17,13 @@ pub(super) fn check(root: &Key, service: &Service, spec: &ServiceSpec) {
         "exclusive"
     };
     root.refuse_if(
-        service.site.is_none(),
+        service.site.is_none() && !service.fails_over(),
         key,
         "needs `site` or `sites`, whose agents grant the lease",
     );
+    if let Some(Err(why)) = service.master_lease().map(check_takeover) {
+        root.refuse_if(true, "takeover_after", &why);
+    }
     let is_many = service.count() > 1 || service.instances == Some(Instances::All);
     root.refuse_if(
         is_many,
@@ -53,7 +57,7 @@ fn check_failover(root: &Key, service: &Service, spec: &ServiceSpec) {
     let why = "needs named volumes; give each volume a `source` instead of a `size`";
     key.refuse_if(spec.is_resident(), "failover", why);
     root.refuse_if(
-        service.standby == Some(0),
+        service.standby == Some(0) && service.site.is_some(),
         "standby",
         "must be at least 1 with `snapshots.failover`",
     );

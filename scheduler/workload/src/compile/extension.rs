@@ -59,7 +59,8 @@ impl Service {
             standby: self
                 .standby
                 .or((self.fails_over() && self.site.is_some()).then_some(1)),
-            takeover_after_ms: self.takeover_after.map(|time| time.0),
+            takeover_after_ms: (self.takeover_after.map(|time| time.0))
+                .filter(|_| self.master_lease().is_none()),
             ..hooks!(self)
         }
     }

@@ -29,7 +29,8 @@ pub(super) fn add(root: &Key, service: &Service, spec: &mut ServiceSpec) {
             pod.restart_sidecars
                 .then_some(Rule::RestartSidecars(spec.backoff)),
             pod.stop_sidecars_last.then_some(Rule::StopSidecarsLast),
-            service.is_exclusive().then_some(Rule::Exclusive),
+            (service.master_lease().map(Rule::Lease))
+                .or(service.is_exclusive().then_some(Rule::Exclusive)),
         ];
         demands.extend(
             rules

@@ -83,6 +83,13 @@ impl Service {
         }
     }
 
+    /// The duration of its lease, if masters grant it.
+    pub(crate) fn master_lease(&self) -> Option<std::time::Duration> {
+        let given = self.takeover_after.map(|it| it.to_std());
+        (self.fails_over() && self.site.is_none())
+            .then(|| given.unwrap_or(shoal_builtin::limits::TAKEOVER_AFTER))
+    }
+
     /// `snapshots.failover`.
     pub fn fails_over(&self) -> bool {
         self.snapshots.as_ref().is_some_and(|it| it.failover)

@@ -107,8 +107,8 @@ table! {
         pub every: Option<Duration>,
         /// How many snapshots of each instance are kept, from 1 to 100. Default: 3.
         pub keep: Option<u32>,
-        /// When its agent is down, another agent of the `site` starts it from the newest snapshot, even without a master.
-        /// Later writes are lost. It implies `exclusive` and one `standby`, so a change restarts the service.
+        /// When its agent is down, another agent starts it from the newest snapshot, and later writes are lost. It runs only
+        /// under a lease: from its `site` if it has one, and otherwise from a majority of the masters. A change restarts it.
         pub failover: bool,
     }
 }

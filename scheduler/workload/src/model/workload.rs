@@ -176,8 +176,8 @@ container! {
         pub instances: Option<Instances>,
         /// How many prepared instances the `site` keeps in reserve, to replace those of failed agents. Default: 0.
         pub standby: Option<u32>,
-        /// How long an agent of the `site` must be silent before standbys replace its instances. At least `"15s"`.
-        /// Default: `"30s"`.
+        /// How long an agent must be silent before the standbys of its `site`, or `snapshots.failover`, replace its
+        /// instances. At least `"15s"`. Default: `"30s"`.
         pub takeover_after: Option<Duration>,
         /// Whether the `site` prefers an outage to a second process. The service then runs only under a lease from a
         /// majority of at least three agents. Default: false.

@@ -109,6 +109,7 @@ impl Agent {
             _ if self.exclusive.needs_lease(&self.store, &self.site, task) => {
                 let spawn = self.spawn_request(task, start);
                 self.exclusive.defer(&mut self.io, spawn);
+                self.master_leases.add(&self.store, task);
             }
             Start::First | Start::Again => {
                 self.io.emit(Output::Spawn(self.spawn_request(task, start)))

@@ -39,6 +39,7 @@ use crate::offline::interim::Interim;
 use crate::offline::jobs::LocalJobs;
 use crate::offline::lanes::Lanes;
 use crate::offline::leases::Exclusive;
+use crate::offline::master_leases::MasterLeases;
 use crate::offline::overrides::Commands;
 use crate::offline::plan_feed::PlanFeed;
 use crate::offline::site_jobs::SiteJobs;
@@ -92,6 +93,7 @@ pub struct Agent {
     followers: Followers,
     commands: Commands,
     exclusive: Exclusive,
+    master_leases: MasterLeases,
     interim: Interim,
     volumes: VolumeGate,
     /// The tasks that are stopped while their volumes are restored.
@@ -141,6 +143,7 @@ impl Agent {
             interim: Interim::recovered(now, &store),
             volumes: Default::default(),
             exclusive: Exclusive::recovered(now, &config, &store),
+            master_leases: MasterLeases::recovered(&store),
             boot_order: BootOrder::recovered(&store, config.boot),
             stop_order: Default::default(),
             tasks: Tasks::recovered(&store),
@@ -370,7 +373,7 @@ impl Agent {
         {
             match timer {
                 // The end of the step handles these.
-                Timer::Lanes | Timer::BootOrder | Timer::StopOrder => {}
+                Timer::Lanes | Timer::BootOrder | Timer::StopOrder | Timer::MasterLeases => {}
                 Timer::Shutdown => self.shutdown = Some(Shutdown::Done),
                 Timer::Dial => self.session.dial(&mut self.io),
                 Timer::Attempt => self.session.abort_attempt(&mut self.io),

@@ -161,6 +161,7 @@ impl Agent {
                     self.take_site_plan(fence, plan);
                 }
             }
+            MasterMessage::LeasesGranted(granted) => self.leases_granted(&granted),
             MasterMessage::Dependencies { graph, .. } => self.store_dependencies(graph),
             MasterMessage::TrashVolume { volume, .. } => self.trash(volume, Disposal::Removed),
             MasterMessage::TrashDiverged { volume, .. } => self.trash(volume, Disposal::Diverged),
@@ -210,6 +211,7 @@ impl Agent {
             | MasterMessage::TrashVolume { .. }
             | MasterMessage::TrashDiverged { .. }
             | MasterMessage::Dependencies { .. }
+            | MasterMessage::LeasesGranted(_)
             | MasterMessage::RemoveVolume { .. } => {
                 self.io.counters.ignored += 1;
                 self.session.abort_attempt(&mut self.io);
@@ -233,6 +235,7 @@ impl Agent {
         }
         self.record(Record::Fenced(fence));
         self.was_taken_down = false;
+        self.master_leases.session_opened();
         let reported = self.session.opened(&mut self.io, cluster, agent).updates;
         self.report_room();
         self.revocable.report(&self.session, &mut self.io);

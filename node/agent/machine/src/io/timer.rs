@@ -44,6 +44,8 @@ pub(crate) enum Timer {
     BootOrder,
     /// A service stops waiting for its dependents in a shutdown.
     StopOrder,
+    /// The leases from the masters are renewed.
+    MasterLeases,
 }
 
 /// Deadlines, indexed by timer and by time. Timers with the same deadline fire in the order of their variants.

@@ -59,11 +59,12 @@ impl Exclusive {
     /// The plan also binds the tasks of versions without `exclusive`.
     pub fn needs_lease(&self, store: &Store, site: &Site, task: &TaskKey) -> bool {
         let (spec, plan) = (store[task].spec(), site.plan());
-        spec.site_task().is_some_and(|own| {
-            spec.supervision().is_exclusive
-                || self.deadlines.contains_key(task)
-                || plan.is_some_and(|plan| plan.is_exclusive(own.service.as_str()))
-        })
+        spec.supervision().lease.is_some()
+            || spec.site_task().is_some_and(|own| {
+                spec.supervision().is_exclusive
+                    || self.deadlines.contains_key(task)
+                    || plan.is_some_and(|plan| plan.is_exclusive(own.service.as_str()))
+            })
     }
 
     /// Whether a task is in [`Stage::Requested`] although the keeper has not been asked.
@@ -77,9 +78,26 @@ impl Exclusive {
     }
 
     /// Turns the end of a process whose lease had expired into a failure that says so.
-    pub fn explain_exit(&mut self, io: &mut Io, task: &TaskKey, end: Draft) -> Draft {
+    pub fn explain_exit(
+        &mut self,
+        store: &Store,
+        io: &mut Io,
+        task: &TaskKey,
+        end: Draft,
+    ) -> Draft {
         let deadline = self.deadlines.remove(task);
-        if deadline.is_none_or(|it| io.now + LEASE_GRACE < it) || end.state() != TaskState::Failed {
+        let has_expired = deadline.is_some_and(|it| it <= io.now + LEASE_GRACE);
+        // As an interruption, it restarts under every restart policy, also if the process exited with 0.
+        if has_expired
+            && end.state() != TaskState::Killed
+            && store[task].spec().supervision().lease.is_some()
+        {
+            io.counters.leases_expired += 1;
+            let why =
+                "the lease expired, because the agent did not reach a majority of the masters";
+            return end.interrupted().with_message(why);
+        }
+        if !has_expired || end.state() != TaskState::Failed {
             return end;
         }
         io.counters.leases_expired += 1;

@@ -7,6 +7,7 @@ pub(crate) mod interim;
 pub(crate) mod jobs;
 pub(crate) mod lanes;
 pub(crate) mod leases;
+pub(crate) mod master_leases;
 pub(crate) mod overrides;
 pub(crate) mod plan_feed;
 pub(crate) mod site_jobs;

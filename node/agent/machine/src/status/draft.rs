@@ -77,7 +77,7 @@ impl Draft {
         self.state
     }
 
-    /// Whether a shutdown or a reboot caused it.
+    /// Whether a shutdown, a reboot or the end of a lease from the masters caused it.
     pub fn is_interruption(&self) -> bool {
         self.reason == Some(Reason::AgentRestarted)
     }
@@ -89,6 +89,12 @@ impl Draft {
 
     pub fn message(&self) -> &str {
         &self.message
+    }
+
+    /// Makes it a failure that is not the task's own.
+    pub fn interrupted(mut self) -> Draft {
+        (self.state, self.exit) = (TaskState::Failed, None);
+        self.with_reason(Reason::AgentRestarted)
     }
 
     pub fn killed(mut self) -> Draft {

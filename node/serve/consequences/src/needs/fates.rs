@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_api::service::{ServiceKind, Unreachable};
 use shoal_api::{AgentId, InstanceId, ServiceId, ServiceSpec};
 use shoal_builtin::services::transfers::Subject;
+use shoal_controllers::failovers;
 use shoal_controllers::volumes::subjects;
 use shoal_master::pins_framework;
 use shoal_master::services_framework;
@@ -32,7 +33,7 @@ enum Verdict {
     Lost(String, &'static str),
     /// This many are replaced, without placement by a master.
     Replaced(u32, String),
-    /// The site starts it from a snapshot.
+    /// Another agent starts it from a snapshot.
     FailsOver(String),
     /// The masters replace them where they fit.
     Placed,
@@ -54,10 +55,11 @@ pub(crate) fn predict(world: &World<'_>) -> BTreeMap<ServiceId, Outlook> {
     let mut ids = BTreeSet::from_iter(
         instances.filter_map(|it| Some(state.services.service_of(it)?.0.clone())),
     );
-    for site in majorities::sites(world) {
+    let leases = majorities::sites(world).into_iter().map(Link::Lease);
+    for lease in leases.chain([Link::MasterLease]) {
         ids.extend(
             world
-                .all_linked(&Link::Lease(site))
+                .all_linked(&lease)
                 .iter()
                 .filter_map(|it| Some(it.service()?.0.clone())),
         );
@@ -117,6 +119,16 @@ fn outlook(
     };
     if let Some(why) = without_lease(world, spec, exit).filter(|_| own.before > 0) {
         (own.after, own.detail, own.remedy) = (0, why, "add an agent to the site first");
+        return Some(own);
+    }
+    if spec.supervision().lease.is_some() && own.before > 0 && !majorities::of_masters(world).holds
+    {
+        let why = "the masters lose their majority, so its lease for `snapshots.failover` expires";
+        (own.after, own.detail, own.remedy) = (
+            0,
+            why.to_owned(),
+            "run three masters on machines that do not fail together",
+        );
         return Some(own);
     }
     leaving.first()?;
@@ -231,15 +243,29 @@ fn of_data(
     of_volumes(world, (id, spec), exit, from)
 }
 
-/// The takeover of a service by a neighbour that has a standby and snapshots of all its volumes.
-fn failover(world: &World<'_>, id: &ServiceId, volumes: &[(AgentId, Subject)]) -> Option<Verdict> {
+/// The takeover of a service from snapshots of all its volumes. In a site it needs a standby.
+fn failover(
+    world: &World<'_>,
+    (id, spec): (&ServiceId, &ServiceSpec),
+    volumes: &[(AgentId, Subject)],
+) -> Option<Verdict> {
     let newest = |it| copies::snapshots(world, it).map(|it| it.taken).max();
     let taken = volumes.iter().map(|it| newest(&it.1)).min()??;
     let age = period(copies::copy(world, taken, None).age_seconds);
-    let how = format!(
-        "a neighbour starts it from a snapshot that is {age} old, and later writes are lost"
-    );
-    (standbys(world, id) > 0).then_some(Verdict::FailsOver(how))
+    let (taker, has_taker) = match spec.site() {
+        Some(_) => ("a neighbour", standbys(world, id) > 0),
+        None => {
+            let (agent, subject) = volumes.first()?;
+            let is_safe = failovers::target(world.state, subject).is_ok();
+            (
+                "another agent",
+                is_safe && losses::can_move(world, *agent, subject),
+            )
+        }
+    };
+    let how =
+        format!("{taker} starts it from a snapshot that is {age} old, and later writes are lost");
+    has_taker.then_some(Verdict::FailsOver(how))
 }
 
 /// The verdict for a service with volumes, or `None` if it starts elsewhere without them.
@@ -258,7 +284,8 @@ fn of_volumes(
         .and_then(|it| it.snapshots.as_ref())
         .is_some_and(|it| it.failover);
     let is_abrupt = matches!(exit, Exit::Outage | Exit::Gone);
-    if let Some(verdict) = failover(world, id, &volumes).filter(|_| fails_over && is_abrupt) {
+    if let Some(verdict) = failover(world, (id, spec), &volumes).filter(|_| fails_over && is_abrupt)
+    {
         return Some(verdict);
     }
     let why = format!("its volumes are on {agents}");
@@ -272,7 +299,7 @@ fn of_volumes(
             format!("{why}, and no other agent can take them"),
             "add capacity, or change its constraints",
         ),
-        Exit::Outage if fails_over => Verdict::Lost(
+        Exit::Outage if fails_over && spec.site().is_some() => Verdict::Lost(
             format!("{why}, and no remaining agent has a snapshot and a standby"),
             "see `shoal site status`",
         ),

@@ -8,7 +8,13 @@ use shoal_v1::consequences::Majority;
 use shoal_v1::warning::{Code, Kind, Warning};
 
 use crate::change::Exit;
-use crate::world::{Comparison, World};
+use crate::definition::Definition;
+use crate::index::Link;
+use crate::world::{Comparison, Edit, World};
+
+/// The fewest masters, and the fewest agents, for a failover outside a site.
+const FAILOVER_MASTERS: u32 = 3;
+const FAILOVER_AGENTS: usize = 2;
 
 fn majority(site: Option<&str>, remaining: usize, total: usize) -> Majority {
     Majority {
@@ -65,8 +71,12 @@ pub(super) fn findings(both: &Comparison<'_>) -> Vec<Warning> {
         let Majority {
             remaining, total, ..
         } = masters;
+        let except = match after.all_linked(&Link::MasterLease).is_empty() {
+            true => "",
+            false => " unless they have `snapshots.failover` outside a site",
+        };
         let message = format!(
-            "the masters lose their majority, with {remaining} of {total} voters left; tasks keep running, but nothing can change and only sites replace instances"
+            "the masters lose their majority, with {remaining} of {total} voters left; tasks keep running{except}, but nothing can change and only sites replace instances"
         );
         all.push(
             Warning::new(Code::MajorityLost, message)
@@ -92,4 +102,28 @@ pub(super) fn findings(both: &Comparison<'_>) -> Vec<Warning> {
         }
     }
     all
+}
+
+/// Says what a new lease from the masters implies, or refuses it in a cluster that could not fail over.
+pub(super) fn new_lease(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
+    let (id, new) = edit.new.as_ref()?.service()?;
+    let old = edit.old.as_ref().and_then(Definition::spec);
+    let lease = new
+        .supervision()
+        .lease
+        .filter(|_| old.is_none_or(|it| it.supervision().lease.is_none()))?;
+    let (masters, agents) = (of_masters(world).total, world.agents().count());
+    let finding = if masters < FAILOVER_MASTERS || agents < FAILOVER_AGENTS {
+        let message = format!(
+            "{id}: `snapshots.failover` needs {FAILOVER_MASTERS} masters and {FAILOVER_AGENTS} agents, and the cluster has {masters} and {agents}"
+        );
+        Warning::refusal(Code::CannotStart, message).with_remedy("add machines, or remove the key")
+    } else {
+        let after = crate::report::period(lease.as_secs());
+        let message = format!(
+            "with `snapshots.failover`, {id} stops if its agent reaches no majority of the masters for {after}"
+        );
+        Warning::note(Code::MajorityLost, message)
+    };
+    Some(finding.about_service(id))
 }

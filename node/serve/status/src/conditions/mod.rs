@@ -222,6 +222,8 @@ table! {
             "A failover or a site replaced a volume with a snapshot in the last 24 hours.";
         VOLUME_LOSS_UNACKNOWLEDGED = "volume_loss_unacknowledged", "volume",
             "A volume has lost writes in an earlier failover, and no operator has acknowledged that.";
+        FAILOVER_BLOCKED = "failover_blocked", "volume",
+            "No other agent could take over a service that has `snapshots.failover` and no site.";
         VOLUME_LOST = "volume_lost", "volume",
             "The agent of a volume with snapshots is gone, and its service waits for a restore.";
     }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::conditions;
-use shoal_api::AgentId;
+use shoal_api::{AgentId, ServiceId};
 use shoal_builtin::services::transfers::{Subject, Transfer};
+use shoal_controllers::failovers;
 use shoal_controllers::offsite::latest_backup;
 use shoal_controllers::snapshots::inventory::{InventoryRecord, connected_members};
 use shoal_controllers::snapshots::schedule::{self, Schedule};
@@ -61,6 +62,8 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
         all.extend(colocated_snapshots(inspector, subject, held).filter(|_| is_unscheduled()));
         all.extend(lost_writes(inspector, subject));
     }
+    let leased = failovers::leased(state).filter(|it| is_wanted(&it.1));
+    all.extend(leased.filter_map(|(id, subject)| blocked_failover(inspector, id, &subject)));
     let losses = state.services.volumes.with_losses().filter(is_wanted);
     all.extend(losses.filter_map(|it| unacknowledged_losses(inspector, &it)));
     all.extend(diverged_data(inspector, |name| {
@@ -194,6 +197,37 @@ fn lost_writes(inspector: &Inspector<'_>, subject: &Subject) -> Option<Problem> 
             next,
         )
         .about(inspector.volume(&name)),
+    )
+}
+
+/// While the agent is connected, other conditions report the lack of snapshots.
+fn blocked_failover(
+    inspector: &Inspector<'_>,
+    service: &ServiceId,
+    subject: &Subject,
+) -> Option<Problem> {
+    let state = &inspector.view.state;
+    let agent = state
+        .services
+        .volumes
+        .agent_of(subject)
+        .filter(|_| !is_moving(state, subject))?;
+    let why = match state.has_session(agent) {
+        true => failovers::target(state, subject).err()?,
+        false => failovers::plan(state, subject, 0).err()?,
+    };
+    let (message, next) = (
+        format!("{service} cannot fail over: {why}"),
+        format!("shoal status {service}"),
+    );
+    Some(
+        problem(
+            Severity::Warning,
+            conditions::FAILOVER_BLOCKED,
+            message,
+            next,
+        )
+        .about(inspector.volume(service.as_str())),
     )
 }
 

@@ -43,6 +43,8 @@ pub enum Rule {
     NoStartCheck,
     /// A system service may have as many unavailable instances as its batch size. Only masters read it.
     WholeBatch,
+    /// Its processes run only under a lease of this duration from the masters. Every container of the pod has this rule.
+    Lease(Duration),
 }
 
 impl Rule {
@@ -61,6 +63,7 @@ impl Rule {
             Rule::HighestIndex | Rule::PerIndex => Feature::Shards.level(),
             Rule::NoStartCheck => Feature::StartChecks.level(),
             Rule::WholeBatch => Feature::WholeBatches.level(),
+            Rule::Lease(_) => Feature::MasterLeases.level(),
         }
     }
 }
@@ -102,8 +105,10 @@ pub struct Supervision<'a> {
     pub is_oneshot: bool,
     /// See [`Rule::StaysFinished`].
     pub stays_finished: bool,
-    /// See [`Rule::Exclusive`].
+    /// Whether it has [`Rule::Exclusive`] or [`Rule::Lease`].
     pub is_exclusive: bool,
+    /// See [`Rule::Lease`].
+    pub lease: Option<Duration>,
     /// See [`Rule::Ordered`].
     pub ordered: Option<&'a [Arc<str>]>,
     /// See [`Rule::StartsOnApply`].
@@ -125,6 +130,7 @@ impl Supervision<'_> {
                 Rule::Oneshot => all.is_oneshot = true,
                 Rule::StaysFinished => all.stays_finished = true,
                 Rule::Exclusive => all.is_exclusive = true,
+                Rule::Lease(duration) => (all.is_exclusive, all.lease) = (true, Some(*duration)),
                 Rule::Ordered(paths) => all.ordered = Some(paths),
                 Rule::StartsOnApply => (all.stays_finished, all.starts_on_apply) = (true, true),
                 Rule::HighestIndex | Rule::PerIndex | Rule::NoStartCheck | Rule::WholeBatch => {}
@@ -216,7 +222,7 @@ impl ServiceSpec {
         self.restarts_per_index() && self.supervision().is_oneshot
     }
 
-    /// Whether it has [`Rule::Exclusive`].
+    /// Whether it has [`Rule::Exclusive`] or [`Rule::Lease`].
     pub fn is_exclusive(&self) -> bool {
         self.supervision().is_exclusive
     }

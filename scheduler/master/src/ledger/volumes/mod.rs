@@ -1,5 +1,6 @@
 //! The rules of persistent volumes that span services, jobs and agents.
 
 mod homes;
+mod leases;
 pub(crate) mod named;
 pub mod transfers;

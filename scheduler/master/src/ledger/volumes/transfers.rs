@@ -239,7 +239,7 @@ impl State {
     }
 
     /// The tasks and executors on an agent that hold any of these volumes.
-    fn holders(&self, agent: AgentId, volumes: &[OwnedVolume]) -> Vec<TaskKey> {
+    pub(super) fn holders(&self, agent: AgentId, volumes: &[OwnedVolume]) -> Vec<TaskKey> {
         let tasks = self.offers.held_on(agent).filter(|task| {
             let mut used = task.row.assignment.spec.volume_terms();
             task.row.holds() && used.any(|terms| volumes.iter().any(|it| it.terms == terms))

@@ -6,15 +6,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use shoal_api::{NodeId, Source, TaskKey, TaskState};
+use shoal_api::session::{AgentMessage, LeaseRenewal};
+use shoal_api::{Instant, NodeId, Source, TaskKey, TaskState};
 use shoal_site::Plan;
 use shoal_site::lease::message::Message;
 use shoal_site::lease::{self, Want};
-use shoal_site::limits::{LEASE_GRACE, LEASE_RENEWAL};
+use shoal_site::limits::{LEASE_DRIFT_DIVISOR, LEASE_GRACE, LEASE_MARGIN, LEASE_RENEWAL};
 
 use crate::agent::{Agent, Keeper};
 use crate::io::{Failure, Output, Process};
 use crate::offline::leases::is_failing;
+use crate::offline::master_leases::{Step, duration_of};
 use crate::tasks::{Kill, Stage};
 
 impl Agent {
@@ -47,6 +49,7 @@ impl Agent {
             return;
         }
         self.cancel_waits();
+        self.renew_master_leases();
         let Some(plan) = self.site.plan().cloned() else {
             return;
         };
@@ -71,6 +74,53 @@ impl Agent {
         if !pods.is_empty() {
             self.report_wants(&plan);
             self.report_to_site();
+        }
+    }
+
+    fn renew_master_leases(&mut self) {
+        if !self.is_connected() {
+            return;
+        }
+        match self
+            .master_leases
+            .next(&self.store, &self.tasks, &mut self.io)
+        {
+            Some(Step::Request(it)) => self
+                .session
+                .send(&mut self.io, AgentMessage::RenewLeases(it)),
+            Some(Step::ChangeMaster) => self.abandon_session("the master does not renew leases"),
+            None => {}
+        }
+    }
+
+    /// As in a site, a lease counts from its request, less a margin for drift and for the kill.
+    pub(crate) fn leases_granted(&mut self, granted: &LeaseRenewal) {
+        self.master_leases.answered();
+        for task in &granted.tasks {
+            let has_process = self
+                .tasks
+                .get(task)
+                .is_some_and(|it| it.stage.may_have_process());
+            let Some(duration) = duration_of(&self.store, task).filter(|_| has_process) else {
+                continue;
+            };
+            let kill_at = granted.sent.min(self.io.now)
+                + (duration - duration / LEASE_DRIFT_DIVISOR).saturating_sub(LEASE_MARGIN);
+            if !self.exclusive.is_waiting(&self.tasks, task)
+                || self.io.now + LEASE_GRACE + LEASE_RENEWAL < kill_at
+            {
+                self.extend_lease(task, kill_at);
+            }
+        }
+    }
+
+    /// Gives the keeper a later deadline, and starts the task if it waits.
+    fn extend_lease(&mut self, task: &TaskKey, kill_at: Instant) {
+        if self.keeper == Keeper::Known
+            && !(self.exclusive.is_waiting(&self.tasks, task) && self.store[task].is_killed())
+            && let Some(start) = self.exclusive.extend(&mut self.io, task, kill_at)
+        {
+            self.io.emit(Output::Spawn(self.spawn_request(task, start)));
         }
     }
 
@@ -161,7 +211,7 @@ impl Agent {
         })
     }
 
-    /// Gives the keeper a later deadline, and starts the task if it waits.
+    /// Applies the site's vote, or reports why the task waits.
     fn apply_lease(&mut self, task: &TaskKey, want: &Want, plan: &Plan) {
         let (now, kill_at) = (self.io.now, self.exclusive.deadline(want));
         let is_waiting = self.exclusive.is_waiting(&self.tasks, task);
@@ -177,11 +227,8 @@ impl Agent {
                     self.draft(state, Source::Executor).with_message(&reason),
                 );
             }
-        } else if self.keeper == Keeper::Known
-            && !(is_waiting && self.store[task].is_killed())
-            && let Some(start) = self.exclusive.extend(&mut self.io, task, kill_at)
-        {
-            self.io.emit(Output::Spawn(self.spawn_request(task, start)));
+        } else {
+            self.extend_lease(task, kill_at);
         }
     }
 

@@ -27,7 +27,9 @@ const SIDECAR_DOWN: &str = "the sidecar is restarting";
 impl Agent {
     /// Ends a task whose process has exited, unless it may need a restart.
     pub(crate) fn end_or_hold(&mut self, task: &TaskKey, end: Draft) {
-        let end = self.exclusive.explain_exit(&mut self.io, task, end);
+        let end = self
+            .exclusive
+            .explain_exit(&self.store, &mut self.io, task, end);
         if self.standby_exited(task) || self.park_if_overridden(task) || self.hold_paused(task) {
             return;
         }

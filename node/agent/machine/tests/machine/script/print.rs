@@ -126,6 +126,7 @@ fn message(message: &AgentMessage) -> String {
         AgentMessage::Room(Room::ReadOnly) => "the disk is read-only".to_owned(),
         AgentMessage::Lends { resources } => format!("lends {resources}"),
         AgentMessage::Generations(_) => "generations".to_owned(),
+        AgentMessage::RenewLeases(it) => format!("renew {} leases", it.tasks.len()),
         AgentMessage::SitePlanHeld(_) => "site plan held".to_owned(),
         AgentMessage::Override(_) => "override".to_owned(),
         AgentMessage::VolumeTrashed(volume) => format!("trashed {volume:?}"),

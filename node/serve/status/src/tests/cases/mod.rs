@@ -40,7 +40,7 @@ cases! {
         notifications_delayed heartbeat_failing size_limit store_full;
     routes(""): port_taken service_unreachable ingress_certificate_failing ingress_certificate_expiring
         ingress_without_agents route_auth_unavailable route_unsupported route_bypassed;
-    volumes(""): volume_move_stalled snapshot_failing snapshot_unavailable volume_diverged volume_writes_lost volume_loss_unacknowledged volume_lost
+    volumes(""): volume_move_stalled snapshot_failing snapshot_unavailable volume_diverged volume_writes_lost volume_loss_unacknowledged failover_blocked volume_lost
         offsite_stale offsite_paused offsite_damaged offsite_full;
     services(""): service_down service_degraded service_unplaceable host_directory_left rollout_unmeasured
         rollout_waiting rollout_failed definition_unreadable image_unavailable project_incomplete data_at_risk;

@@ -104,6 +104,22 @@ pub(super) fn volume_loss_unacknowledged(case: &mut Case) {
     case.is_quiet();
 }
 
+pub(super) fn failover_blocked(case: &mut Case) {
+    database(
+        case,
+        &format!("{VOLUME}\nsnapshots = {{ every = '1h', failover = true }}"),
+    );
+    case.is_quiet();
+    case.kill("b");
+    case.fires(Warning, &["service /db"]);
+    case.revive("b");
+    case.is_quiet();
+    case.kill("a");
+    case.fires(Warning, &["service /db"]);
+    case.snapshot("/data", "b", 60);
+    case.is_quiet();
+}
+
 pub(super) fn volume_lost(case: &mut Case) {
     let subject = database(case, VOLUME);
     case.snapshot("/data", "b", 60);

@@ -1,5 +1,6 @@
 //! The commands about transfers, and their protobuf encoding.
 
+use shoal_api::site_volumes::Loss;
 use shoal_api::{AgentId, Feature};
 use shoal_ledger::Proto;
 
@@ -51,6 +52,8 @@ pub struct Restore {
     pub kind: RestoreKind,
     /// The id of the off-site backup, if the snapshot is a temporary copy of one. From level 5.
     pub backup: Option<String>,
+    /// The writes that it loses, if it is a failover. From level 5.
+    pub loss: Option<Loss>,
 }
 
 impl Restore {
@@ -62,6 +65,7 @@ impl Restore {
             is_machine_off: true,
             kind: RestoreKind::Lost,
             backup: None,
+            loss: None,
         }
     }
 }
@@ -150,6 +154,8 @@ pub(super) struct StartBody {
     kind: i32,
     #[prost(string, optional, tag = "8")]
     backup: Option<String>,
+    #[prost(message, optional, tag = "9")]
+    loss: Option<Loss>,
 }
 
 #[derive(Clone, PartialEq, Eq, prost::Message)]
@@ -176,6 +182,7 @@ impl TransferCommand {
                 is_machine_off: body.is_machine_off,
                 kind: body.kind(),
                 backup: body.backup.clone(),
+                loss: body.loss.clone(),
             }),
         })
     }
@@ -183,6 +190,7 @@ impl TransferCommand {
     /// The feature that masters need in order to apply it.
     pub fn feature(&self) -> Feature {
         match &self.kind {
+            Some(Kind::Start(body)) if body.loss.is_some() => Feature::MasterLeases,
             Some(Kind::Start(body)) if body.kind != 0 || body.backup.is_some() => {
                 Feature::RestorePoints
             }
@@ -223,6 +231,7 @@ pub fn start(start: Start) -> ServicesCommand {
         is_machine_off: start.restore.as_ref().is_some_and(|it| it.is_machine_off),
         kind: start.restore.as_ref().map_or(0, |it| it.kind.into()),
         backup: start.restore.as_ref().and_then(|it| it.backup.clone()),
+        loss: start.restore.as_ref().and_then(|it| it.loss.clone()),
         snapshot: start.restore.map(|it| it.snapshot).unwrap_or_default(),
     };
     command(0, 0, Kind::Start(body))

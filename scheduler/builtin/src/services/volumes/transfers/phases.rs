@@ -99,6 +99,7 @@ impl Services {
             to: start.to.into(),
             sender: start.restore.as_ref().map_or(from, |it| it.holder).into(),
             backup: start.restore.as_ref().and_then(|it| it.backup.clone()),
+            loss: start.restore.as_ref().and_then(|it| it.loss.clone()),
             snapshot: start.restore.map(|it| it.snapshot),
             started_nanos: now.wall.as_nanos(),
             users: volume.map(|it| it.owner.users).unwrap_or_default(),
@@ -222,7 +223,8 @@ impl Services {
             if let Some(mut generation) =
                 generation.filter(|_| !level3::lacks_generations(now.level))
             {
-                (generation.transfer, generation.loss) = (transfer.id, None);
+                (generation.transfer, generation.loss) = (transfer.id, transfer.loss.clone());
+                generation.keep_losses(&[]);
                 self.volumes.store_generation(generation);
                 if transfer.restores_lost() {
                     self.volumes.transfers.mark_diverged(from, &subject);

@@ -1,6 +1,7 @@
 //! The stored rows of transfers.
 
 use shoal_api::service::{parse_uuid, uuid};
+use shoal_api::site_volumes::Loss;
 use shoal_api::trash::OwnedVolume;
 use shoal_api::{AgentId, InstanceId, Timestamp};
 
@@ -134,6 +135,9 @@ pub struct Transfer {
     /// The id of the off-site backup, if `snapshot` is a temporary copy of one.
     #[prost(string, optional, tag = "21")]
     pub backup: Option<String>,
+    /// The writes that it loses, if it is a failover.
+    #[prost(message, optional, tag = "22")]
+    pub loss: Option<Loss>,
 }
 
 impl Transfer {
