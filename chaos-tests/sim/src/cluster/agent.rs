@@ -634,6 +634,7 @@ impl Cluster {
                     self.check_lane_slots(host, &assignment);
                     self.fires(host, &assignment);
                     self.site_process_starts(host, &assignment);
+                    self.check_leased(&assignment);
                 }
                 self.attach(host, &assignment);
                 self.keeper_tells(host, &key);

@@ -639,7 +639,8 @@ impl Watch {
     /// The invariants that hold for every combination of features and faults.
     pub fn of_whole() -> Watch {
         let mut watch = Watch::of_services().with_controllers(Groups::Sites);
-        let own: [Box<dyn Invariant>; 10] = [
+        let own: [Box<dyn Invariant>; 11] = [
+            Box::new(exclusive_runs_once::ExclusiveRunsOnce),
             Box::new(indexes_are_dense::IndexesAreDense),
             Box::new(directories_keep_their_service::DirectoriesKeepTheirService::default()),
             Box::new(addresses_are_unique::AddressesAreUnique::default()),

@@ -88,6 +88,7 @@ impl Cluster {
         requests.extend(self.next_change());
         requests.extend(self.operate_networks());
         requests.extend(self.operate_snapshots());
+        requests.extend(self.operate_failover());
         requests.extend(self.operate_images());
         requests.extend(self.announce_foreign_member());
         if self.newest.1.level() < FormatLevel::NEWEST {

@@ -10,6 +10,7 @@ pub(super) mod certificates;
 mod clock;
 mod directories;
 pub(super) mod evictions;
+mod failover;
 mod features;
 mod files;
 mod gates;
