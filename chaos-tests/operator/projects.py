@@ -166,7 +166,7 @@ def careful(service: Service, project: Project, roles: list[str]) -> Service:
         service = replace(service, port="", guard="password" if service.guard == "labels" else service.guard)
     if service.store == "host":
         service = replace(service, snapshots="")
-    if service.snapshots == "failover" and not (service.site and service.store == "named"):
+    if service.snapshots == "failover" and service.store != "named":
         service = replace(service, snapshots="scheduled")
     return service
 

@@ -13,6 +13,10 @@ def has_volume(project: Project) -> bool:
     return project.services["db"].store != "host"
 
 
+def has_one_volume(project: Project) -> bool:
+    return has_volume(project) and project.services["db"].mount != "cache"
+
+
 def move(op: Operator, project: Project, target: str) -> bool:
     """Returns whether the move has done harm. It has no dry run, and announces that when it starts."""
     database = project.services["db"]
@@ -45,7 +49,7 @@ def move_volume(op: Operator) -> None:
 @weighted(3)
 def return_to_snapshot(op: Operator) -> None:
     """Takes a snapshot, and later imports it into the stopped database."""
-    project = op.project(lambda it: has_volume(it) and it.services["db"].mount != "cache")
+    project = op.project(has_one_volume)
     database = project.services["db"]
     rows = set(op.clients.acknowledged[database.key])
     op.terminal.must(f"shoal volumes snapshot {database.id}", project.name)
@@ -60,6 +64,60 @@ def return_to_snapshot(op: Operator) -> None:
     require(rows <= set(op.clients.rows(database.key)), Judge.DATA, "a snapshot lacks earlier rows", database.key)
     if not database.snapshots:
         op.terminal.must(f"shoal volumes delete-snapshot {snapshot}", project.name)
+
+
+def replace_data(op: Operator, project: Project, rows: set[str], line: str) -> None:
+    """Restores in place, to a point that has these rows."""
+    key = project.services["db"].key
+    op.judges.watch(1)
+    later = set(op.clients.acknowledged[key])
+    op.judges.replaceable |= project.keys
+    op.judges.excused.add(Harm(Kind.LOST, key))
+    op.terminal.must(line, project.name)
+    op.judges.service()
+    restored = set(op.clients.rows(key))
+    require(rows <= restored, Judge.DATA, "a restore point lacks earlier rows", key)
+    require(not later - rows or not later <= restored, Judge.TRUTH, "a restore has discarded nothing", key)
+
+
+@weighted(3)
+def restore_in_place(op: Operator) -> None:
+    project = op.project(has_one_volume)
+    database = project.services["db"]
+    rows = set(op.clients.acknowledged[database.key])
+    [taken] = json.loads(op.terminal.must(f"shoal volumes snapshot {database.id} -o json", project.name))["snapshots"]
+    line = f"shoal volumes restore {database.id} --at {taken['id']}"
+    op.refused(line, project.name)
+    op.judges.watch(2)
+    replace_data(op, project, rows, f"{line} --yes")
+    if not database.snapshots:
+        op.terminal.must(f"shoal volumes delete-snapshot {taken['id']}", project.name)
+
+
+@weighted(2)
+def restore_from_off_site(op: Operator) -> None:
+    """Rehearses, restores a copy beside the database, and then replaces its data."""
+    project = op.project(has_one_volume)
+    database, target = project.services["db"], op.fleet.directory / f"backups-{op.number}"
+    rows, copy = set(op.clients.acknowledged[database.key]), f"{project.name}/copy-{op.number}"
+    target.mkdir()
+    for line in f"shoal backup set {target}", "shoal backup run", "shoal backup restore --rehearse":
+        op.terminal.must(line)
+    points = op.terminal.read(f"shoal volumes restore-points {database.id}")["restore_points"]
+    point = next(it["id"] for it in reversed(points) if it["kind"] == "backup")
+    op.terminal.must(f"shoal volumes restore {database.id} --at {point} --into {copy}", project.name)
+    op.terminal.must(f"shoal volumes remove {copy}", project.name)
+    op.refused(f"shoal backup restore {database.id} --at {point}", project.name)
+    replace_data(op, project, rows, f"shoal backup restore {database.id} --replace")
+    op.terminal.must("shoal backup unset")
+
+
+@weighted(1)
+def acknowledge_losses(op: Operator) -> None:
+    database = op.project(lambda it: it.services["db"].snapshots == "failover").services["db"]
+    op.terminal.must(f"shoal volumes acknowledge {database.id}")
+    volumes = op.terminal.read(f"shoal status {database.id}")["service"]["volumes"]
+    require(not any(it["unacknowledged"] for it in volumes), Judge.TRUTH, "an acknowledged loss stays", volumes)
 
 
 @weighted(1)
