@@ -12,8 +12,19 @@ health = { command = "test -s data/log", interval = "1s" }
 snapshots.keep = 1
 "#;
 
-#[test]
-fn a_team_copies_its_own_volumes_and_no_others() {
+/// The subcommands that act on the current data.
+const VERBS: [&str; 8] = [
+    "snapshot",
+    "restore",
+    "restore --yes",
+    "acknowledge",
+    "export",
+    "import",
+    "move --cancel",
+    "move --to a",
+];
+
+fn with_teams() -> SecureCluster {
     let cluster = SecureCluster::start(1, 1);
     for team in ["shop", "blog"] {
         let file = format!(
@@ -29,6 +40,12 @@ fn a_team_copies_its_own_volumes_and_no_others() {
             &file,
         ]);
     }
+    cluster
+}
+
+#[test]
+fn a_team_copies_its_own_volumes_and_no_others() {
+    let cluster = with_teams();
     let expect = |team: &str, line: &str, wanted: &str| {
         let mut command = cluster.command(&Vec::from_iter(line.split(' ')));
         command.env("SHOAL_CONTEXT", cluster.path(&format!("{team}.toml")));
@@ -49,6 +66,18 @@ fn a_team_copies_its_own_volumes_and_no_others() {
         "moved /shop/",
     );
     shop("volumes restore shop/db", "are not lost");
+    shop("volumes restore-points shop", id);
+    shop("volumes restore shop/files --into blog/copy", "may not");
+    expect(
+        "blog",
+        "volumes restore shop/files --into blog/copy",
+        "exit status: 1",
+    );
+    expect("blog", "volumes restore-points -o json", "[]");
+    shop(
+        "volumes restore shop/files --into shop/copy",
+        "no service uses it",
+    );
     shop(
         &format!("volumes export shop/db a.tar --snapshot {id}"),
         "exported",
@@ -61,14 +90,7 @@ fn a_team_copies_its_own_volumes_and_no_others() {
     shop("volumes export shop/db", "started\n");
     shop("volumes import shop/db a.tar", "in the trash as");
 
-    for verb in [
-        "snapshot",
-        "restore",
-        "export",
-        "import",
-        "move --cancel",
-        "move --to a",
-    ] {
+    for verb in VERBS {
         expect("blog", &format!("volumes {verb} shop/files"), "may not");
     }
     for verb in ["delete-snapshot", "export shop/db --snapshot"] {

@@ -184,22 +184,23 @@ fn confirm_replacement(plan: &VolumeRestore, consent: Consent) -> Result<(), Fai
     let effect = format!(
         "this {restart}discards the writes since {since}, and moves the current data on {agent} to the trash"
     );
-    match consent {
-        Consent::Given => say(effect),
-        Consent::Ask => {
-            ask::need_terminal("a restore", &effect)?;
-            ask::ask(&format!("{effect}. To continue, type restore: "), "restore")?;
+    let flag = match consent {
+        Consent::Given => {
+            say(effect);
+            return Ok(());
         }
-        Consent::Withheld => {
-            let why = format!("agent {agent} has the current data, so nothing was restored");
-            return Err(Failure::new(
-                Exit::Failed,
-                why,
-                format!("pass --replace: {effect}"),
-            ));
+        Consent::Ask if io::stdin().is_terminal() => {
+            return ask::ask(&format!("{effect}. To continue, type restore: "), "restore");
         }
-    }
-    Ok(())
+        Consent::Ask => "--yes",
+        Consent::Withheld => "--replace",
+    };
+    // Scripts for earlier releases expect this status and code for volumes that are in use.
+    let why = format!("the volumes are not lost: agent {agent} has the current data");
+    Err(
+        Failure::new(Exit::Failed, why, format!("pass {flag}: {effect}"))
+            .with_code(ErrorCode::Conflict),
+    )
 }
 
 fn confirm_off(agent: &str, is_backup_command: bool) -> Result<(), Failure> {
