@@ -88,36 +88,44 @@ pub(crate) fn run(
             index,
             ..
         } => {
-            let name = name
-                .ok_or_else(|| Failure::new(Exit::Usage, "--at needs a service or a volume", ""))?;
-            let wanted = RestoreVolumes {
-                name,
-                index,
-                at,
-                skip_backups: skip,
-                ..RestoreVolumes::default()
-            };
-            return from_backup(
-                client,
-                form,
-                wanted,
-                if replace {
-                    Consent::Given
-                } else {
-                    Consent::Withheld
-                },
-            );
+            return restore_named(client, form, (name, index), (at, skip), replace);
         }
     };
+    report_settings(form, &document)
+}
+
+fn report_settings(form: OutputForm, document: &Value) -> Result<(), Failure> {
     let status: OffsiteStatus = parse_slow(document.clone())?;
     warn_of_mounts(&status);
     if let Some(error) = status.write_error.as_deref().map(printable) {
-        warn(
-            Code::NotBackedUp,
-            format!("a trial write to the target failed, so backups will fail too: {error}"),
-        );
+        let message =
+            format!("a trial write to the target failed, so backups will fail too: {error}");
+        warn(Code::NotBackedUp, message);
     }
-    confirm(form, &document, &(summary(&status) + "\n"))
+    confirm(form, document, &(summary(&status) + "\n"))
+}
+
+fn restore_named(
+    client: &Client,
+    form: OutputForm,
+    (name, index): (Option<String>, Option<u32>),
+    (at, skip_backups): (Option<String>, Option<usize>),
+    replaces: bool,
+) -> Result<(), Failure> {
+    let wanted = RestoreVolumes {
+        name: name
+            .ok_or_else(|| Failure::new(Exit::Usage, "--at needs a service or a volume", ""))?,
+        index,
+        at,
+        skip_backups,
+        ..RestoreVolumes::default()
+    };
+    let consent = if replaces {
+        Consent::Given
+    } else {
+        Consent::Withheld
+    };
+    from_backup(client, form, wanted, consent)
 }
 
 fn restore_lost(form: OutputForm, document: &Value) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use shoal_proxy::exposure::exposures;
 use shoal_serve_core::visibility::sees;
 use shoal_site::{Placement, coverage};
 use shoal_v1::sites::{SiteJob, SiteMember, SiteService, SiteStatus, SiteTask, Uncovered};
+use shoal_v1::volumes::LostWrites;
 
 /// A token with a prefix sees only the sites that have its work.
 pub(super) fn is_visible(sight: &Sight, site: &Site<'_>) -> bool {
@@ -185,10 +186,8 @@ fn service(
     (tasks.listed).sort_by(|a, b| (a.standby, &a.agent).cmp(&(b.standby, &b.agent)));
     let (policy, overridden) = (row.goal.spec.site(), state.services.override_of(id));
     let exposed = exposures(&row.spec).into_values();
-    let subjects = shoal_controllers::volumes::subjects(state, id.as_str());
-    let generations = Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
     let service = SiteService {
-        lost_writes: shoal_v1::volumes::LostWrites::unacknowledged(&generations),
+        lost_writes: lost_writes(state, id),
         service: id.to_string(),
         instances: tasks.placement.wanted,
         overridden: super::from_agent::describe_override(overridden, &mut tasks.listed),
@@ -198,6 +197,12 @@ fn service(
         tasks: tasks.listed,
     };
     (service, tasks.placement)
+}
+
+fn lost_writes(state: &State, id: &ServiceId) -> Vec<LostWrites> {
+    let subjects = shoal_controllers::volumes::subjects(state, id.as_str());
+    let generations = Vec::from_iter(subjects.iter().filter_map(|it| state.volume_generation(it)));
+    LostWrites::unacknowledged(&generations)
 }
 
 fn job(state: &State, site: &Site<'_>, name: &str, row: &JobRow) -> SiteJob {

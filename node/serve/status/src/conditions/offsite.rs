@@ -1,24 +1,25 @@
 //! The problems of off-site backups.
 
-use crate::conditions::{OFFSITE_DAMAGED, OFFSITE_FULL, OFFSITE_PAUSED, OFFSITE_STALE};
+use crate::conditions::{Condition, OFFSITE_DAMAGED, OFFSITE_FULL, OFFSITE_PAUSED, OFFSITE_STALE};
 use shoal_controllers::offsite::TargetRecord;
 use shoal_v1::status::{Problem, Severity};
 
 use super::{Inspector, problem};
 use crate::offsite::items;
 
+fn warning(condition: Condition, message: String, verb: &str) -> Problem {
+    problem(
+        Severity::Warning,
+        condition,
+        message,
+        format!("shoal backup {verb}"),
+    )
+}
+
 pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
     let (state, mut all) = (&inspector.view.state, Vec::new());
     let Some(target) = TargetRecord::of(&state.records) else {
         return all;
-    };
-    let warning = |condition, message: String, verb: &str| {
-        problem(
-            Severity::Warning,
-            condition,
-            message,
-            format!("shoal backup {verb}"),
-        )
     };
     if let Some(first) = target.damage.first() {
         all.push(warning(
