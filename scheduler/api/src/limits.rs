@@ -67,3 +67,6 @@ pub const NFS_EXPORT_BYTES: usize = 1024;
 
 /// Mount points that an agent advertises as attributes. The paths below further network mounts count as local. Ours.
 pub const ADVERTISED_MOUNTS: usize = 64;
+
+/// Unacknowledged periods of lost writes of a volume. More: the two oldest are merged.
+pub const LOST_PERIODS: usize = 8;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::limits::LOST_PERIODS;
 use crate::workload::site::Node;
 use crate::workload::volume::trash::OwnedVolume;
 use crate::{NodeId, named};
@@ -40,9 +41,6 @@ pub struct VolumeGeneration {
     #[prost(message, repeated, tag = "9")]
     pub unacknowledged: Vec<Loss>,
 }
-
-/// The most entries of [`VolumeGeneration::unacknowledged`]. A further one merges the two oldest.
-pub const LOST_PERIODS: usize = 8;
 
 /// The writes that a restored copy lacks. Times are in seconds since 1970.
 #[derive(Clone, PartialEq, Eq, prost::Message)]
