@@ -13,7 +13,7 @@ use crate::index::Link;
 use crate::world::{Comparison, Edit, World};
 
 /// The fewest masters, and the fewest agents, for a failover outside a site.
-const FAILOVER_MASTERS: u32 = 3;
+const FAILOVER_MASTERS: usize = 3;
 const FAILOVER_AGENTS: usize = 2;
 
 fn majority(site: Option<&str>, remaining: usize, total: usize) -> Majority {
@@ -112,10 +112,15 @@ pub(super) fn new_lease(world: &World<'_>, edit: &Edit<'_>) -> Option<Warning> {
         .supervision()
         .lease
         .filter(|_| old.is_none_or(|it| it.supervision().lease.is_none()))?;
-    let (masters, agents) = (of_masters(world).total, world.agents().count());
+    // A master that has just joined votes within seconds.
+    let members = &world.context.view.membership;
+    let (masters, agents) = (
+        members.voters.len() + members.learners.len(),
+        world.agents().count(),
+    );
     let finding = if masters < FAILOVER_MASTERS || agents < FAILOVER_AGENTS {
         let message = format!(
-            "{id}: `snapshots.failover` needs {FAILOVER_MASTERS} masters and {FAILOVER_AGENTS} agents, and the cluster has {masters} and {agents}"
+            "`snapshots.failover` of {id} needs {FAILOVER_MASTERS} masters and {FAILOVER_AGENTS} agents, and the cluster has {masters} and {agents}"
         );
         Warning::refusal(Code::CannotStart, message).with_remedy("add machines, or remove the key")
     } else {

@@ -231,6 +231,36 @@ fn a_site_fails_a_volume_over_with_a_snapshot_and_a_majority() {
 }
 
 #[test]
+fn a_failover_outside_sites_needs_three_masters_and_stops_without_them() {
+    let mut cluster = Cluster::new(&["a", "b", "c"]);
+    let db = service(
+        "db",
+        &format!("{VOLUME}\nsnapshots = {{ every = '1h', failover = true }}"),
+    );
+    assert_eq!(cluster.plan(&db), ["Refusal CannotStart /db"]);
+    cluster.apply(&db);
+    assert!(cluster.plan(&db).is_empty());
+    let home = cluster.agents_of("/db").remove(0);
+    let other = if home == "a" { "b" } else { "a" };
+    cluster.snapshot("/data", other, 5);
+    assert!(
+        cluster
+            .without(&home, Exit::Outage)
+            .contains(&"Note InstancesMove /db".to_owned())
+    );
+    let mut departure = cluster.departure(&[], Exit::Outage);
+    departure.nodes.insert(NodeId(1));
+    let change = Change {
+        departure: Some(departure),
+        ..Change::default()
+    };
+    assert_eq!(
+        cluster.of(&change),
+        ["Warning ServiceStops /db", "Warning MajorityLost"]
+    );
+}
+
+#[test]
 fn nothing_moves_without_a_majority_of_masters() {
     let mut cluster = Cluster::new(&["a", "b"]);
     cluster.apply(&service("web", ""));
