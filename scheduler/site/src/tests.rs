@@ -129,7 +129,9 @@ impl Net {
                 Output::Note { to, bytes } => {
                     assert!(bytes.len() <= limits::DATAGRAM_BYTES);
                     self.datagrams += 1;
-                    let to = self.nodes.iter().position(|node| *node == to).unwrap();
+                    let Some(to) = self.nodes.iter().position(|node| *node == to) else {
+                        continue;
+                    };
                     if !self.cut.contains(&(at, to)) {
                         let from = self.nodes[at];
                         self.step(to, Input::Note { from, bytes });
@@ -375,6 +377,25 @@ fn old_notes_and_those_of_other_nodes_are_ignored() {
         let bytes = Bytes::from_static(b"\xff\xff");
         net.step(0, Input::Note { from, bytes });
         assert_eq!(net.routes(0), ["one", routed].into());
+    }
+}
+
+#[test]
+fn a_member_learns_of_its_removal_only_from_a_newer_plan_of_its_site() {
+    for (site, index, is_removed) in [("", 2, true), ("", 0, false), ("other", 2, false)] {
+        let mut net = Net::new(&[&["one"], &["two"]]);
+        let mut plan = Plan::clone(&net.plan(index, 2));
+        (plan.site, plan.members) = (site.to_owned(), plan.members[..1].to_vec());
+        net.boot(0, Arc::new(plan));
+        net.pass(3);
+        let knows = |net: &Net| {
+            net.sites[1]
+                .volumes()
+                .is_removed(net.sites[1].plan().unwrap())
+        };
+        assert_eq!(knows(&net), is_removed, "{site} {index}");
+        net.step(1, Input::Plan(net.plan(3, 2)));
+        assert!(!knows(&net));
     }
 }
 
