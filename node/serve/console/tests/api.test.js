@@ -156,6 +156,9 @@ apiTest("the changes of a service and its volume", plainCluster, async (cluster)
   await cluster.get("volumes/export?name=api-db");
   await cluster.request("PUT", "volumes/import?name=api-db&dry_run=true");
   const [snapshot] = (await cluster.post("volumes/snapshot", { name: "api-db" })).snapshots;
+  assert.equal((await cluster.get("volumes/restore-points?name=api-db")).restore_points[0].id, snapshot.id);
+  assert.equal((await cluster.get("volumes/contents?name=api-db")).point.id, snapshot.id);
+  assert.deepEqual((await cluster.post("volumes/acknowledge", { name: "api-db" })).acknowledged, []);
   await cluster.request("DELETE", `volumes/snapshots/${snapshot.id}`);
   await cluster.post("volumes/move", { name: "api-db", to: snapshot.agent });
   await cluster.until("volumes/transfers?name=api-db", ({ transfers }) => transfers[0].phase === "done");
@@ -257,6 +260,7 @@ apiTest("off-site backups to a directory", secureCluster, async (cluster) => {
   assert.ok(items.find(({ name }) => name === "ledger").taken);
   assert.deepEqual(damage, []);
   assert.deepEqual((await cluster.post("offsite/restore", {})).items, []);
+  assert.ok((await cluster.post("volumes/rehearse", {})).items.every(({ error }) => !error));
   await cluster.post("offsite/unset");
   rmSync(location, { recursive: true });
 });

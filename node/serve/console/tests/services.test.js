@@ -82,7 +82,7 @@ browserTest("the editor plans a Compose file and shows its warnings", async ({ p
   await editor.fill("");
 });
 
-browserTest("a volume gets a snapshot and moves", async ({ page, cluster, open, checkViews }) => {
+browserTest("a volume gets a snapshot, moves and is restored", async ({ page, cluster, open, checkViews }) => {
   const db = { command: WORKING, cpus: 0.01, memory: "32MiB", volumes: [{ path: "data", size: "16MiB" }] };
   const { deployment } = await cluster.post("apply", { service: { moved: db } });
   await cluster.until(`deployments/${deployment}`, ({ state }) => state !== "running");
@@ -94,6 +94,11 @@ browserTest("a volume gets a snapshot and moves", async ({ page, cluster, open, 
   await page.getByLabel("Target agent").press("Enter");
   await page.getByRole("table", { name: "Moves and restores" }).getByText("done").waitFor();
   await page.getByRole("table", { name: "Snapshots" }).getByText(snapshots[0].id).waitFor();
+  await page.getByRole("button", { name: "Restore", exact: true }).click();
+  await page.getByRole("dialog").getByText("This discards the writes to /moved #0").waitFor();
+  await page.getByRole("dialog").getByRole("button", { name: "Restore" }).click();
+  const restored = page.getByRole("table", { name: "Moves and restores" }).getByRole("row", { name: `snapshot ${snapshots[0].id}` });
+  await restored.getByText("done").waitFor();
   await checkViews();
   await cluster.post("services/moved/stop", { force: true });
 });
