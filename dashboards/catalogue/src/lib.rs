@@ -216,7 +216,7 @@ catalogue! {
     NETWORK_ADDRESSES_USED = Kind::Gauge, "shoal_private_network_used_ratio", ["pool"],
         "The used share of the fullest address range of private networks, by pool: agents or services.";
     VOLUME_COPIES = Kind::Counter, "shoal_volume_copies_total", ["kind", "result"],
-        "Copies of volumes that this node directed, by kind (transfer, snapshot, import or edit) and result (ok or failed). The kind inventory counts the lists of snapshots from agents.";
+        "Copies of volumes that this node directed, by kind (transfer, snapshot, import, edit, rehearsal or failover) and result (ok or failed). The kind inventory counts the lists of snapshots from agents.";
     VOLUME_COPY_BYTES = Kind::Counter, "shoal_volume_copy_bytes_total", ["route"],
         "Bytes of volume copies, by route: direct (received by this agent) or relayed (by this master).";
     VOLUME_FROZEN = Kind::Gauge, "shoal_volume_snapshot_frozen_seconds", [],

@@ -22,7 +22,14 @@ use crate::limits::{VOLUME_PREFETCH, VOLUME_PROGRESS};
 /// Runs until it is dropped.
 pub async fn run_transfers(driver: Driver, api: Arc<Api>) {
     counter(&catalogue::VOLUME_COPY_BYTES, &["relayed"]).increment(0);
-    for kind in ["transfer", "snapshot", "import", "edit", "rehearsal"] {
+    for kind in [
+        "transfer",
+        "snapshot",
+        "import",
+        "edit",
+        "rehearsal",
+        "failover",
+    ] {
         for result in ["ok", "failed"] {
             counter(&catalogue::VOLUME_COPIES, &[kind, result]).increment(0);
         }
@@ -41,6 +48,9 @@ pub async fn run_transfers(driver: Driver, api: Arc<Api>) {
             Effect::Abort(id) => passes.remove(&id),
             Effect::Ended(it) => {
                 let phase = it.phase().as_str();
+                if it.loss.is_some() {
+                    count("failover", &it.error.as_ref().map_or(Ok(()), Err));
+                }
                 tracing::info!(
                     name = it.name,
                     phase,
