@@ -26,6 +26,8 @@ from testbed import check, request, spawn, step, until, workspace
 MINIO = "127.0.0.1:9000"
 ACCESS_KEY, SECRET_KEY = "shoal-test", "shoal-test-secret"
 CREDENTIALS = {"AWS_ACCESS_KEY_ID": ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": SECRET_KEY}
+MINIO_SETTINGS = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
+MINIO_SETTINGS |= {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, "MINIO_CI_CD": "on"}
 PAGE_OBJECTS = 2
 
 SERVICES = """[service."shop/db"]
@@ -50,19 +52,18 @@ class Bucket:
 
     def __init__(self, directory: Path, address: str = LAN_ADDRESS) -> None:
         (directory / "minio/backups").mkdir(parents=True)
-        settings = {f"MINIO_{name}": "off" for name in ("UPDATE", "BROWSER", "CALLHOME_ENABLE")}
-        settings |= {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY, "MINIO_CI_CD": "on"}
         self._environment = {"PATH": os.environ["PATH"], "HOME": str(directory)}
         command = ["minio", "server", "--address", MINIO, str(directory / "minio")]
-        self._minio = spawn(command, directory / "minio.log", self._environment | settings)
+        self._minio = spawn(command, directory / "minio.log", self._environment | MINIO_SETTINGS)
         until("MinIO is ready", lambda: request(http.client.HTTPConnection(MINIO), "GET", "/minio/health/cluster") == b"")
         self.requests = self.pages = 0
         # Each PUT and DELETE.
         self.writes: list[str] = []
         # Every Nth request fails: alternately with 503, and with a truncated response after it took effect.
         self.fail_every = 0
-        # The next object whose path contains this is stored with a wrong byte.
+        # The next object whose path contains this has a wrong byte from then on.
         self.damage = ""
+        self._damaged = ""
         serve = self._serve
 
         class Handler(BaseHTTPRequestHandler):
@@ -76,7 +77,7 @@ class Bucket:
         threading.Thread(target=self._proxy.serve_forever, daemon=True).start()
 
     def _serve(self, client: BaseHTTPRequestHandler) -> None:
-        body, path = bytearray(client.rfile.read(int(client.headers["content-length"] or 0))), client.path.split("?")[0]
+        body, path = client.rfile.read(int(client.headers["content-length"] or 0)), client.path.split("?")[0]
         self.requests += 1
         fails = self.fail_every > 0 and self.requests % self.fail_every == 0
         if fails and self.requests // self.fail_every % 2:
@@ -86,11 +87,14 @@ class Bucket:
         if client.command != "GET":
             self.writes.append(f"{client.command} {path}")
         if body and self.damage and self.damage in path:
-            body[20], self.damage = body[20] ^ 1, ""
+            self._damaged, self.damage = path, ""
         with closing(http.client.HTTPConnection(MINIO)) as minio:
             minio.request(client.command, client.path, body or None, dict(client.headers))
             response = minio.getresponse()
             answer = response.read()
+        offset = 20 - int(re.findall(r"\d+", client.headers["range"] or "0")[0])
+        if path == self._damaged and response.status < 300 and 0 <= offset < len(answer):
+            answer = answer[:offset] + bytes([answer[offset] ^ 1]) + answer[offset + 1 :]
         if "list-type=2" in client.path:
             answer = self._first_page(answer)
         client.send_response_only(response.status)

@@ -1,6 +1,7 @@
 """Moves, snapshots and restores PostgreSQL under load. Each step ends with a check of all data."""
 
 import argparse
+import functools
 import json
 import os
 import signal
@@ -156,8 +157,32 @@ def restores(cluster: Database, load: Load) -> None:
         load.verify(started)
 
 
+def replacements(cluster: Database, load: Load) -> None:
+    """Restores a dropped table in place, while the volume's agent, the snapshot's or the leader is killed."""
+    for victim, phase in [("", ""), ("home", "copying"), ("home", "finishing"), ("holder", "copying"), ("leader", "finishing")]:
+        until("the cluster is healthy", lambda: not cluster.conditions(), 180)
+        query("create table if not exists accident as select 1 as id")
+        taken, home = snapshot(cluster, load), cluster.home()
+        holder, leader = cluster.get("volumes/snapshots")["snapshots"][-1]["agent"], cluster.get("status")["nodes"]["leader"]
+        query("drop table accident")
+        started = time.monotonic()
+        cluster.run(f"volumes restore {DB} --yes --detach")
+        if node := {"home": home, "holder": holder, "leader": leader}.get(victim):
+            until(f"the restore is {phase}", functools.partial(cluster.is_in_phase, phase), 600, 0.02, tolerate=())
+            cluster.kill(node)
+            cluster.start_node(node)
+        until("the restore ends", lambda: cluster.transfer()["ended"], 600)
+        check(cluster.transfer()["phase"] == "done", f"the restore did not complete: {cluster.transfer()}")
+        load.forget_after(taken)
+        load.verify(started)
+        check(query("select id from accident") == "1" and cluster.home() == home, "the table is not back in its place")
+        cluster.expect_trash(home)
+        fault = f", {victim} killed while {phase}" if victim else ""
+        print(f"restore in place{fault}: stopped for {cluster.transfer()['stopped_ms']} ms")
+
+
 def main() -> None:
-    steps = {step.__name__: step for step in [moves, kills, schedule, archives, restores]}
+    steps = {step.__name__: step for step in [moves, kills, schedule, archives, replacements, restores]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("shoal", type=Path)
     parser.add_argument("--scale", type=int, default=5, help="pgbench's scale factor")
