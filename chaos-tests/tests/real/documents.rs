@@ -76,6 +76,7 @@ documents! {
     migrate: "docs/how-to/migrate.md",
     migrate_to_tls: "docs/how-to/migrate-to-tls.md",
     move_volumes: "docs/how-to/move-volumes.md",
+    restore: "docs/how-to/restore.md",
     notifications: "docs/how-to/notifications.md",
     placement: "docs/how-to/placement.md",
     production: "docs/how-to/production.md",
