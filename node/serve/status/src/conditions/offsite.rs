@@ -27,7 +27,9 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
             format!("the off-site backups failed their verification: {first}"),
             "verify --repair",
         ));
-    } else if let Some(error) = &target.prune_error {
+    } else if let Some(error) = &target.prune_error
+        && !target.is_paused(state.incarnation())
+    {
         all.push(warning(
             OFFSITE_DAMAGED,
             format!("cannot prune the off-site backups: {error}"),

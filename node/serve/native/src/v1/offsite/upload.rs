@@ -37,8 +37,10 @@ pub(super) fn run(session: &Session, job: Job) -> io::Result<()> {
     }
     let has_new = back_up(session, job, job == Job::Retry)?;
     let (mut prune_error, mut is_full) = (session.target.prune_error.clone(), session.take_full());
-    // A repair must not expire the backups that may be the last intact ones.
-    if (has_new || is_full) && job != Job::Repair {
+    if job == Job::Repair {
+        // A repair must not expire the backups that may be the last intact ones. It removes the damage that stopped a pruning.
+        prune_error = None;
+    } else if has_new || is_full {
         let mut pruned = prune(session, is_full);
         if session.take_full() && !is_full {
             pruned = prune(session, true);
