@@ -87,8 +87,9 @@ impl Exclusive {
     ) -> Draft {
         let deadline = self.deadlines.remove(task);
         let has_expired = deadline.is_some_and(|it| it <= io.now + LEASE_GRACE);
-        // As an interruption, it restarts under every restart policy, also if the process exited with 0.
-        if has_expired
+        // As an interruption, it restarts under every restart policy, also if the process exited with 0. An agent
+        // that has restarted knows no deadline, and the keeper may have enforced one meanwhile.
+        if (has_expired || deadline.is_none() && !end.is_interruption())
             && end.state() != TaskState::Killed
             && store[task].spec().supervision().lease.is_some()
         {
