@@ -232,7 +232,7 @@ def lose_everything(cluster: Cluster, site: Site, bucket: Bucket, key: str) -> N
     check(empty_starts(site) == 0, "a service started without its data")
     cluster.shoal("backup", "verify")
     check(cluster.attempt("backup", "run").returncode and not bucket.writes, "the restored cluster writes to the target")
-    check(conditions(cluster) == {"offsite_paused"}, "status hides the pause")
+    check(conditions(cluster) == {"offsite_paused"}, f"status does not show only the pause: {cluster.attempt('status').stdout}")
     cluster.shoal("backup", "resume")
     cluster.shoal("backup", "run")
 

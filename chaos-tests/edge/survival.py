@@ -1,4 +1,4 @@
-"""PostgreSQL under load on three ordinary hosts: a power cut, a partition, lost masters, and a dropped table.
+"""PostgreSQL under load on three ordinary hosts: a power cut, a partition, lost masters, a reboot and a dropped table.
 
 Usage: survival.py SHOAL. Needs root, PostgreSQL and MinIO.
 """
@@ -6,6 +6,7 @@ Usage: survival.py SHOAL. Needs root, PostgreSQL and MinIO.
 import contextlib
 import itertools
 import json
+import signal
 import sys
 import threading
 import time
@@ -154,13 +155,25 @@ class Till:
         others = [it for it in self.running if it not in self.writers()]
         plan = self.cluster.attempt("plan", *(word for it in others for word in ("--lose", it.name))).stdout
         check("its lease for `snapshots.failover` expires" in plan, f"the plan hides the stop: {plan}")
-        for host in others:
-            host.stop_node()
-        until("the lease ends", lambda: not self.writers(), 40)
-        for host in others:
-            host.start_node()
-        self.settle("volume_diverged", "volume_writes_lost")
-        check(not self.take_lost(), "sales are lost")
+        for stopped in others, self.running:
+            for host in stopped:
+                host.stop_node()
+            until("the lease ends", lambda: not self.writers(), 40)
+            for host in stopped:
+                host.start_node()
+            self.settle("volume_diverged", "volume_writes_lost")
+            check(not self.take_lost(), "sales are lost")
+
+    def reboot(self) -> None:
+        step("an orderly reboot that outlasts the lease loses nothing")
+        (host,) = self.writers()
+        host.stop_node(signal.SIGPWR)
+        host.power_off()
+        time.sleep(50)
+        host.power_on()
+        host.start_node()
+        self.sells()
+        check(self.writers() == [host] and not self.take_lost(), "the database has failed over")
 
     def drop_table(self, bucket: Bucket) -> None:
         step("a dropped table returns from the off-site backup, and yesterday's copy runs beside it")
@@ -196,6 +209,7 @@ def main() -> None:
             till.lose_host()
             till.partition()
             till.lose_majority()
+            till.reboot()
             till.drop_table(bucket)
         finally:
             till.stopped.set()

@@ -69,7 +69,7 @@ class Operator:
         return {it.key for it in self.clients.facts.processes if it.machine is machine}
 
     def expect(self, projects: Projects, meanwhile: Projects | None = None) -> None:
-        """Tells the clients what to use. While `meanwhile` may still run, only what both protect counts as protected."""
+        """Sets what the clients use. While `meanwhile` may still run, only what both protect counts as protected."""
         still_open = {it.key for own in (meanwhile or {}).values() for it in own.servers() if not it.is_protected}
         self.clients.protected = [it for own in projects.values() for it in own.servers() if it.is_protected and it.key not in still_open]
         self.clients.projects = projects

@@ -1,4 +1,4 @@
-//! A database that fails over without a site, and an operator who restores it in place and acknowledges its losses.
+//! A database that fails over without a site, its restores in place, and the acknowledgement of its losses.
 
 use serde_json::json;
 use shoal_api::task::Assignment;
