@@ -95,6 +95,8 @@ class Judges:
             tested = {it for facts in seen for it in facts.tested} | {Harm(Kind.EXPOSED, it.key) for it in protected}
             tested |= {Harm(kind, key) for key, rows in self.clients.acknowledged.items() if rows for kind in (Kind.LOST, Kind.WRITERS)}
             occurred = {*exposed, *self.clients.incidents, *(it for facts in seen for it in facts.failing)}
+            # A route that serves nobody cannot show whether it is protected.
+            tested -= {Harm(Kind.EXPOSED, it.service) for it in seen[-1].failing if it.kind == Kind.ROUTE}
             if pending := [it for it in pending if it.is_refuted(tested, occurred)]:
                 require(time.monotonic() < deadline, Judge.TRUTH, "an announced harm does not occur", pending[0].text)
                 self.watch(POLL_SECONDS)
