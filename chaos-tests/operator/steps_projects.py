@@ -122,6 +122,8 @@ def release_canary(op: Operator) -> None:
     require(releases.count(op.number) == 1, Judge.TRUTH, "a release has another number of canaries", releases)
     op.judges.excused.clear()
     op.change(f"shoal promote {web.id}", new, spares=project.keys - {web.key, f"{project.name}/sidecar"})
+    # The flag stays in the stored definition, where it would also pause a restart.
+    op.change(op.write(new), new, spares={web.key})
 
 
 @weighted(5)
