@@ -32,11 +32,10 @@ pub async fn run(me: Identity, addresses: watch::Receiver<Vec<HostPort>>, window
         me,
         addresses,
         trash: window.trash.clone(),
-        stamp: InventoryStamp::default(),
-        quiet_ticks: INVENTORY_SETTLE_TICKS,
+        pace: Pace::default(),
     };
     // Most agents of a large cluster never have anything to report.
-    while window.info.site().is_none() && reporter.trash.inventory.stamp() == reporter.stamp {
+    while window.info.site().is_none() && reporter.trash.inventory.stamp() == reporter.pace.stamp {
         sleep_until(next_tick(INVENTORY_TICK)).await;
     }
     loop {
@@ -61,9 +60,34 @@ struct Reporter {
     me: Identity,
     addresses: watch::Receiver<Vec<HostPort>>,
     trash: VolumeTrash,
+    pace: Pace,
+}
+
+/// Decides when to read the disk again.
+#[derive(Default)]
+struct Pace {
+    /// The stamp of the latest listing.
     stamp: InventoryStamp,
-    /// Since the stamp last changed.
-    quiet_ticks: u32,
+    /// The ticks since the stamp last changed, until it has settled.
+    quiet_ticks: Option<u32>,
+}
+
+impl Pace {
+    /// Every listing must record its stamp. Otherwise a return to the previous stamp would go unnoticed.
+    fn record(&mut self, stamp: InventoryStamp) {
+        if stamp != self.stamp {
+            (self.stamp, self.quiet_ticks) = (stamp, Some(0));
+        }
+    }
+
+    /// Whether a listing is due. A trash entry gets its data some time after its directory appears.
+    fn tick(&mut self, stamp: InventoryStamp) -> bool {
+        self.record(stamp);
+        self.quiet_ticks = (self.quiet_ticks)
+            .filter(|it| *it < INVENTORY_SETTLE_TICKS)
+            .map(|it| it + 1);
+        self.quiet_ticks.is_some_and(u32::is_power_of_two)
+    }
 }
 
 impl Reporter {
@@ -121,16 +145,7 @@ impl Reporter {
     async fn changed(&mut self, known: &Inventory) -> Inventory {
         loop {
             sleep_until(next_tick(INVENTORY_TICK)).await;
-            let stamp = self.trash.inventory.stamp();
-            if stamp != self.stamp {
-                (self.stamp, self.quiet_ticks) = (stamp, 0);
-            }
-            if self.quiet_ticks == INVENTORY_SETTLE_TICKS {
-                continue;
-            }
-            self.quiet_ticks += 1;
-            // A trash entry gets its data some time after its directory appears.
-            if self.quiet_ticks.is_power_of_two() {
+            if self.pace.tick(self.trash.inventory.stamp()) {
                 match self.list().await {
                     Ok(current) if current != *known => return current,
                     Ok(_) => {}
@@ -140,13 +155,14 @@ impl Reporter {
         }
     }
 
-    async fn list(&self) -> io::Result<Inventory> {
-        let trash = self.trash.clone();
-        spawn_blocking(move || list(&trash)).await?
+    async fn list(&mut self) -> io::Result<Inventory> {
+        let (trash, stamp) = (self.trash.clone(), self.trash.inventory.stamp());
+        self.pace.record(stamp.clone());
+        spawn_blocking(move || list(&trash, stamp)).await?
     }
 }
 
-fn list(trash: &VolumeTrash) -> io::Result<Inventory> {
+fn list(trash: &VolumeTrash, stamp: InventoryStamp) -> io::Result<Inventory> {
     let entries = trash.store.list()?.into_iter();
     let trash_limit = approached_limit(entries.as_slice());
     let diverged = entries.filter(|it| it.reason == Reason::Diverged);
@@ -161,7 +177,7 @@ fn list(trash: &VolumeTrash) -> io::Result<Inventory> {
         removed: Vec::new(),
         notices: Some(Notices {
             diverged: diverged.map(|it| (it.id, it.service)).collect(),
-            failures: trash.inventory.stamp().failures,
+            failures: stamp.failures,
             trash_limit,
         }),
     })
@@ -190,6 +206,16 @@ fn describe(snapshot: Snapshot) -> (String, HeldSnapshot) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_that_only_a_prompted_listing_saw_is_cleared() {
+        let (mut pace, mut failing) = (Pace::default(), InventoryStamp::default());
+        assert!(!pace.tick(InventoryStamp::default()));
+        failing.failures.entry("db".to_owned()).or_default();
+        pace.record(failing);
+        let listings = (0..1000).filter(|_| pace.tick(InventoryStamp::default()));
+        assert_eq!(listings.count(), 7);
+    }
 
     #[test]
     fn a_trash_is_reported_from_9000_entries_that_expire() {
