@@ -242,7 +242,7 @@ fn unacknowledged_losses(inspector: &Inspector<'_>, subject: &Subject) -> Option
     let (name, index) = name_of(state, subject).filter(|_| !all.is_empty())?;
     let seconds: u64 = all.iter().map(|it| it.until.saturating_sub(it.from)).sum();
     let message = format!(
-        "{name} has lost up to {seconds}s of writes in earlier failovers, and nobody has acknowledged that"
+        "{name} has lost up to {seconds}s of writes in earlier failovers, and the loss is not acknowledged"
     );
     let index = index.map(|it| format!(" --index {it}")).unwrap_or_default();
     let next = format!("shoal volumes acknowledge {name}{index}");

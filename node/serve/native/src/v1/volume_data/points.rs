@@ -61,7 +61,7 @@ impl Among {
 }
 
 impl At {
-    /// Without a text, it selects the newest point. A time without an offset is in UTC.
+    /// An empty selector chooses the newest point. A time without an offset is in UTC.
     pub fn parse(text: Option<&str>, now: u64) -> Result<At, Box<Reply>> {
         let Some(text) = text else {
             return Ok(At::Time(u64::MAX));
