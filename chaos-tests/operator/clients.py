@@ -233,6 +233,10 @@ class Clients:
             # The pod's health check uses this path, so a pod in which it fails gets no clients.
             if harm.client.endswith("/sidecar") and services[role].has_check:
                 continue
+            # Neither the file nor a proxy has this port, and the connection never leaves the machine's loopback interface.
+            is_undeclared = (projects[name].form, projects[name].network) == ("compose", "host") and not services[role].has_check
+            if is_undeclared and services[role].flaw == "wrong_port":
+                continue
             roles = [role, *harm.client.split("/")[1:], *["auth"] * (services[role].guard == "forward")]
             involved = [services["web" if it == "sidecar" else it] for it in roles if it in services]
             machines = [machine for it in involved for machine in self._last_machines.get(it.key, [])]
