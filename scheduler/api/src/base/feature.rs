@@ -166,6 +166,16 @@ pub enum Feature {
     LostWrites,
     /// Masters grant the lease of a service with failover outside sites.
     MasterLeases,
+    /// The PROXY protocol, unknown clients and the default certificate of the ingress.
+    LoadBalancers,
+    /// Path patterns, priorities, rewrites and closed routes, and Traefik's labels.
+    RouteRules,
+    /// Wildcards that reserve their names.
+    ReservedWildcards,
+    /// A second client, UserInfo and the email settings of a sign-on provider.
+    ProviderOptions,
+    /// Renewal information, external account binding and DNS-01 through a CNAME.
+    AcmeExtensions,
 }
 
 impl Feature {
