@@ -137,6 +137,14 @@ def console(cluster: BaseCluster, provider: Provider, browser: Browser) -> None:
     browser.read("Sign out")
 
 
+def userinfo(cluster: BaseCluster, provider: Provider, browser: Browser) -> None:
+    step("groups that only the UserInfo endpoint has count after --userinfo")
+    with provider.altering({"groups": None}):
+        browser.sign_in(console_url(cluster), "bob", "`?groups`? is missing", cluster.directory / "refused.png")
+        provider.register("--userinfo")
+        browser.sign_in(console_url(cluster), "bob")
+
+
 def provider_changes(cluster: BaseCluster, provider: Provider, browser: Browser) -> None:
     step("after a key rotation, the new key is accepted and the old one is not")
     user, old = Workstation(cluster, "rotation"), provider.pipeline_token()
@@ -172,6 +180,7 @@ def main() -> None:
         admin_context(cluster, provider)
         command_line(cluster, browser)
         console(cluster, provider, browser)
+        userinfo(cluster, provider, browser)
         provider_changes(cluster, provider, browser)
     step("passed")
 

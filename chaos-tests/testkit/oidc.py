@@ -42,7 +42,7 @@ def console_url(cluster: BaseCluster) -> str:
 class Provider:
     """npm's oidc-provider over HTTPS, called `corp`. It also signs the ID tokens of pipelines."""
 
-    def __init__(self, cluster: BaseCluster) -> None:
+    def __init__(self, cluster: BaseCluster, *other_redirects: str) -> None:
         host = LAN_ADDRESS if isinstance(cluster, Cluster) else "127.0.0.2"
         self.cluster, self.address, self.directory = cluster, f"{host}:9443", cluster.directory / "provider"
         self.issuer = f"https://{self.address}"
@@ -55,7 +55,7 @@ class Provider:
         )
         # These characters must be encoded in the Authorization header.
         secret = f"{uuid.uuid4()}+/:%"
-        redirects = [f"https://{it}/" for it in cluster.endpoints().values()] + ["http://127.0.0.1:8250/callback"]
+        redirects = [f"https://{it}/" for it in cluster.endpoints().values()] + ["http://127.0.0.1:8250/callback", *other_redirects]
         client = {"client_id": "shoal", "client_secret": secret, "redirect_uris": redirects}
         settings = {"tools": str(TOOLS), "issuer": self.issuer, "client": client, "people": PEOPLE}
         (self.directory / "settings.json").write_text(json.dumps(settings))
@@ -93,9 +93,9 @@ class Provider:
         self._openssl("genrsa -out signing.key 2048")
         self.start()
 
-    def register(self) -> None:
+    def register(self, *flags: str) -> None:
         files = [f"--issuer-ca={self.directory}/ca.pem", f"--client-secret-file={self.directory}/secret"]
-        self.cluster.shoal("sso", "provider", "set", "corp", f"--issuer={self.issuer}", "--client-id=shoal", *files)
+        self.cluster.shoal("sso", "provider", "set", "corp", f"--issuer={self.issuer}", "--client-id=shoal", *files, *flags)
 
     def rule(self, name: str, *flags: str) -> None:
         self.cluster.shoal("sso", "rule", "set", name, "--provider=corp", *flags)

@@ -53,6 +53,10 @@ pub(super) const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["team", "hostnames"], &["shoal team hostnames"]),
     (&["team", "release"], &["shoal team release example.org"]),
     (
+        &["sso", "rule", "test"],
+        &[r#"shoal sso rule test --provider corp --claims '{"sub":"1","groups":["shop"]}'"#],
+    ),
+    (
         &["sso", "provider", "set"],
         &[
             "shoal sso provider set corp --issuer https://id.example.org --client-id shoal",

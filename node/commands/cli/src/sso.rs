@@ -8,8 +8,8 @@ use clap::{Args, Subcommand};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_v1::sso::{
-    ProviderChange, SETTINGS_PATH, SsoChanged, SsoProvider, SsoRule, SsoSettings, provider_path,
-    rule_path,
+    ProviderChange, RuleTest, RuleTestResult, SETTINGS_PATH, SsoChanged, SsoProvider, SsoRule,
+    SsoSettings, provider_path, rule_path,
 };
 
 use crate::flags::ago;
@@ -17,6 +17,8 @@ use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, report};
 use crate::response::{read, to_json};
 use crate::tokens::PermissionFlags;
+
+type Claims = serde_json::Map<String, serde_json::Value>;
 
 /// `shoal sso`.
 #[derive(Clone, Debug, Subcommand)]
@@ -50,6 +52,18 @@ pub enum RuleCommand {
     Set(Box<RuleFlags>),
     /// List the rules.
     List,
+    /// Show which rules match some claims. Exits with 1 if none does.
+    Test {
+        /// The provider whose rules are tested.
+        #[arg(long, value_name = "NAME")]
+        provider: String,
+        /// A JSON object, as `shoal audit --refused` shows it for a refused sign-in.
+        #[arg(long, value_name = "JSON", value_parser = |it: &str| serde_json::from_str::<Claims>(it))]
+        claims: Claims,
+        /// Test the rules for pipelines.
+        #[arg(long)]
+        pipeline: bool,
+    },
     /// Remove a rule, and revoke its tokens.
     Remove {
         /// The rule's name.
@@ -80,6 +94,24 @@ pub struct ProviderFlags {
     /// The claim that names a person. Choose one that people cannot edit [default: a verified email, or sub]
     #[arg(long, value_name = "CLAIM", requires = "client_id")]
     name_claim: Option<String>,
+    /// A scope to request besides the others, such as groups. Repeatable.
+    #[arg(long, value_name = "SCOPE", requires = "client_id")]
+    add_scope: Vec<String>,
+    /// Another client for the device flow of `shoal login`, or the same one without its secret.
+    #[arg(long, value_name = "ID", requires = "client_id")]
+    cli_client_id: Option<String>,
+    /// A file with that client's secret.
+    #[arg(long, value_name = "FILE", requires = "cli_client_id")]
+    cli_client_secret_file: Option<PathBuf>,
+    /// Read the claims that an ID token lacks from the UserInfo endpoint.
+    #[arg(long, requires = "client_id")]
+    userinfo: bool,
+    /// Accept email without email_verified. Safe only if people cannot edit their addresses.
+    #[arg(long, requires = "client_id")]
+    trust_unverified_email: bool,
+    /// Compare email addresses, and name people, in lower case.
+    #[arg(long, requires = "client_id")]
+    ignore_email_case: bool,
 }
 
 /// `shoal sso rule set`.
@@ -153,6 +185,14 @@ pub fn run(client: &Client, form: OutputForm, command: &SsoCommand) -> Result<()
             let SsoSettings { rules, .. } = read(&document)?;
             return print_rows(form, &document, &Vec::from_iter(rules), &RULE_COLUMNS);
         }
+        SsoCommand::Rule(RuleCommand::Test {
+            provider,
+            claims,
+            pipeline,
+        }) => {
+            let (claims, pipeline) = (claims.clone(), *pipeline);
+            return test(client, form, provider, &RuleTest { claims, pipeline });
+        }
         SsoCommand::Provider(ProviderCommand::Set(flags)) => (
             client.post(
                 &provider_path(&flags.name, "set"),
@@ -187,6 +227,25 @@ pub fn run(client: &Client, form: OutputForm, command: &SsoCommand) -> Result<()
     Ok(())
 }
 
+fn test(client: &Client, form: OutputForm, provider: &str, test: &RuleTest) -> Result<(), Failure> {
+    let document = client.post(&provider_path(provider, "test"), &to_json(test))?;
+    let RuleTestResult {
+        name,
+        rule,
+        failures,
+    } = read(&document)?;
+    let lines = failures
+        .iter()
+        .map(|(rule, why)| format!("rule {rule} {}\n", why.as_deref().unwrap_or("matches")));
+    let verdict = rule
+        .as_ref()
+        .map(|it| format!("{name} gets access by rule {it}\n"));
+    confirm(form, &document, &String::from_iter(lines.chain(verdict)))?;
+    let error = format!("no rule gives access to {name}");
+    rule.map(drop)
+        .ok_or_else(|| Failure::new(Exit::Failed, error, "`shoal sso rule set` adds one"))
+}
+
 impl ProviderFlags {
     fn change(&self) -> Result<ProviderChange, Failure> {
         Ok(ProviderChange {
@@ -196,7 +255,17 @@ impl ProviderFlags {
                 ca: self.issuer_ca.as_deref().map(contents).transpose()?,
                 scopes: self.scope.clone(),
                 name_claim: self.name_claim.clone(),
+                cli_client_id: self.cli_client_id.clone(),
+                added_scopes: self.add_scope.clone(),
+                userinfo: self.userinfo,
+                trust_unverified_email: self.trust_unverified_email,
+                ignore_email_case: self.ignore_email_case,
             },
+            cli_client_secret: self
+                .cli_client_secret_file
+                .as_deref()
+                .map(contents)
+                .transpose()?,
             client_secret: self
                 .client_secret_file
                 .as_deref()

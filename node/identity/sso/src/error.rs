@@ -12,18 +12,35 @@ pub enum SsoError {
     /// The ID token failed a check.
     #[error("the ID token is not valid: {0}")]
     Token(&'static str),
-    /// The provider answered with this OAuth error code.
-    #[error("the provider refused the sign-in: {0}")]
-    Refused(String),
-    /// This verified identity has no access.
-    #[error("no rule gives access to {0}")]
-    NoRule(String),
+    /// The provider answered with an OAuth error.
+    #[error("the provider refused the sign-in: {code}{explanation}")]
+    Refused {
+        /// Its `error`.
+        code: String,
+        /// Its `error_description` in parentheses, after a space. Empty if it has none.
+        explanation: String,
+    },
+    /// A verified identity has no access.
+    #[error("no rule gives access to {name}{cause}")]
+    NoRule {
+        /// The name that its tokens would have.
+        name: String,
+        /// What the provider has omitted, after a colon. Empty if nothing is missing. It reveals no rule's pattern.
+        cause: String,
+    },
     /// The provider did not answer usefully.
     #[error("the provider is unavailable: {0}")]
     Unavailable(String),
     /// There are too many of these for now.
     #[error("too many {0}")]
     Busy(&'static str),
+}
+
+impl SsoError {
+    /// Whether the provider answered with this OAuth error code.
+    pub fn is_refusal(&self, wanted: &str) -> bool {
+        matches!(self, SsoError::Refused { code, .. } if code == wanted)
+    }
 }
 
 /// Fails with [`SsoError::Invalid`] unless the condition holds.

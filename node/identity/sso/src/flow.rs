@@ -18,8 +18,8 @@ use shoal_v1::sso::{
 use crate::error::{SsoError, require};
 use crate::id_token::{self, Expected, Identity};
 use crate::limits::{FLOW_LIFETIME, KEYS_FRESH};
-use crate::provider::{ProviderClient, ProviderClients, secure_url};
-use crate::store;
+use crate::provider::{ProviderClient, ProviderClients, SecretIn, secure_url};
+use crate::store::{self, Flow};
 
 const CODE: &str = "sso code flow";
 const DEVICE: &str = "sso device flow";
@@ -51,6 +51,9 @@ struct Started {
     state: String,
     nonce: String,
     redirect_uri: String,
+    /// The PKCE verifier of a device flow that has one.
+    #[serde(default)]
+    verifier: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -68,6 +71,7 @@ struct DeviceAuthorization {
 #[derive(Deserialize)]
 struct Tokens {
     id_token: String,
+    access_token: Option<String>,
 }
 
 impl Flows<'_> {
@@ -79,7 +83,6 @@ impl Flows<'_> {
         )?;
         let client = self.client(request.provider.as_deref())?;
         let metadata = client.metadata(KEYS_FRESH).await?;
-        let fresh = || URL_SAFE_NO_PAD.encode(random::<32>());
         let started = Started {
             secret: fresh(),
             state: fresh(),
@@ -88,15 +91,12 @@ impl Flows<'_> {
             ..self.begin(&client, request.rule)
         };
         let settings = &client.provider.settings;
-        let challenge = URL_SAFE_NO_PAD.encode(sha256(started.secret.as_bytes()));
+        let challenge = challenge(&started.secret);
         let mut url =
             client.endpoint(metadata.authorization_endpoint.as_deref(), "the code flow")?;
         url.query_pairs_mut()
             .append_pair("response_type", "code")
-            .append_pair(
-                "client_id",
-                settings.client_id.as_deref().unwrap_or_default(),
-            )
+            .append_pair("client_id", client.provider.client_id(Flow::Code))
             .append_pair("scope", &scope(settings))
             .append_pair("redirect_uri", &started.redirect_uri)
             .append_pair("state", &started.state)
@@ -139,16 +139,10 @@ impl Flows<'_> {
     /// Asks the provider for a user code. Source: RFC 8628.
     pub async fn start_device(&self, request: DeviceStart) -> Result<DeviceFlow, SsoError> {
         let client = self.client(request.provider.as_deref())?;
-        let metadata = client.metadata(KEYS_FRESH).await?;
-        let url = client.endpoint(
-            metadata.device_authorization_endpoint.as_deref(),
-            "the device flow",
-        )?;
-        let scope = scope(&client.provider.settings);
-        let form = [("scope", scope.as_str())];
-        let device: DeviceAuthorization = client.post(&metadata, self.key, url, &form).await?;
+        let (device, verifier) = self.authorize_device(&client).await?;
         let started = Started {
             secret: device.device_code,
+            verifier,
             ..self.begin(&client, request.rule)
         };
         let page = |url: Option<String>| {
@@ -166,13 +160,55 @@ impl Flows<'_> {
         })
     }
 
+    /// Also returns the PKCE verifier, if the provider needs one.
+    ///
+    /// Dex reads the secret of this request only from the form, and reports nothing if it is missing. Keycloak can
+    /// require PKCE, which RFC 8628 does not define. A provider's metadata shows neither, so its refusals decide.
+    async fn authorize_device(
+        &self,
+        client: &Arc<ProviderClient>,
+    ) -> Result<(DeviceAuthorization, Option<String>), SsoError> {
+        let metadata = client.metadata(KEYS_FRESH).await?;
+        let endpoint = metadata.device_authorization_endpoint.as_deref();
+        let url = client.endpoint(endpoint, "the device flow; use `shoal login --flow code`")?;
+        let (scope, verifier) = (scope(&client.provider.settings), fresh());
+        let challenge = challenge(&verifier);
+        let form = [
+            ("scope", &*scope),
+            ("code_challenge", &challenge),
+            ("code_challenge_method", "S256"),
+        ];
+        let mut place = if metadata.accepts(SecretIn::Form) {
+            SecretIn::Form
+        } else {
+            metadata.secret_in()
+        };
+        let mut uses_pkce = false;
+        loop {
+            let fields = if uses_pkce { &form[..] } else { &form[..1] };
+            match client
+                .post((Flow::Device, place), self.key, url.clone(), fields)
+                .await
+            {
+                Err(error) if error.is_refusal("invalid_request") && !uses_pkce => uses_pkce = true,
+                Err(SsoError::Refused { .. } | SsoError::Unavailable(_))
+                    if place != metadata.secret_in() =>
+                {
+                    (place, uses_pkce) = (metadata.secret_in(), false);
+                }
+                result => return Ok((result?, uses_pkce.then_some(verifier))),
+            }
+        }
+    }
+
     /// Redeems the device code. Until the person agrees, the provider refuses with `authorization_pending` or `slow_down`.
     pub async fn poll_device(&self, request: DevicePoll) -> Result<Verified, SsoError> {
         let (started, client) = self.resume(DEVICE, &request.flow)?;
-        let form = [
+        let mut form = vec![
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", started.secret.as_str()),
         ];
+        form.extend(started.verifier.as_deref().map(|it| ("code_verifier", it)));
         let identity = self.redeem(&client, &form, None).await?;
         Ok((identity, started.rule))
     }
@@ -203,10 +239,18 @@ impl Flows<'_> {
     ) -> Result<Identity, SsoError> {
         let metadata = client.metadata(KEYS_FRESH).await?;
         let url = client.endpoint(metadata.token_endpoint.as_deref(), "tokens")?;
-        let tokens: Tokens = client.post(&metadata, self.key, url, form).await?;
-        client
+        let flow = nonce.map_or(Flow::Device, |_| Flow::Code);
+        let tokens: Tokens = client
+            .post((flow, metadata.secret_in()), self.key, url, form)
+            .await?;
+        let mut identity = client
             .verify(&tokens.id_token, Expected::Person { nonce })
-            .await
+            .await?;
+        if client.provider.settings.userinfo {
+            let token = tokens.access_token.unwrap_or_default();
+            identity.complete(client.userinfo(&metadata, &token).await?)?;
+        }
+        Ok(identity)
     }
 
     /// The client of the named provider for people, or of the only one.
@@ -262,10 +306,22 @@ impl Flows<'_> {
 }
 
 fn scope(settings: &SsoProvider) -> String {
-    match settings.scopes.is_empty() {
+    let base = match settings.scopes.is_empty() {
         true => "openid email profile".to_owned(),
         false => format!("openid {}", settings.scopes.join(" ")),
-    }
+    };
+    settings
+        .added_scopes
+        .iter()
+        .fold(base, |all, it| all + " " + it)
+}
+
+fn fresh() -> String {
+    URL_SAFE_NO_PAD.encode(random::<32>())
+}
+
+fn challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(sha256(verifier.as_bytes()))
 }
 
 #[cfg(test)]

@@ -9,9 +9,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use shoal_http::bounds::Bounds;
 use shoal_pki::token::{hex, sha256};
+use shoal_v1::sso::RuleTest;
 
 use crate::error::SsoError;
-use crate::store::Provider;
+use crate::store::{Flow, Provider};
 use crate::{limits, signature};
 
 /// The error that newer keys may resolve.
@@ -21,15 +22,100 @@ const MALFORMED: SsoError = SsoError::Token("it is malformed");
 const WRONG_AUDIENCE: SsoError = SsoError::Token("it is for another audience");
 pub(crate) const WRONG_ISSUER: SsoError = SsoError::Token("it is from another issuer");
 
+/// Claims that say nothing about a person or a pipeline. `_claim_sources` can hold an access token.
+const TOKEN_CLAIMS: [&str; 10] = [
+    "_claim_sources",
+    "aio",
+    "at_hash",
+    "c_hash",
+    "exp",
+    "iat",
+    "jti",
+    "nbf",
+    "nonce",
+    "sid",
+];
+
 /// The verified claims of a person or a pipeline.
 #[derive(Clone, Debug)]
 pub struct Identity {
     pub(crate) provider: Provider,
     pub(crate) is_pipeline: bool,
+    /// As they arrived.
     pub(crate) claims: Value,
 }
 
 impl Identity {
+    /// Claims that an admin supplies to test rules. No token may be issued for them.
+    pub fn assumed(provider: Provider, test: RuleTest) -> Identity {
+        Identity {
+            provider,
+            is_pipeline: test.pipeline,
+            claims: Value::Object(test.claims),
+        }
+    }
+
+    /// Adds the claims that the ID token lacks. Source: OpenID Connect Core 1.0, section 5.3.2.
+    pub(crate) fn complete(&mut self, mut userinfo: Map<String, Value>) -> Result<(), SsoError> {
+        if userinfo.get("sub") != self.claims.get("sub") {
+            return Err(SsoError::Token(
+                "the UserInfo endpoint describes another person",
+            ));
+        }
+        // `email_verified` describes only the address beside it.
+        match self.claims.get("email") {
+            Some(own) if userinfo.get("email") != Some(own) => {
+                _ = userinfo.remove("email_verified")
+            }
+            Some(_) => {}
+            None => {
+                self.claims["email_verified"] =
+                    userinfo.remove("email_verified").unwrap_or_default()
+            }
+        }
+        for (name, value) in userinfo {
+            if self.claims[&name].is_null() {
+                self.claims[name] = value;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `email` does not count. Many providers let people enter any address.
+    pub(crate) fn has_unverified_email(&self) -> bool {
+        let verified = &self.claims["email_verified"];
+        let is_trusted = self.provider.settings.trust_unverified_email && !self.is_pipeline;
+        self.claims.get("email").is_some()
+            && !(*verified == true || *verified == "true" || is_trusted)
+    }
+
+    /// The form in which a value of a claim, or a pattern for it, is compared.
+    pub(crate) fn normalized(&self, claim: &str, text: &str) -> String {
+        match self.provider.settings.ignore_email_case && is_email(claim) {
+            true => text.to_ascii_lowercase(),
+            false => text.to_owned(),
+        }
+    }
+
+    /// The claims as JSON, without those that only protect the token.
+    pub fn audited_claims(&self) -> String {
+        let mut all = self.claims.as_object().cloned().unwrap_or_default();
+        all.retain(|name, _| !TOKEN_CLAIMS.contains(&name.as_str()));
+        let mut sizes = Vec::from_iter(
+            all.iter()
+                .map(|(name, it)| (name.len() + it.to_string().len(), name.clone())),
+        );
+        sizes.sort();
+        let mut bytes = 0;
+        for (size, name) in sizes {
+            bytes += size + r#""":,"#.len();
+            if bytes >= limits::AUDITED_CLAIMS_BYTES {
+                all.remove(&name);
+            }
+        }
+        Value::Object(all).to_string()
+    }
+
     /// `PROVIDER:NAME`, the name of its tokens. The name of another API token has no colon.
     pub fn name(&self) -> String {
         let claim = match self.is_pipeline {
@@ -51,24 +137,31 @@ impl Identity {
         format!("{}:{name}", self.provider.name)
     }
 
-    /// The value of a claim, or the items of a list. Dots reach into objects, unless a claim has that whole name.
+    /// The value of a claim, or the items of a list. Dots reach into objects, and so does a JSON pointer, unless a
+    /// claim has that whole name.
     pub(crate) fn values(&self, claim: &str) -> Vec<String> {
-        let nested = || {
-            claim
-                .split('.')
-                .fold(&self.claims, |value, key| &value[key])
+        if is_email(claim) && self.has_unverified_email() {
+            return Vec::new();
+        }
+        let nested = || match claim.starts_with('/') {
+            true => self.claims.pointer(claim).unwrap_or(&Value::Null),
+            false => (claim.split('.')).fold(&self.claims, |value, key| &value[key]),
         };
         let items = match self.claims.get(claim).unwrap_or_else(nested) {
             Value::Array(items) => items.as_slice(),
             single => std::slice::from_ref(single),
         };
         let text = |item: &Value| match item {
-            Value::String(text) => Some(text.clone()),
+            Value::String(text) => Some(self.normalized(claim, text)),
             Value::Bool(_) | Value::Number(_) => Some(item.to_string()),
             Value::Null | Value::Array(_) | Value::Object(_) => None,
         };
         items.iter().filter_map(text).collect()
     }
+}
+
+pub(crate) fn is_email(claim: &str) -> bool {
+    claim == "email" || claim == "/email" || claim.starts_with("/email/")
 }
 
 /// The recipient that an ID token must name.
@@ -130,26 +223,24 @@ pub(crate) fn verify(
     expected: Expected<'_>,
 ) -> Result<Identity, SsoError> {
     let header = header(token)?;
-    let client = &provider.settings.client_id;
+    let client = provider.client_id(match expected {
+        Expected::Person { nonce: None } => Flow::Device,
+        Expected::Person { .. } | Expected::Pipeline(_) => Flow::Code,
+    });
     let mut validation = Validation::new(header.alg);
     validation.leeway = limits::CLOCK_LEEWAY.as_secs();
     validation.validate_nbf = true;
     validation.set_required_spec_claims(&["iss", "aud", "sub", "exp"]);
     validation.set_issuer(&[&provider.settings.issuer]);
-    validation.set_audience(match expected {
-        Expected::Person { .. } => client.as_slice(),
-        Expected::Pipeline(audiences) => audiences,
-    });
-    let mut claims = decode(
+    match expected {
+        Expected::Person { .. } => validation.set_audience(&[client]),
+        Expected::Pipeline(audiences) => validation.set_audience(audiences),
+    }
+    let claims = decode(
         token,
         keys.iter().filter(|it| it.fits(&header)),
         &validation,
     )?;
-    // Many providers let people enter any address.
-    let verified = claims.get("email_verified");
-    if !verified.is_some_and(|it| it.as_bool() == Some(true) || it == "true") {
-        claims.remove("email");
-    }
     let identity = Identity {
         provider: provider.clone(),
         is_pipeline: matches!(expected, Expected::Pipeline(_)),
@@ -161,12 +252,12 @@ pub(crate) fn verify(
             Err(SsoError::Token("its nonce belongs to another sign-in"))
         }
         Expected::Person { .. }
-            if (party.is_some() || audiences.len() > 1) && party != client.as_deref() =>
+            if (party.is_some() || audiences.len() > 1) && party != Some(client) =>
         {
             Err(WRONG_AUDIENCE)
         }
         // A person's ID token must not work as a bearer credential.
-        Expected::Pipeline(_) if client.as_ref().is_some_and(|it| audiences.contains(it)) => {
+        Expected::Pipeline(_) if provider.settings.clients().any(|it| audiences.contains(it)) => {
             Err(WRONG_AUDIENCE)
         }
         Expected::Person { .. } | Expected::Pipeline(_) => Ok(identity),

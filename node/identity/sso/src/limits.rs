@@ -12,6 +12,10 @@ pub const REQUEST_BYTES: usize = 64 * 1024;
 pub const HEADER_VALUES: usize = 32;
 /// The name of a person or a pipeline. A longer one is cut, and gets a hash.
 pub const NAME_BYTES: usize = 160;
+/// The characters of a provider's `error_description`. The rest is omitted.
+pub const DESCRIPTION_CHARS: usize = 400;
+/// The claims in the audit entry of a refused sign-in, as JSON. The largest values are omitted first.
+pub const AUDITED_CLAIMS_BYTES: usize = 2048;
 
 /// Unexpired tokens. Further sign-ins are refused. Other API tokens have a limit of their own.
 pub const TOKENS: usize = 2000;

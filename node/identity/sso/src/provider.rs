@@ -11,7 +11,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use shoal_http::bounds::Bounds;
 use shoal_http::client::{self, Client, Options, RequestBuilder, Url};
 use shoal_http::query::encode;
@@ -21,7 +21,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use crate::error::{SsoError, require};
 use crate::id_token::{self, Expected, Identity, Key};
 use crate::limits;
-use crate::store::Provider;
+use crate::store::{Flow, Provider};
 
 /// One master's clients, by the name of their provider.
 #[derive(Debug, Default)]
@@ -62,7 +62,13 @@ impl ProviderClients {
 /// It does not, or its issuer or its CA is malformed.
 pub async fn probe(provider: &Provider) -> Result<(), SsoError> {
     let client = ProviderClient::new(provider.clone())?;
-    client.fetch().await.map(drop)
+    let metadata = client.fetch().await?;
+    match provider.settings.userinfo {
+        true => client
+            .endpoint(metadata.userinfo_endpoint.as_deref(), "UserInfo")
+            .map(drop),
+        false => Ok(()),
+    }
 }
 
 /// Source: OpenID Connect Discovery 1.0, section 3. CI platforms have no endpoints.
@@ -74,10 +80,39 @@ pub(crate) struct Metadata {
     pub(crate) authorization_endpoint: Option<String>,
     pub(crate) token_endpoint: Option<String>,
     pub(crate) device_authorization_endpoint: Option<String>,
+    userinfo_endpoint: Option<String>,
     pub(crate) authorization_response_iss_parameter_supported: bool,
     token_endpoint_auth_methods_supported: Option<Vec<String>>,
     #[serde(skip)]
     keys: Vec<Key>,
+}
+
+/// Where a request has the client secret.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SecretIn {
+    Header,
+    Form,
+}
+
+impl Metadata {
+    pub(crate) fn accepts(&self, place: SecretIn) -> bool {
+        let method = match place {
+            SecretIn::Header => "client_secret_basic",
+            SecretIn::Form => "client_secret_post",
+        };
+        let methods = self.token_endpoint_auth_methods_supported.as_ref();
+        methods.map_or(place == SecretIn::Header, |all| {
+            all.iter().any(|it| it == method)
+        })
+    }
+
+    /// Where the token endpoint gets the secret.
+    pub(crate) fn secret_in(&self) -> SecretIn {
+        match self.accepts(SecretIn::Header) {
+            true => SecretIn::Header,
+            false => SecretIn::Form,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -247,22 +282,29 @@ impl ProviderClient {
         parse(&url, status, &body)
     }
 
+    /// The claims of the person for whom an access token was issued.
+    pub(crate) async fn userinfo(
+        &self,
+        metadata: &Metadata,
+        access_token: &str,
+    ) -> Result<Map<String, Value>, SsoError> {
+        let _slot = self.slot()?;
+        let url = self.endpoint(metadata.userinfo_endpoint.as_deref(), "UserInfo")?;
+        let request = self.http.request(Method::GET, url.clone());
+        let (status, body) = self.send(request.bearer_auth(access_token)).await?;
+        parse(&url, status, &body)
+    }
+
     /// Posts a form as Shoal's client. Source: RFC 6749, sections 2.3.1 and 5.2.
     pub(crate) async fn post<T: DeserializeOwned>(
         &self,
-        metadata: &Metadata,
+        (flow, place): (Flow, SecretIn),
         key: &ClusterKey,
         url: Url,
         fields: &[(&str, &str)],
     ) -> Result<T, SsoError> {
         let _slot = self.slot()?;
-        let id = encode(
-            self.provider
-                .settings
-                .client_id
-                .as_deref()
-                .unwrap_or_default(),
-        );
+        let id = encode(self.provider.client_id(flow));
         let mut request = self.http.request(Method::POST, url.clone());
         let mut form = vec![format!("client_id={id}")];
         form.extend(
@@ -270,17 +312,17 @@ impl ProviderClient {
                 .iter()
                 .map(|(name, value)| format!("{name}={}", encode(value))),
         );
-        if let Some(secret) = self.provider.secret(key)? {
-            let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
-            match methods.is_none_or(|all| all.iter().any(|it| it == "client_secret_basic")) {
-                true => {
-                    request = request.basic_auth(id, Some(encode(&secret)));
+        let secret = self.provider.secret(flow, key)?;
+        if let Some(secret) = &secret {
+            match place {
+                SecretIn::Header => {
+                    request = request.basic_auth(id, Some(encode(secret)));
                     // An authenticated client does not repeat its id. Device flows often require it nonetheless.
-                    if fields.contains(&("grant_type", "authorization_code")) {
+                    if flow == Flow::Code {
                         form.remove(0);
                     }
                 }
-                false => form.push(format!("client_secret={}", encode(&secret))),
+                SecretIn::Form => form.push(format!("client_secret={}", encode(secret))),
             }
         }
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
@@ -292,7 +334,11 @@ impl ProviderClient {
             .as_str()
             .filter(|_| !status.is_server_error())
         {
-            Some(code) => Err(SsoError::Refused(code.escape_debug().take(64).collect())),
+            Some(code) => Err(refusal(
+                code,
+                document["error_description"].as_str(),
+                secret.as_deref(),
+            )),
             None => parse(&url, status, &body),
         }
     }
@@ -308,6 +354,26 @@ impl ProviderClient {
             .map_err(unavailable)?;
         Bounds::DOCUMENT.check(&body).map_err(unavailable)?;
         Ok((status, body))
+    }
+}
+
+/// A provider's description may quote the request, and anybody can start a sign-in.
+fn refusal(code: &str, description: Option<&str>, secret: Option<&str>) -> SsoError {
+    let explanation = description.map(|text| {
+        let spellings = secret
+            .into_iter()
+            .flat_map(|it| [it.to_owned(), encode(it)]);
+        let spellings = spellings.filter(|it| !it.is_empty());
+        let text = spellings.fold(text.to_owned(), |text, it| text.replace(&it, "[redacted]"));
+        format!(
+            " ({:.1$})",
+            text.replace(char::is_control, " "),
+            limits::DESCRIPTION_CHARS
+        )
+    });
+    SsoError::Refused {
+        code: code.escape_debug().take(64).collect(),
+        explanation: explanation.unwrap_or_default(),
     }
 }
 
@@ -355,6 +421,16 @@ mod tests {
         assert!(!cache.is_due(KEYS_FRESH, later) && cache.is_due(KEYS_FRESH, later + REFETCH));
         assert!(cache.younger_than(KEYS_STALE, later).is_some());
         assert!(cache.younger_than(KEYS_STALE, start + KEYS_STALE).is_none());
+    }
+
+    #[test]
+    fn a_refusal_keeps_its_description_without_the_secret() {
+        let error = refusal("invalid_client", Some("a/b has\nexpired"), Some("a/b"));
+        assert!(
+            error
+                .to_string()
+                .ends_with("invalid_client ([redacted] has expired)")
+        );
     }
 
     #[test]

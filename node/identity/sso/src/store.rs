@@ -21,6 +21,9 @@ struct ProviderRecord {
     /// The client secret, encrypted with the cluster key.
     #[prost(bytes = "vec", optional, tag = "2")]
     secret: Option<Vec<u8>>,
+    /// The same for the command line's client.
+    #[prost(bytes = "vec", optional, tag = "3")]
+    cli_secret: Option<Vec<u8>>,
 }
 
 impl Record for ProviderRecord {
@@ -46,6 +49,14 @@ pub struct Provider {
     /// What an administrator has set.
     pub settings: SsoProvider,
     secret: Option<Vec<u8>>,
+    cli_secret: Option<Vec<u8>>,
+}
+
+/// Selects one of Shoal's clients at a provider.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Flow {
+    Code,
+    Device,
 }
 
 impl Provider {
@@ -59,15 +70,52 @@ impl Provider {
             secret.is_none() || settings.client_id.is_some(),
             "a client secret needs a client id",
         )?;
+        require(
+            change.cli_client_secret.is_none() || settings.cli_client_id.is_some(),
+            "the command line's client secret needs its client id",
+        )?;
+        require(
+            !settings.has_options() || settings.client_id.is_some(),
+            "the settings for people need a client id",
+        )?;
+        let seal = |text: String| key.seal(&secret_context(&settings), text.as_bytes());
         Ok(Provider {
             name: name.to_owned(),
-            secret: secret.map(|it| key.seal(&secret_context(&settings), it.as_bytes())),
+            secret: secret.map(seal),
+            cli_secret: change.cli_client_secret.map(seal),
             settings,
         })
     }
 
-    pub(crate) fn secret(&self, key: &ClusterKey) -> Result<Option<String>, SsoError> {
-        let Some(sealed) = &self.secret else {
+    /// The clients whose secrets `old` has, and this provider lacks.
+    pub fn dropped_secrets<'a>(&'a self, old: &Provider) -> Vec<&'a String> {
+        let settings = &self.settings;
+        let all = [
+            (&settings.client_id, &old.secret, &self.secret),
+            (&settings.cli_client_id, &old.cli_secret, &self.cli_secret),
+        ];
+        let dropped = all
+            .into_iter()
+            .filter(|(_, old, new)| old.is_some() && new.is_none());
+        dropped.filter_map(|it| it.0.as_ref()).collect()
+    }
+
+    fn client(&self, flow: Flow) -> (&str, &Option<Vec<u8>>) {
+        match (flow, &self.settings.cli_client_id) {
+            (Flow::Device, Some(id)) => (id, &self.cli_secret),
+            (_, _) => (
+                self.settings.client_id.as_deref().unwrap_or_default(),
+                &self.secret,
+            ),
+        }
+    }
+
+    pub(crate) fn client_id(&self, flow: Flow) -> &str {
+        self.client(flow).0
+    }
+
+    pub(crate) fn secret(&self, flow: Flow, key: &ClusterKey) -> Result<Option<String>, SsoError> {
+        let Some(sealed) = self.client(flow).1 else {
             return Ok(None);
         };
         let opened = key.open(&secret_context(&self.settings), sealed);
@@ -89,6 +137,7 @@ pub fn providers(records: &Records) -> Vec<Provider> {
             name: name.to_owned(),
             settings: serde_json::from_str(&it.settings).ok()?,
             secret: it.secret,
+            cli_secret: it.cli_secret,
         })
     });
     all.collect()
@@ -107,7 +156,7 @@ pub fn rules(records: &Records) -> BTreeMap<String, SsoRule> {
         .collect()
 }
 
-/// Stores a provider. A new issuer or client id revokes its tokens; the result is their number.
+/// Stores a provider. A new issuer, a removed client, or the end of trust in unverified addresses revokes its tokens; the result is their number.
 ///
 /// # Errors
 /// Another provider has the issuer, or there are too many.
@@ -128,13 +177,28 @@ pub fn set_provider(
         others.iter().all(|it| it.settings.issuer != new.issuer),
         "another provider has that issuer",
     )?;
+    let is_audience = |it: &SsoRule| {
+        it.provider == *name && it.audience.is_some() && it.audience == new.cli_client_id
+    };
+    require(
+        !rules(records).values().any(is_audience),
+        "a pipeline's rule has the command line's client id as its audience",
+    )?;
     let record = ProviderRecord {
         settings: serde_json::to_string(new).expect("the settings are plain data"),
         secret: provider.secret.clone(),
+        cli_secret: provider.cli_secret.clone(),
     };
     writes.put(name, &record);
-    let is_same =
-        |it: &Provider| it.settings.issuer == new.issuer && it.settings.client_id == new.client_id;
+    let is_same = |it: &Provider| {
+        it.settings.issuer == new.issuer
+            && it.settings.client_id == new.client_id
+            && it
+                .settings
+                .clients()
+                .all(|id| new.clients().any(|it| it == id))
+            && (new.trust_unverified_email || !it.settings.trust_unverified_email)
+    };
     Ok(match old.iter().all(is_same) {
         true => 0,
         false => revoke(records, writes, &rules_of(records, name)),
@@ -208,7 +272,7 @@ fn check_rule(rule: &SsoRule, provider: &SsoProvider) -> Result<(), SsoError> {
         );
     };
     require(
-        !audience.is_empty() && rule.audience != provider.client_id,
+        !audience.is_empty() && provider.clients().all(|it| it != audience),
         "a pipeline's audience must not be empty or the provider's client id",
     )?;
     // Every customer of GitHub and GitLab can get a token with any audience and with such a subject.

@@ -155,13 +155,113 @@ fn a_person_needs_a_rule_and_an_email_needs_verification() {
     assert!(rule(&ann, Some("ci")).is_err());
     for verified in [json!(false), json!("false"), Value::Null] {
         let other = person(json!({ "email": "ann@a.org", "email_verified": verified }));
-        assert_eq!(
-            rule(&other, None),
-            Err(SsoError::NoRule("corp:u1".to_owned()))
+        let error = rule(&other, None).unwrap_err().to_string();
+        let start = "no rule gives access to corp:u1: the claim `email` is not verified";
+        assert!(
+            error.starts_with(start) && !error.contains("a.org"),
+            "{error}"
         );
     }
     let odd = person(json!({ "sub": "é\n".repeat(200) })).name();
     assert!(odd.len() < 200 && !odd.contains('\n'));
+}
+
+#[test]
+fn only_a_providers_new_settings_change_who_matches() {
+    let ann = json!({ "sub": "u1", "email": "Ann@A.org", "realm": { "a.b": ["ops"] } });
+    let test = |settings: Value, claim: &str, pattern: &str| {
+        let (mut records, mut provider) = (Records::default(), provider());
+        provider.settings =
+            serde_json::from_value(merged(json!(provider.settings), &settings)).unwrap();
+        commit(&mut records, |all, writes| {
+            store::set_provider(all, writes, &provider)
+        })
+        .unwrap();
+        set_rule(&mut records, "a", &json!({ "claims": { claim: pattern } })).unwrap();
+        let identity = Identity::assumed(
+            provider,
+            serde_json::from_value(json!({ "claims": ann })).unwrap(),
+        );
+        let failure = rules::failures(&records, &identity, None)
+            .remove("a")
+            .unwrap();
+        assert_eq!(
+            failure.is_none(),
+            rules::choose(&records, &identity, None).is_ok()
+        );
+        failure.unwrap_or_else(|| identity.name())
+    };
+    let trusting = json!({ "trust_unverified_email": true });
+    let both = merged(trusting.clone(), &json!({ "ignore_email_case": true }));
+    for (settings, claim, pattern, expected) in [
+        (json!({}), "email", "*", "is not verified"),
+        (json!({}), "/email", "*", "is not verified"),
+        (trusting.clone(), "email", "*@A.org", "corp:Ann@A.org"),
+        (
+            trusting,
+            "email",
+            "*@a.org",
+            "needs email=*@a.org, but `email` has another value",
+        ),
+        (both, "email", "*@a.ORG", "corp:ann@a.org"),
+        (json!({}), "realm.a.b", "ops", "is missing"),
+        (json!({}), "/realm/a.b", "ops", "corp:u1"),
+    ] {
+        let found = test(settings, claim, pattern);
+        assert!(found.contains(expected), "{found}");
+    }
+}
+
+#[test]
+fn userinfo_adds_claims_but_verifies_no_other_address() {
+    let completed = |own: Value, userinfo: Value| {
+        let mut identity = verify(&sign(1, "EdDSA", &own), PERSON).unwrap();
+        let userinfo = merged(json!({ "sub": "u1", "groups": ["b"] }), &userinfo);
+        identity
+            .complete(serde_json::from_value(userinfo).unwrap())
+            .ok()?;
+        Some(format!(
+            "{} {}",
+            identity.name(),
+            identity.values("groups")[0]
+        ))
+    };
+    let verified = json!({ "email": "b@a.org", "email_verified": true });
+    for (own, userinfo, expected) in [
+        (json!({}), verified.clone(), Some("corp:b@a.org b")),
+        (
+            json!({ "email": "b@a.org" }),
+            verified.clone(),
+            Some("corp:b@a.org b"),
+        ),
+        (
+            json!({ "email": "a@a.org", "groups": "a" }),
+            verified,
+            Some("corp:u1 a"),
+        ),
+        (
+            json!({ "email_verified": true }),
+            json!({ "email": "b@a.org" }),
+            Some("corp:u1 b"),
+        ),
+        (json!({}), json!({ "sub": "u2" }), None),
+    ] {
+        assert_eq!(completed(own, userinfo).as_deref(), expected);
+    }
+}
+
+#[test]
+fn a_pattern_in_the_owners_name_admits_others_unless_an_id_is_required() {
+    for (subject, claims, expected) in [
+        ("repo:acme*/shop*", json!({}), true),
+        ("project_path:acme*", json!({ "project_id": "*" }), true),
+        ("repo:acme*/shop*", json!({ "repository_id": "1" }), false),
+        ("repo:acme@*/shop@*", json!({}), false),
+        ("repo:acme/*", json!({}), false),
+    ] {
+        let rule = serde_json::from_value(json!({ "subject": subject, "claims": claims })).unwrap();
+        assert_eq!(rules::admits_other_owners(&rule), expected, "{subject}");
+    }
 }
 
 #[test]

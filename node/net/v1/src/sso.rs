@@ -34,6 +34,7 @@ pub const SIGN_OUT_PATH: &str = "/shoal/v1/sso/sign-out";
 pub const SETTINGS_PATH: &str = "/shoal/v1/sso";
 
 /// `POST` with the verb `set` takes a [`ProviderChange`]. Both `set` and `remove` return [`SsoChanged`].
+/// The verb `test` takes a [`RuleTest`] and returns a [`RuleTestResult`].
 pub fn provider_path(name: &str, verb: &str) -> String {
     format!("{SETTINGS_PATH}/providers/{}/{verb}", encode(name))
 }
@@ -165,6 +166,59 @@ pub struct SsoProvider {
     pub scopes: Vec<String>,
     /// The claim that names a person. By default, a verified `email`, or else `sub`.
     pub name_claim: Option<String>,
+    /// The client for the device flow of `shoal login`. By default, `client_id` with its secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cli_client_id: Option<String>,
+    /// Scopes to request besides `scopes` or their default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub added_scopes: Vec<String>,
+    /// Whether the claims that an ID token lacks are read from the UserInfo endpoint.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub userinfo: bool,
+    /// Whether `email` counts without `email_verified`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub trust_unverified_email: bool,
+    /// Whether `email` is compared, and names a person, in lower case.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ignore_email_case: bool,
+}
+
+impl SsoProvider {
+    /// The ids of Shoal's clients.
+    pub fn clients(&self) -> impl Iterator<Item = &String> {
+        self.client_id.iter().chain(&self.cli_client_id)
+    }
+
+    /// Whether it has a setting that release 0.4 lacks.
+    pub fn has_options(&self) -> bool {
+        self.cli_client_id.is_some()
+            || !self.added_scopes.is_empty()
+            || self.userinfo
+            || self.trust_unverified_email
+            || self.ignore_email_case
+    }
+}
+
+/// Tests a provider's rules against claims, without a sign-in.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RuleTest {
+    /// The claims of an ID token, as the audit log has them.
+    pub claims: serde_json::Map<String, serde_json::Value>,
+    /// Whether they are those of a pipeline.
+    #[serde(default)]
+    pub pipeline: bool,
+}
+
+/// The result of a [`RuleTest`].
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RuleTestResult {
+    /// The name that the tokens would have.
+    pub name: String,
+    /// The rule that would give access.
+    pub rule: Option<String>,
+    /// By the name of each rule for such claims, the first condition that fails. Null if the rule matches.
+    pub failures: BTreeMap<String, Option<String>>,
 }
 
 /// Creates or replaces a provider.
@@ -175,6 +229,9 @@ pub struct ProviderChange {
     pub provider: SsoProvider,
     /// Stored encrypted, and never returned. A public client has none.
     pub client_secret: Option<String>,
+    /// The same for `cli_client_id`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cli_client_secret: Option<String>,
 }
 
 /// Maps claims to permissions. In `subject` and `claims`, `*` matches any characters.
@@ -219,7 +276,7 @@ pub struct SsoSettings {
 pub struct SsoChanged {
     /// How many tokens the change revoked.
     pub revoked_tokens: usize,
-    /// The side effects of those revocations.
+    /// The side effects of the change.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub findings: Vec<Warning>,
 }

@@ -358,6 +358,7 @@ apiTest("single sign-on", secureCluster, async (cluster) => {
   await cluster.post("sso/rules/people/set", { provider: "api", subject: "ann", role: "admin" });
   await cluster.post("sso/rules/ci/set", { provider: "api", subject: "ann", audience: "ci", role: "deployer" });
   assert.doesNotMatch(JSON.stringify(await cluster.get("sso")), /hush/);
+  assert.equal((await cluster.post("sso/providers/api/test", { claims: { sub: "ann" } })).rule, "people");
   const { url, flow, state } = await cluster.post("sso/code/start", { provider: "api", redirect_uri: issuer });
   nonce = new URL(url).searchParams.get("nonce");
   assert.equal((await cluster.request("POST", "sso/code/finish", { body: { flow, state: "other", code: "c" } })).status, 400);

@@ -148,6 +148,8 @@ codes! {
         NetworkNotInternal,
         /// A port opens on the addresses of agents.
         HostPortOpens,
+        /// A rule of single sign-on admits the pipelines of other owners.
+        RuleTooBroad,
         /// A revoked or replaced token may still be accepted.
         TokenStillValid,
         /// The cluster does not enforce TLS and tokens.
@@ -164,6 +166,8 @@ codes! {
         InstancesMove,
         /// A version needs a secret that the cluster lacks.
         SecretMissing,
+        /// A provider of single sign-on loses its client secret.
+        ClientSecretDropped,
         /// A file on an agent takes precedence over a secret.
         SecretHidden,
         /// An image's tag cannot be resolved.

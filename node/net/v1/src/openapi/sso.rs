@@ -3,7 +3,8 @@
 use super::Operation;
 use crate::sso::{
     CodeFinish, CodeFlow, CodeStart, DeviceFlow, DevicePoll, DeviceProgress, DeviceStart, Exchange,
-    ProviderChange, SignInOptions, SignedOut, SsoChanged, SsoRule, SsoSettings,
+    ProviderChange, RuleTest, RuleTestResult, SignInOptions, SignedOut, SsoChanged, SsoRule,
+    SsoSettings,
 };
 use crate::tokens::CreatedToken;
 
@@ -33,6 +34,12 @@ pub(super) fn operations() -> Vec<Operation> {
             .returns::<SsoChanged>(),
         Operation::post("sso/providers/{provider}/remove", "Remove a provider")
             .returns::<SsoChanged>(),
+        Operation::post(
+            "sso/providers/{provider}/test",
+            "Test a provider's rules against claims",
+        )
+        .takes::<RuleTest>()
+        .returns::<RuleTestResult>(),
         Operation::post("sso/rules/{rule}/set", "Set a rule")
             .takes::<SsoRule>()
             .returns::<SsoChanged>(),

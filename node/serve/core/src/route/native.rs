@@ -331,6 +331,7 @@ pub(super) const NATIVE: &[Route] = routes! {
         GET  "sso"                             ADMIN  admin("security") Method Writes Node All  "sso" => SsoRoute::Settings;
         POST "sso/providers/{provider}/set"    ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::SetProvider(id);
         POST "sso/providers/{provider}/remove" ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::RemoveProvider(id);
+        POST "sso/providers/{provider}/test"   ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::TestRules(id);
         POST "sso/rules/{rule}/set"            ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::SetRule(id);
         POST "sso/rules/{rule}/remove"         ADMIN  admin("security") Method Writes Node All  "sso" id => SsoRoute::RemoveRule(id);
     }

@@ -55,6 +55,8 @@ pub enum SsoRoute {
     SetProvider(String),
     /// Removes it.
     RemoveProvider(String),
+    /// Tests its rules against claims.
+    TestRules(String),
     /// Creates or replaces a rule.
     SetRule(String),
     /// Removes it.

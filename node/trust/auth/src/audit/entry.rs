@@ -136,7 +136,7 @@ impl Event {
 
     /// Sets the reason for the outcome.
     pub fn detail(mut self, detail: &str) -> Event {
-        self.0.detail = clean(detail, limits::TEXT_BYTES);
+        self.0.detail = clean(detail, limits::DETAIL_BYTES);
         self
     }
 }

@@ -14,6 +14,8 @@ pub const SYNC: Duration = Duration::from_secs(1);
 pub const TEXT_BYTES: usize = 256;
 /// Bytes of an entry's object, which can list several ids. More: cut. Ours.
 pub const OBJECT_BYTES: usize = 1024;
+/// Bytes of the reason in an entry, which has the claims of a refused sign-in. More: cut.
+pub const DETAIL_BYTES: usize = 3072;
 /// Bytes at the end of a file that are searched for its last entry. Ours: escapes make a string six times as long.
 pub const LINE_BYTES: u64 = 16 * 1024;
 

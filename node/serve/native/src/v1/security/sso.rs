@@ -20,12 +20,16 @@ use shoal_serve_core::route::security::{SignInRoute, SsoRoute};
 use shoal_serve_core::state::Api;
 use shoal_sso::error::SsoError;
 use shoal_sso::flow::{Flows, Verified};
+use shoal_sso::id_token::Identity;
 use shoal_sso::provider::{self, ProviderClients};
 use shoal_sso::store::{self, Provider};
 use shoal_sso::throttle::Throttle;
 use shoal_sso::{limits, rules};
-use shoal_v1::sso::{DeviceProgress, SignInOptions, SignedOut, SsoChanged, SsoRule, SsoSettings};
+use shoal_v1::sso::{
+    DeviceProgress, RuleTestResult, SignInOptions, SignedOut, SsoChanged, SsoRule, SsoSettings,
+};
 use shoal_v1::tokens::CreatedToken;
+use shoal_v1::warning::{Code, Warning};
 
 use super::{Call, Outcome, problem, refusal, tokens};
 
@@ -91,19 +95,14 @@ impl Call<'_> {
                     rules: store::rules(&view.state.records),
                 }))
             }
-            SsoRoute::SetProvider(name) => {
-                self.admit_sso_change("provider", &name).await?;
-                let new = Provider::new(&name, self.json()?, self.trust()?.1).map_err(explain)?;
-                provider::probe(&new)
-                    .await
-                    .map_err(|error| invalid(error.to_string()))?;
-                self.change_sso(|all, writes| store::set_provider(all, writes, &new))
-                    .await
-            }
+            SsoRoute::SetProvider(name) => self.set_provider(&name).await,
+            SsoRoute::TestRules(name) => self.test_rules(&name).await,
             SsoRoute::RemoveProvider(name) => {
                 self.admit_sso_change("provider", &name).await?;
-                self.change_sso(|all, writes| store::remove_provider(all, writes, &name))
-                    .await
+                self.change_sso(Vec::new(), |all, writes| {
+                    store::remove_provider(all, writes, &name)
+                })
+                .await
             }
             SsoRoute::SetRule(name) => {
                 self.admit_sso_change("rule", &name).await?;
@@ -111,15 +110,63 @@ impl Call<'_> {
                 // A rule can grant exactly what a token can have.
                 tokens::record(rules::token_request(&name, &rule), &Token::generate(), 0)
                     .map_err(invalid)?;
-                self.change_sso(|all, writes| store::set_rule(all, writes, &name, &rule))
-                    .await
+                let findings = rules::admits_other_owners(&rule).then(|| {
+                    let message = format!("the subject of rule {name} also admits other owners whose names start the same way");
+                    Warning::new(Code::RuleTooBroad, message).with_remedy(
+                        "write the owner's whole name before `/` or `@`, or require its id, as in `--claim repository_id=123456`",
+                    )
+                });
+                self.change_sso(Vec::from_iter(findings), |all, writes| {
+                    store::set_rule(all, writes, &name, &rule)
+                })
+                .await
             }
             SsoRoute::RemoveRule(name) => {
                 self.admit_sso_change("rule", &name).await?;
-                self.change_sso(|all, writes| store::remove_rule(all, writes, &name))
-                    .await
+                self.change_sso(Vec::new(), |all, writes| {
+                    store::remove_rule(all, writes, &name)
+                })
+                .await
             }
         }
+    }
+
+    async fn set_provider(&self, name: &str) -> Outcome {
+        self.admit_sso_change("provider", name).await?;
+        let new = Provider::new(name, self.json()?, self.trust()?.1).map_err(explain)?;
+        let (state, feature) = (self.view().await?.state, Feature::ProviderOptions);
+        if new.settings.has_options() && !state.level().supports(feature) {
+            return Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))));
+        }
+        let probed = provider::probe(&new).await;
+        probed.map_err(|error| invalid(error.to_string()))?;
+        let old = store::providers(&state.records)
+            .into_iter()
+            .filter(|it| it.name == name);
+        let findings = old.flat_map(|it| new.dropped_secrets(&it)).map(|client| {
+            let message = format!("provider {name} no longer has the secret of client {client}");
+            Warning::new(Code::ClientSecretDropped, message).with_remedy(
+                "unless the client is public now, set the provider again with its secret",
+            )
+        });
+        self.change_sso(findings.collect(), |all, writes| {
+            store::set_provider(all, writes, &new)
+        })
+        .await
+    }
+
+    async fn test_rules(&self, name: &str) -> Outcome {
+        let records = &self.view().await?.state.records;
+        let provider = store::providers(records)
+            .into_iter()
+            .find(|it| it.name == name);
+        let provider = provider.ok_or_else(|| explain(SsoError::Unknown("provider")))?;
+        let identity = Identity::assumed(provider, self.json()?);
+        Ok(ok(&RuleTestResult {
+            name: identity.name(),
+            rule: rules::choose(records, &identity, None).ok().map(|it| it.0),
+            failures: rules::failures(records, &identity, None),
+        }))
     }
 
     async fn admit_sso_change(&self, kind: &str, name: &str) -> Result<(), Box<Reply>> {
@@ -142,6 +189,7 @@ impl Call<'_> {
 
     async fn change_sso(
         &self,
+        mut findings: Vec<Warning>,
         change: impl Fn(&Records, &mut Transaction) -> Result<usize, SsoError>,
     ) -> Outcome {
         let before = self.view().await?;
@@ -149,7 +197,6 @@ impl Call<'_> {
             .update_records(|all, writes| change(all, writes).map_err(explain))
             .await?;
         // The change is committed, so a failed read only omits the warnings.
-        let mut findings = Vec::new();
         if revoked_tokens > 0
             && let Ok(after) = self.ask_for_view(Request::Read).await
         {
@@ -163,7 +210,8 @@ impl Call<'_> {
                         && !tokens::describe(it, now).expired
                         && after.state.records.get::<ApiTokenRecord>(id).is_none()
                 });
-            findings = self.revocation_warnings(&before, &revoked.map(|it| it.1.name).collect());
+            findings
+                .extend(self.revocation_warnings(&before, &revoked.map(|it| it.1.name).collect()));
         }
         Ok(ok(&SsoChanged {
             revoked_tokens,
@@ -197,10 +245,8 @@ impl Call<'_> {
             SignInRoute::PollDevice => {
                 let polled = flows.poll_device(self.json()?).await;
                 let (token, slow_down) = match polled {
-                    Err(SsoError::Refused(code)) if code == "authorization_pending" => {
-                        (None, false)
-                    }
-                    Err(SsoError::Refused(code)) if code == "slow_down" => (None, true),
+                    Err(error) if error.is_refusal("authorization_pending") => (None, false),
+                    Err(error) if error.is_refusal("slow_down") => (None, true),
                     Err(error) => return Err(failed(error)),
                     Ok(verified) => (Some(self.issue_token(&records, verified).await?), false),
                 };
@@ -222,7 +268,17 @@ impl Call<'_> {
         audit::identify(&format!("token:{}", identity.name()));
         audit::keep();
         // Any customer of a public provider has a valid ID token, and must not delay the writers of records.
-        rules::choose(earlier, &identity, wanted.as_deref()).map_err(failed)?;
+        if let Err(error) = rules::choose(earlier, &identity, wanted.as_deref()) {
+            let failures = rules::failures(earlier, &identity, wanted.as_deref()).into_iter();
+            let failures =
+                failures.filter_map(|(rule, why)| Some(format!("; rule {rule} {}", why?)));
+            let (name, claims) = (identity.name(), identity.audited_claims());
+            audit::deny(&format!(
+                "no rule gives access to {name}; claims: {claims}{}",
+                String::from_iter(failures)
+            ));
+            return Err(failed(error));
+        }
         let issued = self.update_records(|records, writes| {
             let (name, rule) =
                 rules::choose(records, &identity, wanted.as_deref()).map_err(failed)?;
@@ -271,10 +327,11 @@ fn invalid(why: String) -> Box<Reply> {
 /// Counts and audits a failed sign-in.
 fn failed(error: SsoError) -> Box<Reply> {
     let result = match error {
-        SsoError::Invalid(_) | SsoError::Unknown(_) | SsoError::Token(_) | SsoError::Refused(_) => {
-            "invalid"
-        }
-        SsoError::NoRule(_) => "no_rule",
+        SsoError::Invalid(_)
+        | SsoError::Unknown(_)
+        | SsoError::Token(_)
+        | SsoError::Refused { .. } => "invalid",
+        SsoError::NoRule { .. } => "no_rule",
         SsoError::Unavailable(_) => "unavailable",
         SsoError::Busy(_) => "throttled",
     };
@@ -288,10 +345,18 @@ fn explain(error: SsoError) -> Box<Reply> {
     let (status, hint) = match error {
         SsoError::Invalid(_) => (StatusCode::BAD_REQUEST, ""),
         SsoError::Unknown(_) => (StatusCode::NOT_FOUND, SETTINGS),
-        SsoError::Token(_) | SsoError::Refused(_) => (StatusCode::UNAUTHORIZED, SETTINGS),
-        SsoError::NoRule(_) => (
+        _ if error.is_refusal("invalid_client") || error.is_refusal("unauthorized_client") => (
+            StatusCode::UNAUTHORIZED,
+            "ask an admin to check the client secret; if only `shoal login` fails, pass `--flow code`, or ask for a `--cli-client-id`",
+        ),
+        _ if error.is_refusal("access_denied") || error.is_refusal("expired_token") => (
+            StatusCode::UNAUTHORIZED,
+            "sign in again, and confirm the request at the provider",
+        ),
+        SsoError::Token(_) | SsoError::Refused { .. } => (StatusCode::UNAUTHORIZED, SETTINGS),
+        SsoError::NoRule { .. } => (
             StatusCode::FORBIDDEN,
-            "an admin can add one with `shoal sso rule set`",
+            "ask an admin for access: `shoal audit --refused` shows your claims, and `shoal sso rule set` adds a rule",
         ),
         SsoError::Unavailable(_) => (StatusCode::BAD_GATEWAY, "existing tokens still work"),
         SsoError::Busy(_) => (StatusCode::TOO_MANY_REQUESTS, "try again later"),
