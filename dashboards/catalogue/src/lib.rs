@@ -182,7 +182,7 @@ catalogue! {
     INGRESS_REQUESTS = Kind::Counter, "shoal_ingress_requests_total", ["code"],
         "Responses of this node's ingress, by class of status code: 1xx to 5xx.";
     INGRESS_ERRORS = Kind::Counter, "shoal_ingress_errors_total", ["reason"],
-        "Requests and connections that this node's ingress could not serve, by reason: no_route, no_instance, backend, timeout, bad_request, handshake or overload.";
+        "Requests and connections that this node's ingress could not serve, by reason: no_route, no_instance, backend, timeout, bad_request, handshake, overload or unknown_client.";
     INGRESS_LOG_DROPPED = Kind::Counter, "shoal_ingress_access_log_dropped_total", [],
         "Lines of the access log that were lost to a slow or full disk.";
     INGRESS_RETRIES = Kind::Counter, "shoal_ingress_retries_total", [],
@@ -206,7 +206,7 @@ catalogue! {
     INGRESS_CERTIFICATES = Kind::Gauge, "shoal_ingress_certificates", ["state"],
         "Host names with TLS on the ingress, by the state of their certificate: valid, pending, failing or expiring. Only the leader counts them.";
     INGRESS_ISSUANCES = Kind::Counter, "shoal_ingress_issuances_total", ["issuer", "result"],
-        "Attempts of this master to obtain a certificate for the ingress, by issuer (acme, private) and result (issued, failed).";
+        "Attempts of this master to obtain a certificate for the ingress, by issuer (acme, private) and result (issued, failed, renewal_info_failed).";
     PROXY_FLOWS = Kind::Gauge, "shoal_proxy_udp_flows", [],
         "Clients of the published UDP ports of this node's agent.";
     PROXY_DATAGRAMS = Kind::Counter, "shoal_proxy_datagrams_total", ["result"],

@@ -142,6 +142,10 @@ pub const ACME_CLOCK_SKEW: Duration = Duration::from_secs(60);
 pub const ACME_RETRY_AFTER: Duration = Duration::from_hours(8 * 24);
 /// The least time between two certificates for one host, or a third of their lifetime. It bounds a wrong clock's orders.
 pub const ACME_SPACING: Duration = Duration::from_hours(48);
+/// The shortest time between two requests for the renewal information of a certificate, whatever its server asks for.
+pub const ACME_INQUIRY_MIN: Duration = Duration::from_secs(60);
+/// The longest, which also applies to a server without renewal information.
+pub const ACME_INQUIRY_MAX: Duration = Duration::from_hours(24);
 /// How long a leader must see an unused ACME certificate as expired before it deletes it. The clock may be wrong.
 pub const ACME_DELETION_DELAY: Duration = Duration::from_hours(24);
 

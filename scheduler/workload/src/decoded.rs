@@ -12,7 +12,10 @@ use shoal_api::extension::{Exposure, Extension};
 use shoal_api::job::JobSpec;
 
 use crate::Workload;
-use crate::model::{HttpOptions, Percent, Port, Service, ServiceEvent, Snapshots, is_default};
+use crate::model::{
+    HttpOptions, MIDDLEWARE_LABEL, Percent, Port, Service, ServiceEvent, Snapshots,
+    has_path_pattern, is_default,
+};
 
 /// A stored definition.
 #[derive(Debug, PartialEq)]
@@ -41,6 +44,8 @@ pub struct Summary {
     pub tls_secrets: BTreeMap<String, String>,
     /// The `http` table of each port that has one, by the name of the port.
     pub http: BTreeMap<String, HttpOptions>,
+    /// The labels that start with [`MIDDLEWARE_LABEL`], by the rest of their names.
+    pub middlewares: BTreeMap<String, String>,
     /// The `issuer` of each port that has one, by the name of the port.
     pub issuers: BTreeMap<String, String>,
     /// The key `update.max_error_rate`.
@@ -103,6 +108,14 @@ impl Decoded {
         self.native().into_iter().flat_map(|it| it.http.values())
     }
 
+    /// The entries of `hostnames` of the ports that agents of release 0.4 would route differently.
+    pub fn entries_with_rules(&self) -> impl Iterator<Item = &String> {
+        self.exposures().iter().flat_map(|(name, port)| {
+            let has_rules = self.http(name).is_some_and(HttpOptions::has_rules);
+            (port.hostnames.iter()).filter(move |it| has_rules || has_path_pattern(it))
+        })
+    }
+
     /// The `issuer` of a port.
     pub fn issuer(&self, port: &str) -> Option<&str> {
         self.native()?.issuers.get(port).map(String::as_str)
@@ -154,6 +167,11 @@ impl Summary {
             http: (service.all_ports())
                 .filter(|(_, port)| !is_default(&port.http))
                 .map(|(name, port)| (name.clone(), port.http.clone()))
+                .collect(),
+            middlewares: (service.labels.iter())
+                .filter_map(|(name, it)| {
+                    Some((name.strip_prefix(MIDDLEWARE_LABEL)?.to_owned(), it.clone()))
+                })
                 .collect(),
             issuers: (service.all_ports())
                 .filter_map(|(name, port)| Some((name.clone(), port.issuer.clone()?)))

@@ -63,3 +63,9 @@ pub const NFS_OPTIONS: usize = 32;
 pub const ROUTE_OPTIONS_BYTES: usize = 64 * 1024;
 /// The shortest `update.watch` with `max_error_rate`. It covers several measurements.
 pub const ERROR_RATE_WATCH_MIN: std::time::Duration = std::time::Duration::from_secs(10);
+/// Bytes of the compiled `url_regex` of a rewrite.
+pub const REWRITE_REGEX_BYTES: usize = 256 * 1024;
+/// Rewrites before the authentication of a route, and after it.
+pub const REWRITES: usize = 32;
+/// The rewrites with a `url_regex` in all ports of a service.
+pub const REWRITE_REGEXES: usize = 100;

@@ -33,6 +33,15 @@ pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("pid=private", Feature::HostPidPermissions),
     ("pids_limit", Feature::DockerRules),
     ("ports.*.http", Feature::RouteOptions),
+    ("ports.*.http.after_auth", Feature::RouteRules),
+    ("ports.*.http.before_auth", Feature::RouteRules),
+    ("ports.*.http.closed", Feature::RouteRules),
+    ("ports.*.http.exempt_preflight", Feature::RouteRules),
+    ("ports.*.http.keep_authorization", Feature::RouteRules),
+    ("ports.*.http.middlewares", Feature::RouteRules),
+    ("ports.*.http.priority", Feature::RouteRules),
+    ("ports.*.http.redirect_to_slash", Feature::RouteRules),
+    ("ports.*.http.user_header", Feature::RouteRules),
     ("ports.*.issuer", Feature::Issuers),
     ("post_start", Feature::DockerRules),
     ("private_network.numbered_aliases", Feature::DockerRules),
@@ -114,7 +123,9 @@ pub use policy::{
     Snapshots, Unreachable, Update,
 };
 pub use private_network::PrivateNetwork;
-pub use route::{ForwardAuth, HttpOptions, HttpProtocol, Redirect};
+pub use route::{
+    ForwardAuth, HttpOptions, HttpProtocol, MIDDLEWARE_LABEL, Redirect, Rewrite, has_path_pattern,
+};
 pub use scalar::{Cpus, Duration, Instances, Limit, Mode, Percent, Share, Size};
 pub use sites::Sites;
 pub use sites::is_site_name;

@@ -1,4 +1,4 @@
-//! Basic authentication (RFC 7617) against bcrypt hashes.
+//! Basic authentication (RFC 7617) against a password file.
 
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
@@ -6,13 +6,13 @@ use std::sync::OnceLock;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, WWW_AUTHENTICATE};
-use http::{HeaderMap, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use ring::hmac;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::spawn_blocking;
 
-use crate::limits;
 use crate::refusal::Refusal;
+use crate::{limits, password_hash};
 
 /// Wrong passwords can occupy only one CPU.
 static HASHING: Semaphore = Semaphore::const_new(1);
@@ -26,10 +26,17 @@ pub(crate) struct Users {
     turn: Mutex<()>,
 }
 
+/// What an instance receives besides `X-Forwarded-User`.
+#[derive(Debug)]
+pub(crate) struct Passing {
+    pub keep_authorization: bool,
+    pub user_header: Option<HeaderName>,
+}
+
 struct User {
     hash: String,
     key: hmac::Key,
-    /// A fast hash of the password, once bcrypt has accepted it.
+    /// A fast hash of the password, once the stored hash has accepted it.
     verified: OnceLock<hmac::Tag>,
 }
 
@@ -48,7 +55,7 @@ impl Users {
             let (name, hash) = line.split_once(':')?;
             // A third field is a comment.
             let hash = hash.split(':').next()?;
-            if hash.parse::<bcrypt::HashParts>().ok()?.get_cost() > limits::BCRYPT_COST {
+            if !password_hash::is_supported(hash) {
                 return None;
             }
             let user = User {
@@ -66,12 +73,19 @@ impl Users {
         })
     }
 
-    /// Replaces valid credentials with the user's name. Otherwise returns the response that asks for them.
-    pub async fn check(&self, headers: &mut HeaderMap) -> Result<Option<Response<Bytes>>, Refusal> {
+    /// Adds the name of a valid user. Otherwise returns the response that asks for credentials.
+    pub async fn check(
+        &self,
+        passing: &Passing,
+        headers: &mut HeaderMap,
+    ) -> Result<Option<Response<Bytes>>, Refusal> {
         let given = headers.remove(AUTHORIZATION);
         if let Some((name, password)) = given.as_ref().and_then(credentials)
             && self.verify(name.as_bytes(), password).await?
         {
+            let kept = given.filter(|_| passing.keep_authorization);
+            headers.extend(kept.map(|it| (AUTHORIZATION, it)));
+            headers.extend(passing.user_header.clone().map(|it| (it, name.clone())));
             headers.insert("x-forwarded-user", name);
             return Ok(None);
         }
@@ -110,7 +124,7 @@ impl Users {
         let permit = HASHING.acquire().await;
         let hashed = spawn_blocking(move || {
             let _held_even_if_the_client_leaves = permit;
-            bcrypt::verify(password, &hash).unwrap_or(false)
+            password_hash::verify(&password, &hash)
         });
         let is_valid = hashed.await.unwrap_or(false) && user.is_some();
         if is_valid {

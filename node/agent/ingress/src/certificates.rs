@@ -13,13 +13,13 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::config::{Cause, Certificate, Problem};
 
-/// The current certificates by host name.
+/// The current certificates by host name. The default has the empty name.
 #[derive(Debug, Default)]
 pub(crate) struct Certificates(RwLock<HashMap<String, Arc<CertifiedKey>>>);
 
 impl Certificates {
     /// Replaces all certificates. A host whose new certificate is unusable keeps its previous one.
-    pub fn set(&self, certificates: &[Certificate]) -> Vec<Problem> {
+    pub fn set(&self, certificates: &[Certificate], default: Option<&str>) -> Vec<Problem> {
         let (mut by_host, mut problems) = (HashMap::new(), Vec::new());
         for certificate in certificates {
             let parsed = parse(certificate);
@@ -38,14 +38,14 @@ impl Certificates {
                 });
             }
         }
+        let default = default.and_then(|host| find(&by_host, host));
+        by_host.extend(default.map(|it| (String::new(), it)));
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = by_host;
         problems
     }
 
     pub fn find(&self, host: &str) -> Option<Arc<CertifiedKey>> {
-        let by_host = self.0.read().unwrap_or_else(PoisonError::into_inner);
-        let wildcard = || by_host.get(&format!("*.{}", host.split_once('.')?.1));
-        by_host.get(host).or_else(wildcard).cloned()
+        find(&self.0.read().unwrap_or_else(PoisonError::into_inner), host)
     }
 
     pub fn acceptor(self: Arc<Self>) -> TlsAcceptor {
@@ -62,9 +62,14 @@ impl Certificates {
     }
 }
 
+fn find(by_host: &HashMap<String, Arc<CertifiedKey>>, host: &str) -> Option<Arc<CertifiedKey>> {
+    let wildcard = || by_host.get(&format!("*.{}", host.split_once('.')?.1));
+    by_host.get(host).or_else(wildcard).cloned()
+}
+
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.find(hello.server_name()?)
+        self.find(hello.server_name().unwrap_or_default())
     }
 }
 

@@ -41,6 +41,15 @@ pub struct Config {
     /// The directory of the access logs. Set by the agent. Empty for no logs.
     #[prost(string, tag = "125")]
     pub access_logs: String,
+    /// Whether a connection from a trusted proxy may start with a header of the PROXY protocol.
+    #[prost(bool, tag = "150")]
+    pub proxy_protocol: bool,
+    /// Whether allowlists refuse a request whose trusted proxy names no client. Otherwise they test the proxy's address.
+    #[prost(bool, tag = "151")]
+    pub refuses_unknown_clients: bool,
+    /// The host whose certificate is presented to a client that sends no server name.
+    #[prost(string, optional, tag = "152")]
+    pub default_certificate: Option<String>,
 }
 
 /// The instances behind one path of one host.
@@ -53,6 +62,7 @@ pub struct Route {
     #[prost(string, tag = "2")]
     pub host: String,
     /// A prefix of whole segments without a trailing slash, such as `/api`. Empty for all paths.
+    /// `/api*` is a prefix of characters, and `/api$` is one path.
     #[prost(string, tag = "3")]
     pub path: String,
     /// Whether plain HTTP is redirected to HTTPS.
@@ -67,6 +77,9 @@ pub struct Route {
     /// Replaces `backends` in a protected route. Version 0.3.0 then sees a route without instances, and answers 503.
     #[prost(string, repeated, tag = "124")]
     pub protected_backends: Vec<String>,
+    /// Replaces both on a host where a route [has rules](Route::has_rules). Version 0.4.0 then answers 503 for that host.
+    #[prost(string, repeated, tag = "150")]
+    pub hidden_backends: Vec<String>,
 }
 
 impl Route {
@@ -81,7 +94,23 @@ impl Route {
 
     /// The ready instances, whether or not the route is protected.
     pub fn instances(&self) -> impl Iterator<Item = &String> {
-        self.backends.iter().chain(&self.protected_backends)
+        let known = self.backends.iter().chain(&self.protected_backends);
+        known.chain(&self.hidden_backends)
+    }
+
+    /// Whether version 0.4.0 would route or change its requests differently.
+    pub fn has_rules(&self) -> bool {
+        self.path.ends_with(['*', '$'])
+            || self.options.as_ref().is_some_and(|it| {
+                it.priority.is_some()
+                    || it.is_closed
+                    || it.exempt_preflight
+                    || it.redirect_to_slash
+                    || it.keep_authorization
+                    || it.user_header.is_some()
+                    || !it.before_auth.is_empty()
+                    || !it.after_auth.is_empty()
+            })
     }
 }
 
@@ -121,13 +150,66 @@ pub struct Options {
     /// Whether requests are left out of the access log.
     #[prost(bool, tag = "11")]
     pub no_access_log: bool,
+    /// A protected route receives the requests for the longer paths whose priority is not higher.
+    #[prost(uint32, optional, tag = "150")]
+    pub priority: Option<u32>,
+    /// Whether all routes of the host answer 503.
+    #[prost(bool, tag = "151")]
+    pub is_closed: bool,
+    /// Whether CORS preflight requests need no authentication.
+    #[prost(bool, tag = "152")]
+    pub exempt_preflight: bool,
+    /// Whether a request for exactly [`Route::path`] is redirected to that path with a final slash.
+    #[prost(bool, tag = "153")]
+    pub redirect_to_slash: bool,
+    /// Whether instances receive the `Authorization` of basic authentication.
+    #[prost(bool, tag = "154")]
+    pub keep_authorization: bool,
+    /// A further header for the user of basic authentication.
+    #[prost(string, optional, tag = "155")]
+    pub user_header: Option<String>,
+    /// Applied in order before authentication.
+    #[prost(message, repeated, tag = "156")]
+    pub before_auth: Vec<Rewrite>,
+    /// Applied in order after it.
+    #[prost(message, repeated, tag = "157")]
+    pub after_auth: Vec<Rewrite>,
 }
 
 impl Options {
     /// Whether the options restrict access.
     pub fn is_protected(&self) -> bool {
-        !self.allow.is_empty() || self.basic_auth.is_some() || self.forward_auth.is_some()
+        self.is_closed
+            || !self.allow.is_empty()
+            || self.basic_auth.is_some()
+            || self.forward_auth.is_some()
     }
+}
+
+/// A change of a request. Its parts apply in the order of the fields.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct Rewrite {
+    /// Whether repeated slashes are merged, needless escapes are decoded, and a path with a `.` or `..` segment is refused.
+    #[prost(bool, tag = "1")]
+    pub clean_path: bool,
+    /// A regular expression for the whole URL. A request that matches is redirected.
+    #[prost(string, optional, tag = "2")]
+    pub url_regex: Option<String>,
+    /// What replaces each match in the location.
+    #[prost(string, tag = "3")]
+    pub redirect: String,
+    /// Whether that redirect is permanent.
+    #[prost(bool, tag = "4")]
+    pub is_permanent: bool,
+    /// The first of these that starts the path is removed.
+    #[prost(string, repeated, tag = "5")]
+    pub strip_prefixes: Vec<String>,
+    /// Put before the path.
+    #[prost(string, tag = "6")]
+    pub add_prefix: String,
+    /// Headers that are set. An empty value removes the header.
+    #[prost(btree_map = "string, string", tag = "7")]
+    pub headers: BTreeMap<String, String>,
 }
 
 /// A redirect of a whole route.
@@ -165,7 +247,7 @@ pub struct PasswordFile {
     /// The name by which routes refer to it.
     #[prost(string, tag = "1")]
     pub name: String,
-    /// Lines of `USER:HASH`, as `htpasswd -B` writes them.
+    /// Lines of `USER:HASH`, as `htpasswd` writes them.
     #[prost(string, tag = "2")]
     pub htpasswd: String,
 }
@@ -261,4 +343,6 @@ pub enum Cause {
     Certificate = 2,
     /// A route answers 503, because its protection cannot be enforced.
     Route = 3,
+    /// An allowlist has refused a request, because a trusted proxy named no client.
+    UnknownClient = 4,
 }

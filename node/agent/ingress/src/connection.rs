@@ -1,25 +1,64 @@
 //! Serves one client connection: TLS, the version of HTTP, time limits and draining.
 
+use std::net::IpAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::batch::Batch;
+use crate::client_address::{Peer, Relay, Scheme};
 use crate::counters::Reason;
-use crate::forward::Client;
-use crate::limits;
+use crate::forward::{Client, Shared};
 use crate::query::Encoded;
 use crate::watchdog::{Verdict, Watchdog};
+use crate::{limits, proxy_protocol};
 
-pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: TlsAcceptor) {
+/// A connection from which nothing has been read.
+pub(crate) struct Accepted {
+    pub shared: Arc<Shared>,
+    pub from: IpAddr,
+    pub scheme: Scheme,
+    pub acceptor: TlsAcceptor,
+    pub is_draining: Arc<AtomicBool>,
+    pub slot: OwnedSemaphorePermit,
+}
+
+impl Accepted {
+    pub async fn serve(self, mut stream: TcpStream) {
+        let mut relay = Relay::None;
+        if self.shared.table().proxies.may_relay(self.from) {
+            let header = proxy_protocol::read(&mut stream);
+            match timeout(limits::INGRESS_FIRST_REQUEST, header).await {
+                Ok(Ok(read)) => relay = read,
+                // Health checks reset their connections.
+                Ok(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionReset => return,
+                Ok(Err(_)) | Err(_) => return self.shared.counters.error(Reason::BadRequest),
+            }
+        }
+        let client = Arc::new(Client {
+            shared: self.shared,
+            peer: Peer::new(self.from, relay, self.scheme),
+            activity: Arc::default(),
+            is_draining: self.is_draining,
+            _slot: self.slot,
+        });
+        match self.scheme {
+            Scheme::Http => Box::pin(serve_plain(client, stream)).await,
+            Scheme::Https => Box::pin(serve_tls(client, stream, self.acceptor)).await,
+        }
+    }
+}
+
+async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: TlsAcceptor) {
     let Ok(Ok(stream)) = timeout(limits::INGRESS_FIRST_REQUEST, acceptor.accept(stream)).await
     else {
         return client.shared.counters.error(Reason::Handshake);
@@ -31,7 +70,7 @@ pub(crate) async fn serve_tls(client: Arc<Client>, stream: TcpStream, acceptor: 
 }
 
 /// Serves HTTP/2 to a client that starts with its preface, as gRPC does (RFC 9113, section 3.3).
-pub(crate) async fn serve_plain(client: Arc<Client>, stream: TcpStream) {
+async fn serve_plain(client: Arc<Client>, stream: TcpStream) {
     let (mut start, mut watchdog) = ([0; 4], Watchdog::new());
     while timeout(limits::INGRESS_TICK, stream.peek(&mut start))
         .await

@@ -10,7 +10,7 @@ use crate::config::Status;
 /// The keys of [`Status::responses`].
 pub const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];
 /// The keys of [`Status::errors`].
-pub const REASONS: [&str; 7] = [
+pub const REASONS: [&str; 8] = [
     "no_route",
     "no_instance",
     "backend",
@@ -18,6 +18,7 @@ pub const REASONS: [&str; 7] = [
     "bad_request",
     "handshake",
     "overload",
+    "unknown_client",
 ];
 
 /// An index into [`REASONS`].
@@ -30,6 +31,7 @@ pub(crate) enum Reason {
     BadRequest,
     Handshake,
     Overload,
+    UnknownClient,
 }
 
 #[derive(Debug, Default)]

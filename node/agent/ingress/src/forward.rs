@@ -1,13 +1,15 @@
 //! Answers one request: routes it, sends it to an instance, and retries where that is safe.
 
 use std::convert::Infallible;
+use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_TYPE, LOCATION, UPGRADE};
+use http::header::{CONNECTION, CONTENT_TYPE, HOST, LOCATION, UPGRADE};
+use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, Version};
 use http_body_util::{Either, Full};
 use hyper::body::{Body, Incoming};
@@ -19,10 +21,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::backend::{Backend, Dial, Lease};
 use crate::certificates::Certificates;
+use crate::client_address::{Peer, UnknownClients};
 use crate::counters::Counters;
 use crate::download::Download;
-use crate::headers::{self, Peer};
-use crate::limits;
 use crate::refusal::Refusal;
 use crate::rules::Rules;
 use crate::sender::{Sender, into_http2};
@@ -32,6 +33,10 @@ use crate::table::Table;
 use crate::upload::{Progress, Upload};
 use crate::visit::Visit;
 use crate::watchdog::Activity;
+use crate::{headers, limits};
+
+/// Answers 200 for a request whose host has no routes, such as the health check of a load balancer.
+const HEALTH_PATH: &str = "/healthz";
 
 type Reply = Response<Either<Download, Full<Bytes>>>;
 
@@ -41,6 +46,7 @@ pub(crate) struct Shared {
     pub table: RwLock<Arc<Table>>,
     pub certificates: Arc<Certificates>,
     pub counters: Counters,
+    pub unknown_clients: UnknownClients,
     pub client_slots: Arc<Semaphore>,
     pub backend_slots: Arc<Semaphore>,
     pub dial: Dial,
@@ -97,6 +103,33 @@ impl Client {
         Ok(reply)
     }
 
+    /// Rewrites the headers, and returns the request's route or the answer of the ingress itself.
+    fn find_route(
+        &self,
+        table: &Table,
+        head: &mut Parts,
+    ) -> Result<ControlFlow<Reply, Arc<Rules>>, Refusal> {
+        let answer = |body: &str| Ok(ControlFlow::Break(text(StatusCode::OK, body.to_owned())));
+        let is_check = head.uri.path() == HEALTH_PATH;
+        if is_check && head.uri.authority().is_none() && !head.headers.contains_key(HOST) {
+            return answer("ok\n");
+        }
+        let name = headers::rewrite(head, &self.peer, table.proxies.trusts(&self.peer))?;
+        if let Some(body) = table.challenge(head.uri.path()) {
+            return answer(body);
+        }
+        let host = match table.host(&name) {
+            Err(Refusal::NoRoute) if is_check => return answer("ok\n"),
+            found => found?,
+        };
+        if !headers::is_secure(&head.headers) && host.requires_tls {
+            (self.shared.certificates.find(&name)).ok_or(Refusal::NoCertificate)?;
+            return redirect(&name, table.https_port, &head.uri).map(ControlFlow::Break);
+        }
+        let target = host.target(head.uri.path())?;
+        Ok(ControlFlow::Continue(Arc::clone(&target.rules)))
+    }
+
     /// Sets `visit` once the request has a route.
     async fn route(
         self: &Arc<Self>,
@@ -105,16 +138,12 @@ impl Client {
     ) -> Result<Reply, Refusal> {
         let (table, (mut head, body)) = (self.shared.table(), request.into_parts());
         let (mut body, version) = (Upload::new(body), head.version);
-        let host = headers::rewrite(&mut head, &self.peer, table.trusts(self.peer.ip))?;
-        if let Some(answer) = table.challenge(head.uri.path()) {
-            return Ok(text(StatusCode::OK, answer.to_owned()));
-        }
-        if !headers::is_secure(&head.headers) && table.host(&host)?.requires_tls {
-            (self.shared.certificates.find(&host)).ok_or(Refusal::NoCertificate)?;
-            return redirect(&host, table.https_port, &head.uri);
-        }
-        let rules = Arc::clone(&table.host(&host)?.target(head.uri.path())?.rules);
-        let address = table.client(self.peer.ip, &head.headers);
+        let rules = match self.find_route(&table, &mut head)? {
+            ControlFlow::Continue(rules) => rules,
+            ControlFlow::Break(reply) => return Ok(reply),
+        };
+        let client = table.proxies.client(&self.peer, &mut head.headers);
+        let address = client.ip;
         // A slow request must not keep the connections of removed instances open.
         drop(table);
         let entry = rules.entry(address, &head, version);
@@ -126,10 +155,16 @@ impl Client {
         } = visit.insert(Visit::new(rules, entry));
         let rules = &**rules;
         let ask = |request| async move { self.send(&rules.of_approver(), None, request).await };
-        if let Some(answer) = rules
-            .admit(ask, address, &mut head, &mut body, cookies)
-            .await?
-        {
+        let admitted = rules
+            .admit(ask, client, &mut head, &mut body, cookies)
+            .await;
+        let (unknown, proxy) = (&self.shared.unknown_clients, self.peer.socket);
+        match admitted {
+            Err(Refusal::UnknownClient) => unknown.refuse(proxy, &rules.host),
+            _ if client.is_known => unknown.forget(Some(proxy)),
+            _ => {}
+        }
+        if let Some(answer) = admitted? {
             return Ok(answer.map(|body| Either::Right(Full::new(body))));
         }
         body.limit(rules.max_body_bytes)?;

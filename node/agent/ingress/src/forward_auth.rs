@@ -36,16 +36,17 @@ impl Approver {
         })
     }
 
-    /// Adds the identity headers to an approved request. Otherwise returns the service's denial or redirect.
+    /// Adds the identity headers to an approved request. Otherwise returns the service's denial or redirect. `url` is
+    /// the page to which a person returns after signing in.
     pub async fn check<F: Future<Output = Answer>>(
         &self,
         send: impl FnOnce(Request<Upload>) -> F,
-        address: IpAddr,
+        (address, url): (IpAddr, String),
         head: &mut Parts,
         cookies: &mut Cookies,
     ) -> Result<Option<Response<Bytes>>, Refusal> {
         let request = self
-            .request(address, head)
+            .request(address, url, head)
             .ok_or(Refusal::Malformed("the path is invalid"))?;
         let response = timeout(limits::FORWARD_AUTH, Self::read(send(request))).await;
         let response = response.ok().flatten().ok_or(Refusal::NoApprover)?;
@@ -64,7 +65,7 @@ impl Approver {
         Ok(None)
     }
 
-    fn request(&self, address: IpAddr, head: &Parts) -> Option<Request<Upload>> {
+    fn request(&self, address: IpAddr, url: String, head: &Parts) -> Option<Request<Upload>> {
         let mut request = Request::new(Upload::default());
         *request.uri_mut() = self.uri.clone();
         let copy = request.headers_mut();
@@ -80,6 +81,8 @@ impl Approver {
             ("x-forwarded-uri", head.uri.to_string()),
             ("x-forwarded-for", address.to_string()),
             ("x-real-ip", address.to_string()),
+            // oauth2-proxy ignores `X-Forwarded-Host` while it equals `Host`.
+            ("x-auth-request-redirect", url),
         ] {
             copy.insert(name, HeaderValue::try_from(value).ok()?);
         }

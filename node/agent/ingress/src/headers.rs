@@ -1,6 +1,6 @@
 //! Rewrites the headers of a message for the next hop (RFC 9110, section 7.6).
 
-use std::net::IpAddr;
+use std::collections::BTreeMap;
 
 use http::header::{
     CONNECTION, CONTENT_LENGTH, COOKIE, EXPECT, HOST, TE, TRAILER, TRANSFER_ENCODING, UPGRADE,
@@ -9,41 +9,13 @@ use http::request::Parts;
 use http::uri::Authority;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, Version};
 
+use crate::client_address::Peer;
 use crate::refusal::Refusal;
 
 static FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 static FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 static FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 static REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
-
-/// The protocol of a listener.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Scheme {
-    Http,
-    Https,
-}
-
-/// The other end of a client connection.
-#[derive(Debug)]
-pub(crate) struct Peer {
-    pub ip: IpAddr,
-    text: HeaderValue,
-    scheme: HeaderValue,
-}
-
-impl Peer {
-    pub fn new(ip: IpAddr, scheme: Scheme) -> Peer {
-        let ip = ip.to_canonical();
-        Peer {
-            ip,
-            text: HeaderValue::try_from(ip.to_string()).expect("an address is printable"),
-            scheme: HeaderValue::from_static(match scheme {
-                Scheme::Http => "http",
-                Scheme::Https => "https",
-            }),
-        }
-    }
-}
 
 /// Turns a client's request into one for an instance. Returns the host name, which `Host` then agrees with.
 pub(crate) fn rewrite(head: &mut Parts, peer: &Peer, is_trusted: bool) -> Result<String, Refusal> {
@@ -109,6 +81,17 @@ pub(crate) fn is_secure(headers: &HeaderMap) -> bool {
     headers
         .get(&FORWARDED_PROTO)
         .is_some_and(|it| it == "https")
+}
+
+/// The URL that the client of a rewritten request has asked for.
+pub(crate) fn url(head: &Parts) -> Option<String> {
+    let scheme = if is_secure(&head.headers) {
+        "https"
+    } else {
+        "http"
+    };
+    let host = head.headers.get(HOST)?.to_str().ok()?;
+    Some(format!("{scheme}://{host}{}", head.uri))
 }
 
 pub(crate) fn expects_continue(headers: &HeaderMap) -> bool {
@@ -225,6 +208,27 @@ fn join(headers: &mut HeaderMap, name: &HeaderName, separator: &[u8]) {
         && let Ok(joined) = HeaderValue::try_from(values.join(separator))
     {
         headers.insert(name, joined);
+    }
+}
+
+/// Headers that a route sets or removes.
+#[derive(Debug)]
+pub(crate) struct Edits(Vec<(HeaderName, HeaderValue)>);
+
+impl Edits {
+    /// An empty value removes the header.
+    pub fn new(all: &BTreeMap<String, String>) -> Option<Edits> {
+        let parsed = (all.iter()).map(|(name, value)| Some((settable(name)?, value.parse().ok()?)));
+        parsed.collect::<Option<_>>().map(Edits)
+    }
+
+    pub fn apply(&self, headers: &mut HeaderMap) {
+        for (name, value) in &self.0 {
+            match value.is_empty() {
+                true => headers.remove(name),
+                false => headers.insert(name, value.clone()),
+            };
+        }
     }
 }
 

@@ -13,10 +13,10 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::backend::{Dial, tune};
+use crate::client_address::{Scheme, UnknownClients};
 use crate::config::{Cause, Certificate, Config, Problem, Status};
 use crate::counters::{Counters, Reason};
-use crate::forward::{Client, Shared};
-use crate::headers::{Peer, Scheme};
+use crate::forward::Shared;
 use crate::silent::SilentInstances;
 use crate::table::Table;
 use crate::{connection, limits, workers};
@@ -31,6 +31,7 @@ pub struct Ingress {
     listener_problems: Vec<Problem>,
     /// Routes change far more often than certificates, which are slow to parse.
     certificates: Vec<Certificate>,
+    default_certificate: Option<String>,
     certificate_problems: Vec<Problem>,
 }
 
@@ -57,6 +58,7 @@ impl Ingress {
                 table: RwLock::default(),
                 certificates: Arc::default(),
                 counters: Counters::default(),
+                unknown_clients: UnknownClients::default(),
                 client_slots: Arc::new(Semaphore::new(max_connections)),
                 backend_slots: Arc::new(Semaphore::new(max_connections)),
                 dial,
@@ -67,6 +69,7 @@ impl Ingress {
             listeners: BTreeMap::new(),
             listener_problems: Vec::new(),
             certificates: Vec::new(),
+            default_certificate: None,
             certificate_problems: Vec::new(),
         }
     }
@@ -79,11 +82,17 @@ impl Ingress {
     /// Switches to a configuration without interrupting any request. It takes listening sockets from `inherited`,
     /// the result of a predecessor's [`Ingress::hand_over`], before it binds new ones.
     pub fn apply(&mut self, config: &Config, inherited: &mut BTreeMap<String, OwnedFd>) {
-        if self.certificates != config.certificates {
-            self.certificate_problems = self.shared.certificates.set(&config.certificates);
+        let default = &config.default_certificate;
+        if self.certificates != config.certificates || self.default_certificate != *default {
+            self.certificate_problems =
+                (self.shared.certificates).set(&config.certificates, default.as_deref());
+            self.default_certificate.clone_from(default);
             self.certificates.clone_from(&config.certificates);
         }
         let table = Arc::new(Table::new(config, &self.shared.table()));
+        if table.proxies != self.shared.table().proxies {
+            self.shared.unknown_clients.forget(None);
+        }
         *(self.shared.table.write()).unwrap_or_else(PoisonError::into_inner) = table;
 
         let mut old = std::mem::take(&mut self.listeners);
@@ -124,6 +133,7 @@ impl Ingress {
                 &self.listener_problems[..],
                 &self.certificate_problems,
                 &self.shared.table().problems,
+                self.shared.unknown_clients.problem().as_slice(),
             ]
             .concat(),
             open_connections: open as u64,
@@ -221,21 +231,14 @@ async fn accept(
             shared.counters.error(Reason::Overload);
             continue;
         };
-        let client = Arc::new(Client {
+        let accepted = connection::Accepted {
             shared: Arc::clone(&shared),
-            peer: Peer::new(from.ip(), scheme),
-            activity: Arc::default(),
+            from: from.ip().to_canonical(),
+            scheme,
+            acceptor: acceptor.clone(),
             is_draining: Arc::clone(&is_draining),
-            _slot: slot,
-        });
-        let acceptor = acceptor.clone();
-        match scheme {
-            Scheme::Http => {
-                workers::serve(threads, stream, |it| connection::serve_plain(client, it))
-            }
-            Scheme::Https => workers::serve(threads, stream, |it| {
-                connection::serve_tls(client, it, acceptor)
-            }),
-        }
+            slot,
+        };
+        workers::serve(threads, stream, |it| accepted.serve(it));
     }
 }

@@ -119,3 +119,15 @@ pub const HOST_PROBE: Duration = Duration::from_secs(4);
 pub const HOST_SILENCE: Duration = Duration::from_secs(18);
 /// The probes or retransmissions that the host must have missed by then.
 pub const HOST_UNANSWERED: u8 = 3;
+/// Bytes in a header of the PROXY protocol. More: the connection is closed.
+pub const PROXY_HEADER_BYTES: usize = 4096;
+/// The pause before an incomplete header is read again.
+pub const PROXY_HEADER_PAUSE: Duration = Duration::from_millis(10);
+/// How long the refusal of an unknown client is reported, unless its proxy names a client or the settings change.
+pub const UNKNOWN_CLIENT_MEMORY: Duration = Duration::from_secs(600);
+/// Bytes in a password that is checked against an MD5 hash. More: it is wrong.
+pub const MD5_PASSWORD_BYTES: usize = 256;
+/// Bytes of a compiled regular expression of a rewrite. More: the route answers 503.
+pub const REWRITE_REGEX_BYTES: usize = 1024 * 1024;
+/// Bytes in the location of a rewrite's redirect. More: 400.
+pub const REWRITE_LOCATION_BYTES: usize = 64 * 1024;

@@ -25,6 +25,10 @@ fn of_route(route: &Route) -> Option<u64> {
             backends: Vec::new(),
             ..it
         }),
+        priority: options.priority,
+        is_closed: options.is_closed,
+        exempt_preflight: options.exempt_preflight,
+        before_auth: options.before_auth.clone(),
         ..Options::default()
     };
     let route = Route {

@@ -18,6 +18,7 @@ pub(crate) enum Refusal {
     Overload,
     SlowInstance,
     Forbidden,
+    UnknownClient,
     ManyPasswords,
     NoApprover,
     Misconfigured,
@@ -36,6 +37,7 @@ impl Refusal {
             Self::Overload => (StatusCode::SERVICE_UNAVAILABLE, Reason::Overload),
             Self::SlowInstance => (StatusCode::GATEWAY_TIMEOUT, Reason::Timeout),
             Self::Forbidden => (StatusCode::FORBIDDEN, Reason::BadRequest),
+            Self::UnknownClient => (StatusCode::FORBIDDEN, Reason::UnknownClient),
             Self::ManyPasswords => (StatusCode::TOO_MANY_REQUESTS, Reason::BadRequest),
             Self::NoApprover | Self::Misconfigured => {
                 (StatusCode::SERVICE_UNAVAILABLE, Reason::Backend)
@@ -58,6 +60,7 @@ impl std::fmt::Display for Refusal {
             Self::Overload => "the ingress has too many open requests",
             Self::SlowInstance => "the service did not respond in time",
             Self::Forbidden => "requests from this address are not allowed",
+            Self::UnknownClient => "the load balancer has sent no client address",
             Self::ManyPasswords => "too many passwords are waiting to be checked; try again",
             Self::NoApprover => "the authentication service is unavailable",
             Self::Misconfigured => "the options of this route cannot be applied",

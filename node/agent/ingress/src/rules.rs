@@ -5,23 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::LOCATION;
+use http::header::{ACCESS_CONTROL_REQUEST_METHOD, AUTHORIZATION, ORIGIN};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, Version};
+use http::{
+    HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
+};
+use hyper::body::Body as _;
 use ipnet::IpNet;
 
 use crate::access::{Entry, Log};
 use crate::backend::Backend;
-use crate::basic_auth::Users;
+use crate::basic_auth::{Passing, Users};
+use crate::client_address::{ClientAddress, range};
 use crate::config::{Options, Redirect};
 use crate::forward_auth::{Answer, Approver, Cookies};
-use crate::headers::settable;
+use crate::headers::{self, Edits, settable};
+use crate::paths::decode;
 use crate::refusal::Refusal;
+use crate::rewrite::{FORWARDED_PREFIX, INVALID_PATH, Regexes, Rewrites, moved};
 use crate::sticky::{Affinity, Sticky};
 use crate::traffic::Traffic;
 use crate::upload::Upload;
-
-static FORWARDED_PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
 /// What a request keeps of its route. It holds no instance, so a slow request keeps no removed one alive.
 #[derive(Debug, Default)]
@@ -31,7 +35,7 @@ pub(crate) struct Rules {
     pub path: String,
     /// Whether requests go to the route's authentication service.
     pub is_approver: bool,
-    /// The headers that forward authentication sets on any route of the service.
+    /// The headers that authentication sets on any route of the service.
     pub identity_headers: Vec<HeaderName>,
     pub is_grpc: bool,
     pub max_body_bytes: u64,
@@ -48,10 +52,15 @@ pub(crate) struct Rules {
 pub(crate) struct Policy {
     allow: Vec<IpNet>,
     users: Option<Arc<Users>>,
+    passing: Passing,
     approver: Option<Box<Approver>>,
+    exempt_preflight: bool,
+    before_auth: Rewrites,
+    after_auth: Rewrites,
     redirect: Option<Redirect>,
     strip_prefix: bool,
-    response_headers: Vec<(HeaderName, HeaderValue)>,
+    redirect_to_slash: bool,
+    response_headers: Edits,
 }
 
 impl Policy {
@@ -60,17 +69,16 @@ impl Policy {
         options: &Options,
         rules: &Rules,
         users: Option<Arc<Users>>,
+        regexes: &Regexes,
     ) -> Result<Policy, String> {
         if let (Some(name), None) = (&options.basic_auth, &users) {
             return Err(format!(
-                "secret `{name}` is missing, or is not the output of `htpasswd -B`"
+                "secret `{name}` is missing, or is not the output of `htpasswd`"
             ));
         }
         let allow: Option<Vec<_>> = options.allow.iter().map(|it| range(it)).collect();
-        let headers = options.response_headers.iter();
-        let headers: Option<Vec<_>> = headers
-            .map(|(name, value)| response_header(name, value))
-            .collect();
+        let user_header = options.user_header.as_deref();
+        let user_header = user_header.map(|it| settable(it).ok_or("`user_header` is invalid"));
         let approver = match &options.forward_auth {
             Some(config) => Some(Box::new(
                 Approver::new(config).ok_or("`forward_auth` is invalid")?,
@@ -80,16 +88,23 @@ impl Policy {
         Ok(Policy {
             allow: allow.ok_or("`allow` has an invalid address")?,
             users,
+            passing: Passing {
+                keep_authorization: options.keep_authorization,
+                user_header: user_header.transpose()?,
+            },
             approver,
+            exempt_preflight: options.exempt_preflight,
+            before_auth: Rewrites::new(&options.before_auth, regexes)
+                .ok_or("`before_auth` is invalid")?,
+            after_auth: Rewrites::new(&options.after_auth, regexes)
+                .ok_or("`after_auth` is invalid")?,
             redirect: options.redirect.clone(),
             strip_prefix: options.strip_prefix && !rules.path.is_empty(),
-            response_headers: headers.ok_or("a response header is invalid")?,
+            redirect_to_slash: options.redirect_to_slash,
+            response_headers: Edits::new(&options.response_headers)
+                .ok_or("a response header is invalid")?,
         })
     }
-}
-
-fn response_header(name: &str, value: &str) -> Option<(HeaderName, HeaderValue)> {
-    Some((settable(name)?, value.parse().ok()?))
 }
 
 impl Rules {
@@ -115,14 +130,17 @@ impl Rules {
     pub async fn admit<F: Future<Output = Answer>>(
         &self,
         send: impl FnOnce(Request<Upload>) -> F,
-        address: IpAddr,
+        client: ClientAddress,
         head: &mut Parts,
         body: &mut Upload,
         cookies: &mut Cookies,
     ) -> Result<Option<Response<Bytes>>, Refusal> {
         let policy = self.policy.as_ref().ok_or(Refusal::Misconfigured)?;
-        if !policy.allow.is_empty() && !policy.allow.iter().any(|it| it.contains(&address)) {
-            return Err(Refusal::Forbidden);
+        match &policy.allow[..] {
+            [] => {}
+            _ if !client.is_known => return Err(Refusal::UnknownClient),
+            all if all.iter().any(|it| it.contains(&client.ip)) => {}
+            _ => return Err(Refusal::Forbidden),
         }
         if policy.users.is_some() || policy.approver.is_some() || !self.identity_headers.is_empty()
         {
@@ -131,30 +149,42 @@ impl Rules {
             body.omit_trailers();
             head.headers.remove(http::header::TRAILER);
         }
-        if let Some(users) = &policy.users
-            && let Some(challenge) = Box::pin(users.check(&mut head.headers)).await?
+        let url = policy.approver.as_ref().and_then(|_| headers::url(head));
+        let is_exempt = policy.exempt_preflight && is_preflight(head) && body.is_end_stream();
+        if let Some(response) = policy.before_auth.apply(head)? {
+            return Ok(Some(response));
+        }
+        if is_exempt {
+            // The instance may trust credentials that it takes for checked.
+            head.headers.remove(AUTHORIZATION);
+        } else if let Some(users) = &policy.users
+            && let Some(challenge) =
+                Box::pin(users.check(&policy.passing, &mut head.headers)).await?
         {
             return Ok(Some(challenge));
-        }
-        if let Some(approver) = &policy.approver
-            && let Some(denial) = Box::pin(approver.check(send, address, head, cookies)).await?
+        } else if let Some(approver) = &policy.approver
+            && let origin = (client.ip, url.ok_or(INVALID_PATH)?)
+            && let Some(denial) = Box::pin(approver.check(send, origin, head, cookies)).await?
         {
             return Ok(Some(denial));
         }
-        let invalid = Refusal::Malformed("the path is invalid");
         if let Some(config) = &policy.redirect {
-            return redirect(config, &self.path, &head.uri)
-                .map(Some)
-                .ok_or(invalid);
+            let response = redirect(config, &self.path, &head.uri);
+            return response.map(Some).ok_or(INVALID_PATH);
         }
         if policy.strip_prefix {
-            let rest = rest(&self.path, &head.uri).ok_or(invalid)?;
+            let rest = rest(&self.path, &head.uri).ok_or(INVALID_PATH)?;
+            if policy.redirect_to_slash && !rest.starts_with('/') {
+                let location = format!("{}/{rest}", self.path);
+                let response = moved(StatusCode::PERMANENT_REDIRECT, location);
+                return response.map(Some).ok_or(INVALID_PATH);
+            }
             let target = format!("/{}", rest.strip_prefix('/').unwrap_or(rest));
-            head.uri = Uri::try_from(target).map_err(|_| invalid)?;
-            let prefix = HeaderValue::from_str(&self.path).map_err(|_| invalid)?;
+            head.uri = Uri::try_from(target).map_err(|_| INVALID_PATH)?;
+            let prefix = HeaderValue::from_str(&self.path).map_err(|_| INVALID_PATH)?;
             head.headers.insert(&FORWARDED_PREFIX, prefix);
         }
-        Ok(None)
+        policy.after_auth.apply(head)
     }
 
     /// What selects the request's instance, if the route is sticky.
@@ -171,13 +201,17 @@ impl Rules {
 
     /// Sets the route's headers in a response.
     pub fn finish(&self, headers: &mut HeaderMap) {
-        for (name, value) in self.policy.iter().flat_map(|it| &it.response_headers) {
-            match value.is_empty() {
-                true => headers.remove(name),
-                false => headers.insert(name, value.clone()),
-            };
+        if let Some(policy) = &self.policy {
+            policy.response_headers.apply(headers);
         }
     }
+}
+
+/// Source: the Fetch standard, "CORS-preflight request".
+fn is_preflight(head: &Parts) -> bool {
+    head.method == Method::OPTIONS
+        && head.headers.contains_key(ORIGIN)
+        && head.headers.contains_key(ACCESS_CONTROL_REQUEST_METHOD)
 }
 
 /// Removes the `named` headers, and those in which common authentication proxies state the user or the original
@@ -236,32 +270,7 @@ fn redirect(config: &Redirect, prefix: &str, uri: &Uri) -> Option<Response<Bytes
         301..=308 => StatusCode::from_u16(config.status as u16).ok()?,
         _ => StatusCode::PERMANENT_REDIRECT,
     };
-    let response = Response::builder().status(status);
-    response.header(LOCATION, location).body(Bytes::new()).ok()
-}
-
-/// Decodes percent escapes and merges repeated slashes.
-pub(crate) fn decode(path: &str) -> Vec<u8> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    let (mut rest, mut decoded) = (path.as_bytes(), Vec::with_capacity(path.len()));
-    while let [first, tail @ ..] = rest {
-        let mut byte = *first;
-        rest = tail;
-        if let (b'%', [high, low, tail @ ..]) = (byte, tail)
-            && let Some((high, low)) = digit(high).zip(digit(low))
-        {
-            (byte, rest) = ((high * 16 + low) as u8, tail);
-        }
-        if byte != b'/' || decoded.last() != Some(&b'/') {
-            decoded.push(byte);
-        }
-    }
-    decoded
-}
-
-/// Parses an address or a CIDR range.
-pub(crate) fn range(text: &str) -> Option<IpNet> {
-    (text.parse().ok()).or(text.parse::<IpAddr>().ok().map(IpNet::from))
+    moved(status, location)
 }
 
 #[cfg(test)]
@@ -287,7 +296,7 @@ mod tests {
             let response = redirect(&config, "/old", &Uri::from_static(target));
             let found = response
                 .as_ref()
-                .map(|it| it.headers()[LOCATION].to_str().unwrap());
+                .map(|it| it.headers()["location"].to_str().unwrap());
             assert_eq!(found, location);
         }
     }

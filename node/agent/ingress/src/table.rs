@@ -1,21 +1,21 @@
 //! One configuration, indexed for requests.
 
 use std::collections::{HashMap, HashSet};
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use http::HeaderMap;
-use ipnet::IpNet;
-
 use crate::access::Log;
 use crate::backend::Backend;
 use crate::basic_auth::Users;
+use crate::client_address::Proxies;
 use crate::config::{Cause, Challenge, Config, Options, Problem, Route};
 use crate::limits;
+use crate::paths::{Pattern, decode, refuse_dots};
 use crate::refusal::Refusal;
-use crate::rules::{Policy, Rules, decode, range};
+use crate::rewrite::Regexes;
+use crate::rules::{Policy, Rules};
 use crate::silent::SilentInstances;
 use crate::sticky::{Affinity, Sticky};
 use crate::traffic::Traffic;
@@ -39,7 +39,8 @@ pub(crate) struct Table {
     challenges: Vec<Challenge>,
     /// By service. Its program may trust them on its unprotected routes too.
     identity_headers: HashMap<String, HashSet<http::HeaderName>>,
-    trusted_proxies: Vec<IpNet>,
+    pub proxies: Proxies,
+    regexes: Regexes,
     pub https_port: u16,
 }
 
@@ -48,6 +49,7 @@ pub(crate) struct Table {
 pub(crate) struct Host {
     /// Whether any route has `tls`. Browsers send a host's cookies to all of its paths.
     pub requires_tls: bool,
+    is_closed: bool,
     /// Longest path first.
     targets: Vec<Target>,
 }
@@ -57,6 +59,7 @@ pub(crate) struct Host {
 pub(crate) struct Target {
     pub rules: Arc<Rules>,
     is_protected: bool,
+    priority: Option<u32>,
     /// The instances of its authentication service.
     approver: Option<Box<Target>>,
     backends: Vec<Arc<Backend>>,
@@ -67,14 +70,13 @@ impl Table {
     /// Instances that are also in `previous` keep their connections and their failures.
     pub fn new(config: &Config, previous: &Table) -> Table {
         let https = config.https.first().and_then(|it| it.parse().ok());
+        let options = config.routes.iter().flat_map(|it| &it.options);
+        let rewrites = options.flat_map(|it| it.before_auth.iter().chain(&it.after_auth));
         let mut table = Table {
             protections: crate::protection::digests(&config.routes),
             challenges: config.challenges.clone(),
-            trusted_proxies: config
-                .trusted_proxies
-                .iter()
-                .filter_map(|it| range(it))
-                .collect(),
+            proxies: Proxies::new(config),
+            regexes: Regexes::new(rewrites, &previous.regexes),
             https_port: https.map_or(443, |it: SocketAddr| it.port()),
             ..Table::default()
         };
@@ -86,20 +88,13 @@ impl Table {
             }
         }
         for route in &config.routes {
-            if let Some(auth) = route
-                .options
-                .as_ref()
-                .and_then(|it| it.forward_auth.as_ref())
-            {
-                let names = table
-                    .identity_headers
-                    .entry(route.service.clone())
-                    .or_default();
-                names.extend(
-                    auth.headers
-                        .iter()
-                        .filter_map(|it| crate::headers::settable(it)),
-                );
+            let names = route.options.iter().flat_map(|it| {
+                let approved = it.forward_auth.iter().flat_map(|it| &it.headers);
+                approved.chain(&it.user_header)
+            });
+            for name in names.filter_map(|it| crate::headers::settable(it)) {
+                let own = table.identity_headers.entry(route.service.clone());
+                own.or_default().insert(name);
             }
         }
         let defaults = Options::default();
@@ -108,6 +103,7 @@ impl Table {
             let target = Target {
                 rules: Arc::new(table.rules(config, route, options, previous)),
                 is_protected: options.is_protected(),
+                priority: options.priority,
                 approver: options.forward_auth.as_ref().map(|it| {
                     Box::new(Target {
                         backends: table.instances(&it.service, it.backends.iter(), previous),
@@ -119,9 +115,12 @@ impl Table {
             };
             let host = table.hosts.entry(route.host.clone()).or_default();
             host.requires_tls |= route.tls;
-            let at = (host.targets).partition_point(|it| it.rules.path.len() >= route.path.len());
+            host.is_closed |= options.is_closed;
+            let own = target.pattern().specificity();
+            let at = (host.targets).partition_point(|it| it.pattern().specificity() >= own);
             host.targets.insert(at, target);
         }
+        table.hosts.values_mut().for_each(Host::remove_outranked);
         table
     }
 
@@ -191,7 +190,7 @@ impl Table {
             .as_ref()
             .and_then(|it| self.users.get(it));
         let policy = match options.is_protected() || route.protected_backends.is_empty() {
-            true => Policy::new(options, &rules, users.cloned()),
+            true => Policy::new(options, &rules, users.cloned(), &self.regexes),
             false => Err("this agent does not know its protection".to_owned()),
         };
         match policy {
@@ -231,10 +230,10 @@ impl Table {
             let (_, parent) = name.split_once('.').filter(|it| !it.0.is_empty())?;
             self.hosts.get(&format!("*.{parent}"))
         };
-        self.hosts
-            .get(name)
-            .or_else(wildcard)
-            .ok_or(Refusal::NoRoute)
+        match self.hosts.get(name).or_else(wildcard) {
+            Some(host) if host.is_closed => Err(Refusal::Misconfigured),
+            found => found.ok_or(Refusal::NoRoute),
+        }
     }
 
     /// The current instances of the route that admitted a request. A retry must not reach another route.
@@ -253,56 +252,39 @@ impl Table {
         }
     }
 
-    /// The last address in a rewritten request's chain that is not a trusted proxy. `::` if that one is invalid.
-    pub fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
-        if !self.trusts(peer) {
-            return peer;
-        }
-        let (mut client, chain) = (peer, headers.get("x-forwarded-for").into_iter());
-        for hop in chain.flat_map(|it| it.as_bytes().rsplit(|byte| *byte == b',')) {
-            let hop = str::from_utf8(hop).unwrap_or_default().trim();
-            let with_port = |_| hop.parse::<SocketAddr>().map(|it| it.ip());
-            let Ok(address) = hop.parse::<IpAddr>().or_else(with_port) else {
-                return Ipv6Addr::UNSPECIFIED.into();
-            };
-            client = address.to_canonical();
-            if !self.trusts(client) {
-                break;
-            }
-        }
-        client
-    }
-
     /// The answer to the ACME challenge at a path.
     pub fn challenge(&self, path: &str) -> Option<&str> {
         let token = path.strip_prefix("/.well-known/acme-challenge/")?;
         let found = self.challenges.iter().find(|it| it.token == token)?;
         Some(&found.key_authorization)
     }
-
-    pub fn trusts(&self, client: IpAddr) -> bool {
-        self.trusted_proxies.iter().any(|it| it.contains(&client))
-    }
 }
 
 impl Host {
-    /// The route with the longest prefix of whole segments.
+    /// A priority never takes a request from a route in favour of an open one, so it cannot remove a protection.
+    fn remove_outranked(&mut self) {
+        let ranked = self.targets.iter().filter(|it| it.is_protected);
+        let ranked = Vec::from_iter(ranked.filter_map(|it| Some((it.priority?, it.rules.clone()))));
+        self.targets.retain(|own| {
+            !ranked.iter().any(|(priority, rules)| {
+                own.priority.is_some_and(|it| it <= *priority)
+                    && Pattern::of(&rules.path).covers(own.pattern())
+            })
+        });
+    }
+
+    /// The route with the longest path that matches.
     pub fn target(&self, path: &str) -> Result<&Target, Refusal> {
         if let Some(only) = self.targets.first().filter(|it| it.rules.path.is_empty()) {
             return Ok(only);
         }
-        let path = decode(path);
-        // An instance could resolve such a path to one outside its route.
-        let mut segments = path.split(|byte| b"/\\;".contains(byte));
-        if segments.any(|it| it == b"." || it == b"..") {
-            return Err(Refusal::Malformed("the path has a `.` or `..` segment"));
-        }
+        let decoded = decode(path);
+        refuse_dots(&decoded)?;
         for target in &self.targets {
-            let prefix = &target.rules.path;
-            if matches!(path.strip_prefix(prefix.as_bytes()), Some([] | [b'/', ..])) {
+            if target.pattern().matches(path, &decoded) {
                 return Ok(target);
             }
-            if target.is_protected && resembles(&path, prefix) {
+            if target.is_protected && target.pattern().resembles(&decoded) {
                 return Err(Refusal::Malformed(
                     "the path is another spelling of a protected path",
                 ));
@@ -313,6 +295,10 @@ impl Host {
 }
 
 impl Target {
+    fn pattern(&self) -> Pattern<'_> {
+        Pattern::of(&self.rules.path)
+    }
+
     /// The next instance, preferably one that is not suspended or `avoided`. A `silent` one is the last resort. An
     /// affinity sets the order.
     pub fn pick(
@@ -358,19 +344,6 @@ fn keep<K: Eq + std::hash::Hash, V>(
     )
 }
 
-/// Whether a decoded path is below `prefix` for a server that ignores case or `;parameters`, or splits at backslashes.
-fn resembles(path: &[u8], prefix: &str) -> bool {
-    let segments = path.split(|byte| b"/\\".contains(byte));
-    let names = segments.filter_map(|it| it.split(|byte| *byte == b';').next());
-    let mut names = names.filter(|it| !it.is_empty());
-    let mut wanted = prefix.split('/').skip(1).map(str::as_bytes);
-    wanted.all(|wanted| {
-        names
-            .next()
-            .is_some_and(|it| it.eq_ignore_ascii_case(wanted))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -385,11 +358,9 @@ mod tests {
     }
 
     fn table(routes: Vec<Route>) -> Table {
-        let trusted_proxies = vec!["10.0.0.0/8".to_owned()];
         Table::new(
             &Config {
                 routes,
-                trusted_proxies,
                 ..Config::default()
             },
             &Table::default(),
@@ -456,16 +427,41 @@ mod tests {
     }
 
     #[test]
-    fn only_trusted_proxies_name_the_client() {
-        for (peer, chain, client) in [
-            ("192.0.2.1", "192.0.2.2", "192.0.2.1"),
-            ("10.0.0.1", "192.0.2.3, 192.0.2.2:80, 10.0.0.1", "192.0.2.2"),
-            ("10.0.0.1", "192.0.2.3, unknown, 10.0.0.1", "::"),
+    fn patterns_match_characters_or_one_path_and_priorities_only_protect() {
+        let ranked = |path, priority, allow: &[&str]| {
+            route("a", path).with_options(Options {
+                priority: Some(priority),
+                allow: allow.iter().map(|it| (*it).to_owned()).collect(),
+                ..Options::default()
+            })
+        };
+        let mut routes = vec![
+            ranked("", 99, &[]),
+            ranked("/adm*", 5, &["::1"]),
+            ranked("/adm/low*", 5, &[]),
+            ranked("/adm/high/*", 6, &[]),
+            ranked("/adm$", 6, &[]),
+            ranked("/one$", 1, &["::1"]),
+        ];
+        let open = table(routes.clone());
+        for (path, expected) in [
+            ("/admin", Some("/adm*")),
+            ("/adm", Some("/adm$")),
+            ("/adm/low", Some("/adm*")),
+            ("/adm/high/a", Some("/adm/high/*")),
+            ("/adm/high%2Fa", Some("/adm*")),
+            ("//%6fne", Some("/one$")),
+            ("/one/a", Some("")),
+            ("/ADMin", None),
+            ("/one;a", None),
         ] {
-            let mut headers = HeaderMap::new();
-            headers.insert("x-forwarded-for", chain.parse().unwrap());
-            let found = table(Vec::new()).client(peer.parse().unwrap(), &headers);
-            assert_eq!(found.to_string(), client);
+            let target = open.host("a").unwrap().target(path).ok();
+            assert_eq!(target.map(|it| &*it.rules.path), expected, "{path}");
         }
+        routes.push(route("a", "/closed").with_options(Options {
+            is_closed: true,
+            ..Options::default()
+        }));
+        assert_eq!(table(routes).host("a").err(), Some(Refusal::Misconfigured));
     }
 }

@@ -1,5 +1,6 @@
 //! The ingress on loopback sockets. Each test plays both the client and the instances.
 
+mod balancers;
 mod transport;
 
 use std::collections::BTreeMap;

@@ -57,7 +57,7 @@ use settings::Networking;
 
 pub use lease::Place;
 pub use names::NameFile;
-pub use resolver::{HOST_FILE as RESOLV_CONF, UPSTREAM_FILE, with_dns_settings};
+pub use resolver::{HOST_FILE as RESOLV_CONF, ResolvConf, UPSTREAM_FILE, with_dns_settings};
 pub use tools::{finish_within, missing, path as search_path};
 
 /// All that an agent made.

@@ -1,10 +1,13 @@
 //! Derives the routes of the ingress from `hostnames`.
 
+use std::collections::BTreeSet;
+
 use shoal_api::HostPort;
-use shoal_ingress::config::{ForwardAuth, Redirect};
+use shoal_ingress::config::{ForwardAuth, Redirect, Rewrite};
 pub use shoal_ingress::config::{Options, Route};
+pub use shoal_ingress::range;
 pub use shoal_workload::model::HttpOptions;
-use shoal_workload::model::{HttpProtocol, Limit, Short, Size};
+use shoal_workload::model::{self, HttpProtocol, Limit, Short, Size};
 
 use crate::exposure::Location;
 
@@ -24,13 +27,18 @@ pub struct Port<'a> {
 impl Port<'_> {
     /// One route for each valid entry of `hostnames`.
     pub fn routes(self, options: &Options) -> Vec<Route> {
+        let backends = if options.is_closed {
+            &[]
+        } else {
+            self.backends
+        };
         let locations = self.hostnames.iter().filter_map(|it| Location::parse(it));
         let routes = locations.map(|Location { host, path }| Route {
             service: self.service.to_owned(),
             host,
             path,
             tls: self.tls,
-            backends: self.backends.iter().map(HostPort::to_string).collect(),
+            backends: backends.iter().map(HostPort::to_string).collect(),
             ..Route::default()
         });
         routes.map(|it| it.with_options(options.clone())).collect()
@@ -62,6 +70,36 @@ pub fn options(own: &HttpOptions, auth_backends: &[HostPort]) -> Options {
             headers: it.headers.clone(),
         }),
         no_access_log: own.access_log == Some(false),
+        priority: own.priority,
+        is_closed: own.closed.is_some(),
+        exempt_preflight: own.exempt_preflight,
+        redirect_to_slash: own.redirect_to_slash,
+        keep_authorization: own.keep_authorization,
+        user_header: own.user_header.clone(),
+        before_auth: own.before_auth.iter().cloned().map(rewrite).collect(),
+        after_auth: own.after_auth.iter().cloned().map(rewrite).collect(),
+    }
+}
+
+fn rewrite(own: model::Rewrite) -> Rewrite {
+    Rewrite {
+        clean_path: own.clean_path,
+        url_regex: own.url_regex,
+        redirect: own.redirect.unwrap_or_default(),
+        is_permanent: own.permanent,
+        strip_prefixes: own.strip_prefixes,
+        add_prefix: own.add_prefix.unwrap_or_default(),
+        headers: own.headers,
+    }
+}
+
+/// Hides the instances of every host on which an ingress of release 0.4 could send a request to the wrong route.
+pub fn hide_hosts_with_rules(routes: &mut [Route]) {
+    let with_rules = routes.iter().filter(|it| it.has_rules());
+    let hosts = BTreeSet::from_iter(with_rules.map(|it| it.host.clone()));
+    for route in routes.iter_mut().filter(|it| hosts.contains(&it.host)) {
+        route.hidden_backends.append(&mut route.backends);
+        route.hidden_backends.append(&mut route.protected_backends);
     }
 }
 
@@ -94,5 +132,12 @@ mod tests {
         let found: Vec<_> = all.iter().map(|it| (&*it.host, &*it.path)).collect();
         assert_eq!(found, [("a.test", "/Api"), ("b.test", "")]);
         assert_eq!(all[0].backends, ["[fd00::1]:80"]);
+
+        let mut all = [saved, routes("/c", "b.test/admin*")].concat();
+        hide_hosts_with_rules(&mut all);
+        let visible = all
+            .iter()
+            .map(|it| (it.backends.len(), it.instances().count()));
+        assert_eq!(Vec::from_iter(visible), [(1, 1), (0, 1), (0, 1)]);
     }
 }

@@ -72,6 +72,20 @@ pub struct Acme {
     /// Certificates in PEM that are trusted for its HTTPS, in addition to the machine's.
     #[prost(string, optional, tag = "3")]
     pub ca: Option<String>,
+    /// The external account that the ACME account is bound to (RFC 8555, section 7.3.4).
+    #[prost(message, optional, tag = "150")]
+    pub binding: Option<AccountBinding>,
+}
+
+/// The credentials of an external account.
+#[derive(Clone, PartialEq, Eq, prost::Message)]
+pub struct AccountBinding {
+    /// The key's identifier.
+    #[prost(string, tag = "1")]
+    pub id: String,
+    /// The HMAC key, encrypted with the cluster key.
+    #[prost(bytes = "vec", tag = "2")]
+    pub key: Vec<u8>,
 }
 
 /// What `shoal ingress enable` stores. The record stays while the ingress is disabled.
@@ -95,6 +109,12 @@ pub struct Settings {
     /// The granted wildcards, by a name such as `*.example.org`.
     #[prost(btree_map = "string, message", tag = "136")]
     pub wildcards: BTreeMap<String, WildcardGrant>,
+    /// Whether allowlists test the address of a trusted proxy that names no client.
+    #[prost(bool, tag = "150")]
+    pub proxy_as_client: bool,
+    /// Whether Compose projects get routes from Traefik's labels.
+    #[prost(bool, tag = "151")]
+    pub traefik_labels: bool,
 }
 
 impl Record for Settings {

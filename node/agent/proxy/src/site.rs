@@ -75,7 +75,7 @@ impl Entrances {
             route
                 .options
                 .as_ref()
-                .is_none_or(|it| it.redirect.is_none())
+                .is_none_or(|it| it.redirect.is_none() && !it.is_closed)
         });
         let hosts = hosts.map(|route| Entrance {
             service: route.service.clone(),

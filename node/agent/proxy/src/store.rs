@@ -28,6 +28,7 @@ impl Stored for Routes {
         for route in &mut self.http {
             route.backends.clear();
             route.protected_backends.clear();
+            route.hidden_backends.clear();
             if let Some(auth) = route
                 .options
                 .as_mut()

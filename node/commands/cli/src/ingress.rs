@@ -5,7 +5,9 @@ mod grants;
 use clap::{Args, Subcommand};
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
-use shoal_v1::ingress::{Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH};
+use shoal_v1::ingress::{
+    ExternalAccount, Ingress, IngressCertificate, IngressChange, IngressRenewal, PATH,
+};
 use shoal_v1::responses::Empty;
 use shoal_workload::model::{Duration, Size};
 
@@ -69,6 +71,8 @@ pub struct EnableFlags {
     /// The CA of a private ACME server.
     #[arg(long, value_name = "FILE", value_parser = content)]
     acme_ca: Option<String>,
+    #[command(flatten)]
+    binding: BindingFlags,
     /// The largest request body, or `unlimited`. As in nginx, 0 is unlimited.
     #[arg(long, value_name = "SIZE", value_parser = body_limit)]
     max_body: Option<u64>,
@@ -78,6 +82,38 @@ pub struct EnableFlags {
     /// Keep the forwarding headers of these clients.
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     trusted_proxies: Option<Vec<String>>,
+    /// Accept the PROXY protocol from the trusted proxies.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    proxy_protocol: Option<bool>,
+    /// Let a trusted proxy that names no client pass allowlists by its own address.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    proxy_as_client: Option<bool>,
+    /// Present this host's certificate to clients without SNI; '' for none.
+    #[arg(long, value_name = "HOST")]
+    default_certificate: Option<String>,
+    /// Translate Traefik's labels when a Compose project is applied.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    traefik_labels: Option<bool>,
+}
+
+/// The flags for external account binding.
+#[derive(Clone, Debug, Args)]
+struct BindingFlags {
+    /// The key id for external account binding; '' for none.
+    #[arg(long, value_name = "ID")]
+    acme_eab_id: Option<String>,
+    /// A file with its HMAC key, in Base64.
+    #[arg(long, value_name = "FILE", value_parser = content, requires = "acme_eab_id")]
+    acme_eab_key: Option<String>,
+}
+
+impl BindingFlags {
+    fn into_account(self) -> Option<ExternalAccount> {
+        Some(ExternalAccount {
+            id: self.acme_eab_id?,
+            key: self.acme_eab_key.unwrap_or_default(),
+        })
+    }
 }
 
 fn content(path: &str) -> std::io::Result<String> {
@@ -109,6 +145,11 @@ impl From<EnableFlags> for IngressChange {
             max_body_bytes: flags.max_body,
             response_timeout_ms: flags.response_timeout,
             trusted_proxies: flags.trusted_proxies.map(list),
+            proxy_protocol: flags.proxy_protocol,
+            proxy_as_client: flags.proxy_as_client,
+            default_certificate: flags.default_certificate,
+            traefik_labels: flags.traefik_labels,
+            acme_eab: flags.binding.into_account(),
         }
     }
 }
@@ -133,7 +174,8 @@ pub fn run(client: &Client, form: OutputForm, command: &IngressCommand) -> Resul
         |verb: &str, body: Option<_>| client.send("POST", &format!("{PATH}/{verb}"), body.as_ref());
     let grant = |change: Change| -> Result<(), Failure> {
         let document = client.send("POST", &change.path, change.body.as_ref())?;
-        confirm(form, &document, &change.text)
+        let reservation = change.reservation(&read(&document)?);
+        confirm(form, &document, &(change.text + reservation))
     };
     let document = match command.clone() {
         IngressCommand::Issuer(command) => return grant(command.into_change()),
@@ -212,6 +254,21 @@ fn settings(ingress: &Ingress) -> String {
                 .map(|it| plain(to_json(&Duration(it)))),
         ),
         ("trusted proxies", list(&ingress.trusted_proxies)),
+        (
+            "PROXY protocol",
+            ingress.proxy_protocol.then(|| "accepted".to_owned()),
+        ),
+        (
+            "a proxy that names no client",
+            ingress
+                .proxy_as_client
+                .then(|| "counts as the client".to_owned()),
+        ),
+        ("default certificate", ingress.default_certificate.clone()),
+        (
+            "Traefik's labels",
+            ingress.traefik_labels.then(|| "translated".to_owned()),
+        ),
     ];
     let lines = lines
         .into_iter()

@@ -11,7 +11,7 @@ use shoal_client::client::Client;
 use shoal_http::query::encode;
 use shoal_spec::export::{self, Specs};
 use shoal_spec::model::{
-    Check, Container, Document, HostPort, HttpProtocol, Port, PortRef, Service,
+    Check, Container, Document, HostPort, HttpProtocol, Port, PortRef, Service, has_path_pattern,
 };
 use shoal_v1::agents::{self, AgentList, AgentSummary};
 use shoal_v1::ingress::{self, Ingress};
@@ -196,6 +196,9 @@ impl Survey {
         let ingress = ingress.ok_or("the ingress is not enabled")?;
         let path = match check {
             _ if host.starts_with('*') => Err("it is a wildcard"),
+            _ if options.has_rules() || has_path_pattern(entry) => {
+                Err("it has a path pattern or rewrites")
+            }
             _ if options.redirect.is_some() => Err("it only redirects"),
             _ if options.basic_auth.is_some() || options.forward_auth.is_some() => {
                 Err("it needs credentials")

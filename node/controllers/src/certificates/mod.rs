@@ -9,13 +9,13 @@ use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::time::Duration;
 
-use shoal_api::{Instant, Timestamp};
+use shoal_api::{Feature, Instant, Timestamp};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_master::{Answer, Request, State, View};
 
 use crate::limits::{ACME_DELETION_DELAY, CERTIFICATE_HOSTS, ISSUED_AT_ONCE, LEADER_TICK};
 use crate::{Controller, Inputs, Round};
-pub use record::{Challenge, EncryptedKey, HostRecord, Issued, OpenOrder, Validity};
+pub use record::{Advice, Challenge, EncryptedKey, HostRecord, Issued, OpenOrder, Validity};
 
 const NANOS: i64 = 1_000_000_000;
 
@@ -37,6 +37,8 @@ pub trait Authority: Debug {
     fn issue(&self, records: &Records, host: &str, now: i64) -> Result<Issued, String>;
     /// An attempt for the first of these positions in the last demand whose challenge a connected agent can answer.
     fn attempt(&self, state: &State, due: &[usize]) -> Option<(usize, Self::Attempt)>;
+    /// An attempt that only asks for the renewal information of the host at this position in the last demand.
+    fn inquiry(&self, at: usize) -> Option<Self::Attempt>;
 }
 
 /// The certificates that the cluster needs.
@@ -112,6 +114,8 @@ pub enum Outcome {
     Placed(OpenOrder),
     /// The stored order is complete.
     Issued(Issued),
+    /// The server was asked for renewal information.
+    Advised(Advice),
     /// The attempt has failed.
     Failed {
         /// The reason.
@@ -264,6 +268,10 @@ impl<A: Authority> Certificates<A> {
         match outcome.clone() {
             Outcome::Placed(order) => record.order = Some(order),
             Outcome::Issued(issued) => record.succeed(issued, now),
+            Outcome::Advised(advice) if record.issued == started.record.issued => {
+                record.follow(advice, now)
+            }
+            Outcome::Advised(_) => return self.started = None,
             Outcome::Failed {
                 error,
                 retry_after,
@@ -356,7 +364,7 @@ impl<A: Authority> Certificates<A> {
         results.collect()
     }
 
-    /// Starts an attempt for the due host with the fewest failures.
+    /// Starts an attempt for the due host with the fewest failures, or else a request for renewal information.
     fn start(&mut self, demand: &Demand, state: &State, now: i64) -> Option<A::Attempt> {
         self.awaits_agent = false;
         let directory_of = |issuer: &str| demand.issuers.get(issuer).map(|it| it.0.clone());
@@ -367,18 +375,29 @@ impl<A: Authority> Certificates<A> {
                 .get(&demand.hosts[at].name)
                 .unwrap_or_default()
         };
-        let mut due = Vec::from_iter(0..demand.hosts.len().min(CERTIFICATE_HOSTS));
-        due.retain(|at| {
-            let record = record(*at);
-            matches!(&demand.hosts[*at].origin, Origin::Acme(issuer) if *issuer == record.issuer)
-                && directory_of(&record.issuer)
-                    .is_some_and(|it| !limited.contains_key(&it) && record.needs_order(&it, now))
-        });
+        let that = |needs: fn(&HostRecord, &str, i64) -> bool| {
+            let (limited, all) = (&limited, 0..demand.hosts.len().min(CERTIFICATE_HOSTS));
+            all.filter(move |at| {
+                let record = record(*at);
+                matches!(&demand.hosts[*at].origin, Origin::Acme(issuer) if *issuer == record.issuer)
+                    && directory_of(&record.issuer)
+                        .is_some_and(|it| !limited.contains_key(&it) && needs(&record, &it, now))
+            })
+        };
+        let mut due = Vec::from_iter(that(HostRecord::needs_order));
         due.sort_by_cached_key(|at| record(*at).failures);
-        due.first()?;
-        let found = self.authority.attempt(state, &due);
-        self.awaits_agent = found.is_none();
-        let (at, attempt) = found?;
+        let found = due
+            .first()
+            .and_then(|_| self.authority.attempt(state, &due));
+        self.awaits_agent = found.is_none() && !due.is_empty();
+        let (at, attempt) = found.or_else(|| {
+            state
+                .level()
+                .supports(Feature::AcmeExtensions)
+                .then_some(())?;
+            let at = that(HostRecord::needs_advice).next()?;
+            Some((at, self.authority.inquiry(at)?))
+        })?;
         self.started = Some(Started {
             host: demand.hosts[at].name.clone(),
             acme: demand.issuers.get(&record(at).issuer).cloned(),
@@ -413,6 +432,7 @@ fn next_change(demand: &Demand, records: &Records, now: i64) -> Option<i64> {
             record.paused_until(now),
             record.account_limited_until(now),
             issued.map(|it| it.renew_at),
+            issued.map(|it| it.inquire_at),
             issued.map(|it| it.validity.end),
         ]
     });

@@ -86,6 +86,18 @@ pub struct Issued {
     /// The name of its ACME issuer. Empty for the default.
     #[prost(string, tag = "135")]
     pub issuer: String,
+    /// When its server is next asked for renewal information (RFC 9773).
+    #[prost(int64, tag = "150")]
+    pub inquire_at: i64,
+}
+
+/// The result of a request for renewal information.
+#[derive(Clone, Copy, Debug)]
+pub struct Advice {
+    /// When the server wants the certificate renewed. `None` if it has not said.
+    pub window: Option<Validity>,
+    /// The time until the next request.
+    pub pause: Duration,
 }
 
 impl Issued {
@@ -104,7 +116,14 @@ impl Issued {
             directory,
             renew_at,
             issuer: String::new(),
+            inquire_at: 0,
         }
+    }
+
+    /// A chain has a random serial number, so its hash spreads the renewals of names that were issued together.
+    fn jitter(&self, most: i64) -> i64 {
+        let random = Inputs::default().value(&self.chain).finish();
+        random.cast_signed().rem_euclid(most.max(1))
     }
 
     /// Whether it is unexpired, and from an ACME server other than a staging server.
@@ -177,6 +196,9 @@ pub struct HostRecord {
     /// The issuer that the order and the failures belong to. Empty for the default.
     #[prost(string, tag = "135")]
     pub issuer: String,
+    /// Whether the previous certificate was replaced within the spacing of orders, without a request by an operator.
+    #[prost(bool, tag = "150")]
+    was_replaced_early: bool,
 }
 
 impl Record for HostRecord {
@@ -233,6 +255,37 @@ impl HostRecord {
         self.issued.as_ref().is_some_and(is_due) && self.paused_until(now).is_none()
     }
 
+    /// Whether this ACME directory should be asked when to renew the certificate that it has issued.
+    pub fn needs_advice(&self, directory: &str, now: i64) -> bool {
+        self.issued.as_ref().is_some_and(|it| {
+            // A later time comes from a clock that has been corrected since.
+            let waits = (1..=seconds(limits::ACME_INQUIRY_MAX)).contains(&(it.inquire_at - now));
+            it.directory.as_deref() == Some(directory) && now < it.renew_at && !waits
+        })
+    }
+
+    /// Moves the renewal into the server's window. A quarter of the lifetime always remains for failed attempts.
+    pub fn follow(&mut self, advice: Advice, now: i64) {
+        let Some(issued) = &mut self.issued else {
+            return;
+        };
+        let pause = advice
+            .pause
+            .clamp(limits::ACME_INQUIRY_MIN, limits::ACME_INQUIRY_MAX);
+        issued.inquire_at = now + seconds(pause);
+        if let Some(window) = advice
+            .window
+            .filter(|it| it.start < it.end && now < issued.renew_at)
+        {
+            let chosen = window.start + issued.jitter(window.lifetime());
+            issued.renew_at = chosen.min(issued.validity.end - issued.validity.lifetime() / 4);
+            // A revoked certificate must not wait for the spacing of orders, unless its predecessor was as short-lived.
+            if chosen <= now && self.failures == 0 && !self.was_replaced_early {
+                self.retry_at = 0;
+            }
+        }
+    }
+
     /// Stores a certificate from ACME, or a failure if only the current certificate is valid.
     pub fn succeed(&mut self, mut issued: Issued, now: i64) {
         let validity = issued.validity;
@@ -242,15 +295,17 @@ impl HostRecord {
             .as_ref()
             .is_some_and(|it| it.validity.distance(now) == 0);
         if !has_valid || validity.distance(now) <= seconds(limits::ACME_CLOCK_SKEW) {
-            // A chain has a random serial number, so its hash spreads the renewals of names that were issued together.
-            let random = Inputs::default()
-                .value(&issued.chain)
-                .finish()
-                .cast_signed();
-            issued.renew_at -= random.rem_euclid((validity.lifetime() / 30).max(1));
+            issued.renew_at -= issued.jitter(validity.lifetime() / 30);
             issued.issuer.clone_from(&self.issuer);
+            let is_early = |old: &Issued| {
+                old.renew_at > 0
+                    && old.directory.is_some()
+                    && now - old.validity.start < spaced - now
+            };
+            let was_replaced_early = self.issued.as_ref().is_some_and(is_early);
             self.forget_attempts();
             (self.issued, self.retry_at) = (Some(issued), spaced);
+            self.was_replaced_early = was_replaced_early;
         } else if now < validity.start {
             // The order stays, so the next attempt downloads the same certificate.
             self.fail(
@@ -306,6 +361,35 @@ mod tests {
             validity,
             Some(directory.to_owned()),
         )
+    }
+
+    #[test]
+    fn advice_moves_the_renewal_but_cannot_cause_a_loop_or_an_expiry() {
+        let advise = |record: &mut HostRecord, start: i64, now: i64| {
+            assert!(record.needs_advice("ca", now) && !record.needs_advice("other", now));
+            let window = Some(Validity {
+                start,
+                end: start + 10,
+            });
+            record.follow(
+                Advice {
+                    window,
+                    pause: Duration::ZERO,
+                },
+                now,
+            );
+            assert!(!record.needs_advice("ca", now));
+        };
+        let mut record = HostRecord::default();
+        record.succeed(issued("ca", 0), 0);
+        advise(&mut record, 1000 * DAY, 0);
+        let own = record.issued.clone().unwrap();
+        assert!(!own.validity.is_expiring(own.renew_at) && !record.needs_order("ca", 60 * DAY));
+        advise(&mut record, 1, 60);
+        assert!(record.needs_order("ca", 60));
+        record.succeed(issued("ca", 0), 70);
+        advise(&mut record, 1, 80);
+        assert!(!record.needs_order("ca", DAY) && record.needs_order("ca", 3 * DAY));
     }
 
     fn record(directory: &str) -> HostRecord {

@@ -2,27 +2,26 @@
 
 use http::Method;
 use instant_acme::{
-    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, Key, NewOrder,
+    Account, AuthorizationStatus, ChallengeStatus, ChallengeType, Error, Identifier, NewOrder,
     Order, OrderStatus, Problem, RetryPolicy,
 };
 use rcgen::{CertificateParams, DistinguishedName};
-use rustls::pki_types::PrivatePkcs8KeyDer;
 use shoal_api::HostPort;
 use shoal_controllers::certificates::{Challenge, EncryptedKey, OpenOrder, Outcome};
 use shoal_host::telemetry::metrics::{catalogue, counter};
 use shoal_http::client::{self, Client, Options, Proxies};
 use shoal_master_shell::drive::mailbox::Mailbox;
-use shoal_master_shell::records::update;
 use shoal_pki::ClusterKey;
 use shoal_proxy::setup::Acme;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
+use crate::account::{Registrar, has_type};
 use crate::dns01::Solver;
-use crate::limits;
-use crate::records::{AccountRecord, PrivateKey, verify};
+use crate::records::{PrivateKey, verify};
 use crate::rfc2136::Action;
 use crate::transport::{Transport, other};
+use crate::{limits, renewal_info};
 
 const POLL: RetryPolicy = RetryPolicy::new().backoff(1.5).timeout(limits::ACME_POLL);
 
@@ -37,6 +36,10 @@ pub(crate) struct Attempt {
     pub agents: Vec<HostPort>,
     /// Absent for the HTTP-01 challenge.
     pub solver: Option<Solver>,
+    /// The chain of the host's certificate, if this server has issued it.
+    pub current: Option<String>,
+    /// Whether the attempt only asks when to renew that certificate.
+    pub is_inquiry: bool,
 }
 
 impl Attempt {
@@ -55,6 +58,10 @@ impl Attempt {
     }
 
     async fn outcome(self, mailbox: Mailbox) -> Outcome {
+        if self.is_inquiry {
+            let chain = self.current.as_deref().unwrap_or_default();
+            return Outcome::Advised(renewal_info::ask(&self.acme, chain).await);
+        }
         let (host, transport) = (&self.host, Transport::new(&self.acme));
         let propagation = self
             .solver
@@ -104,9 +111,17 @@ impl Attempt {
     }
 
     async fn advance(&self, mailbox: &Mailbox, transport: &Transport) -> Result<Outcome, Error> {
-        let account = self.account(mailbox, transport).await?;
+        let (key, acme) = (&self.key, &self.acme);
+        let account = Registrar {
+            key,
+            acme,
+            mailbox,
+            transport,
+        }
+        .account()
+        .await?;
         let Some(open) = self.order.clone() else {
-            return self.place(&account).await.map(Outcome::Placed);
+            return self.place(&account, transport).await.map(Outcome::Placed);
         };
         let mut order = account.order(open.url.clone()).await?;
         if order.state().status == OrderStatus::Pending {
@@ -149,41 +164,19 @@ impl Attempt {
         Ok(Outcome::Issued(issued))
     }
 
-    /// The server returns the existing account of a key, so only the key is stored.
-    async fn account(&self, mailbox: &Mailbox, transport: &Transport) -> Result<Account, Error> {
-        let directory = &self.acme.directory;
-        let record = update(mailbox, |records, writes| {
-            if let Some(record) = records.get(directory) {
-                return Ok::<AccountRecord, String>(record);
-            }
-            let record = AccountRecord {
-                key: EncryptedKey::generate(&self.key, directory)?,
-            };
-            writes.put(directory, &record);
-            Ok(record)
-        });
-        let record = record.await.map_err(other)?.map_err(other)?;
-        let der = PrivatePkcs8KeyDer::from(
-            record
-                .key
-                .pair(&self.key, directory)
-                .map_err(other)?
-                .serialize_der(),
-        );
-        let key = (Key::from_pkcs8_der(der.clone_key())?, der.into());
-        let builder = Account::builder_with_http(Box::new(transport.clone()));
-        let (account, _) = builder.create_from_key(key, directory.clone()).await?;
-        if let Some(email) = &self.acme.email {
-            account
-                .update_contacts(&[&format!("mailto:{email}")])
-                .await?;
-        }
-        Ok(account)
-    }
-
-    async fn place(&self, account: &Account) -> Result<OpenOrder, Error> {
+    async fn place(&self, account: &Account, transport: &Transport) -> Result<OpenOrder, Error> {
         let names = [Identifier::Dns(self.host.clone())];
-        let mut order = account.new_order(&NewOrder::new(&names)).await?;
+        let replacing = match self.current.as_deref().and_then(renewal_info::identifier) {
+            Some(id) => account.new_order(&NewOrder::new(&names).replaces(id)).await,
+            None => Err(Error::Unsupported("no certificate is replaced")),
+        };
+        let mut order = match replacing {
+            // The server has no renewal information, or knows that certificate under another account or as replaced.
+            Err(_) if transport.retry_after().is_none() => {
+                account.new_order(&NewOrder::new(&names)).await?
+            }
+            placed => placed?,
+        };
         let mut open = OpenOrder {
             url: order.url().to_owned(),
             key: EncryptedKey::generate(&self.key, &self.host).map_err(other)?,
@@ -271,9 +264,5 @@ fn ends_order(error: &Error) -> bool {
     let Error::Api(problem) = error else {
         return false;
     };
-    let is_bad_nonce = problem
-        .r#type
-        .as_ref()
-        .is_some_and(|it| it.ends_with(":badNonce"));
-    !is_bad_nonce && !matches!(problem.status, Some(429 | 500..))
+    !has_type(error, "badNonce") && !matches!(problem.status, Some(429 | 500..))
 }

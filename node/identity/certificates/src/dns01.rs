@@ -5,10 +5,12 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use shoal_pki::ClusterKey;
+use shoal_proxy::exposure::is_hostname;
 use shoal_proxy::setup::grants::Dns01;
 use tokio::process::Command;
 use tokio::time::timeout;
 
+use crate::cname;
 use crate::limits::DNS_UPDATE;
 use crate::rfc2136::{Action, TsigKey, Update};
 
@@ -28,16 +30,36 @@ impl Solver {
 
     pub async fn change(&self, action: Action, host: &str, value: &str) -> Result<(), String> {
         let name = format!("_acme-challenge.{}.", host.trim_start_matches("*."));
-        let update = Update {
-            action,
-            zone: &self.dns.zone,
-            name: &name,
-            value,
+        let change = async {
+            let (zone, name) = (&self.dns.zone, &self.record_name(&name).await?);
+            self.apply(&Update {
+                action,
+                zone,
+                name,
+                value,
+            })
+            .await
         };
-        let result = timeout(DNS_UPDATE, self.apply(&update)).await;
+        let result = timeout(DNS_UPDATE, change).await;
         result
             .unwrap_or_else(|_| Err(format!("timed out after {} s", DNS_UPDATE.as_secs())))
             .map_err(|why| format!("cannot update the TXT record {name}: {why}"))
+    }
+
+    async fn record_name(&self, name: &str) -> Result<String, String> {
+        if !self.dns.follows_cname {
+            return Ok(name.to_owned());
+        }
+        let target = cname::target(name, self.dns.resolver.as_deref()).await?;
+        // The hook receives it as an argument.
+        let is_plain = is_hostname(&target.trim_end_matches('.').replace('_', "a"));
+        match is_plain && self.dns.has(target.trim_end_matches('.')) {
+            true => Ok(target),
+            false => Err(format!(
+                "it needs a CNAME to a name in the zone {}",
+                self.dns.zone
+            )),
+        }
     }
 
     async fn apply(&self, update: &Update<'_>) -> Result<(), String> {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
 
-use shoal_api::{ServiceId, ServiceSpec};
+use shoal_api::{Feature, FormatLevel, ServiceId, ServiceSpec};
 use shoal_controllers::certificates::account_limits;
 use shoal_controllers::limits::CERTIFICATE_HOSTS as HOSTS;
 use shoal_ingress::config::{Certificate, Challenge};
@@ -284,7 +284,9 @@ pub struct Inventory {
 impl Inventory {
     /// `None` if the ingress is disabled.
     pub fn of(state: &State, key: Option<&ClusterKey>, now: i64) -> Option<Inventory> {
-        let settings = Settings::of(&state.records)?;
+        let mut settings = Settings::of(&state.records)?;
+        settings.setup.config.refuses_unknown_clients =
+            state.level().supports(Feature::LoadBalancers) && !settings.proxy_as_client;
         let mut services: Vec<_> = state.services.services().collect();
         services.sort_by_key(|(_, row)| row.number);
         let services = services.into_iter().map(|(id, row)| (id, &*row.spec));
@@ -407,7 +409,12 @@ fn can_issue(acme: &Acme, host: &str) -> bool {
 /// Keeps an inventory until a record or a definition changes, or its period ends.
 #[derive(Default)]
 pub(crate) struct Cache {
-    version: Option<(shoal_api::Incarnation, u64, shoal_ledger::StateHash)>,
+    version: Option<(
+        shoal_api::Incarnation,
+        FormatLevel,
+        u64,
+        shoal_ledger::StateHash,
+    )>,
     inventory: Option<Arc<Inventory>>,
 }
 
@@ -419,6 +426,7 @@ impl Cache {
     ) -> Option<Arc<Inventory>> {
         let version = Some((
             state.incarnation(),
+            state.level(),
             state.records.revision(),
             state.services.definitions_hash(),
         ));

@@ -29,6 +29,7 @@ pub async fn run(driver: Driver, key: Option<ClusterKey>, dns_hook: Option<PathB
         ["acme", "failed"],
         ["private", "issued"],
         ["private", "failed"],
+        ["acme", "renewal_info_failed"],
     ] {
         counter(&catalogue::INGRESS_ISSUANCES, &labels).increment(0);
     }
@@ -156,26 +157,40 @@ impl Authority for Issuer {
                 .take(limits::CHALLENGE_AGENTS)
                 .map(|row| HostPort::new(&row.info.http.host, port))
                 .collect();
-            let (key, issuer) = (
-                self.key.clone()?,
-                inventory.settings.issuer(&host.record.issuer)?,
-            );
-            if issuer.dns.is_none() && agents.is_empty() {
-                return None;
-            }
-            let attempt = Attempt {
-                solver: issuer.dns.map(|dns| Solver {
-                    dns,
-                    key: key.clone(),
-                    hook: self.dns_hook.clone(),
-                }),
-                key,
-                acme: issuer.acme,
-                host: host.subject.clone(),
-                order: host.record.order.clone(),
-                agents,
-            };
-            Some((at, attempt))
+            let attempt = self.attempt_for(at)?;
+            let can_answer = attempt.solver.is_some() || !agents.is_empty();
+            can_answer.then_some((at, Attempt { agents, ..attempt }))
+        })
+    }
+
+    fn inquiry(&self, at: usize) -> Option<Attempt> {
+        Some(Attempt {
+            is_inquiry: true,
+            ..self.attempt_for(at)?
+        })
+    }
+}
+
+impl Issuer {
+    fn attempt_for(&self, at: usize) -> Option<Attempt> {
+        let (inventory, key) = (self.inventory.as_ref()?, self.key.clone()?);
+        let host = &inventory.hosts[at];
+        let issuer = inventory.settings.issuer(&host.record.issuer)?;
+        let issued = host.record.issued.as_ref();
+        let issued = issued.filter(|it| it.directory.as_ref() == Some(&issuer.acme.directory));
+        Some(Attempt {
+            solver: issuer.dns.map(|dns| Solver {
+                dns,
+                key: key.clone(),
+                hook: self.dns_hook.clone(),
+            }),
+            key,
+            acme: issuer.acme,
+            host: host.subject.clone(),
+            order: host.record.order.clone(),
+            agents: Vec::new(),
+            current: issued.map(|it| it.chain.clone()),
+            is_inquiry: false,
         })
     }
 }

@@ -6,7 +6,9 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+pub mod account;
 mod acme;
+mod cname;
 pub mod delivery;
 mod dns01;
 pub mod inventory;
@@ -17,6 +19,7 @@ pub mod passwords;
 pub mod pem;
 pub mod private_ca;
 pub mod records;
+mod renewal_info;
 pub mod rfc2136;
 #[cfg(test)]
 mod tests;

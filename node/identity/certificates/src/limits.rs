@@ -38,3 +38,9 @@ pub const CHALLENGE_TTL_SECONDS: u16 = 10;
 pub const TSIG_FUDGE_SECONDS: u16 = 300;
 /// Bytes of the password files of one site, or of all services outside sites. More: the newest routes answer 503.
 pub const PASSWORD_BYTES: usize = 2 * 1024 * 1024;
+/// How long a request for renewal information may take. Longer: it is repeated after [`INQUIRY_RETRY`].
+pub const INQUIRY: Duration = Duration::from_secs(10);
+/// The pause after such a request has failed, or if its response has no `Retry-After`.
+pub const INQUIRY_RETRY: Duration = Duration::from_secs(6 * 3600);
+/// The CNAME records from `_acme-challenge` to the TXT record. More: the attempt fails.
+pub const CNAME_CHAIN: usize = 8;

@@ -87,7 +87,7 @@ pub fn load(
     let text = String::from_utf8_lossy(secret.value.expose()).into_owned();
     if !shoal_ingress::is_password_file(&text) {
         return Err(format!(
-            "secret {name} is not the output of `htpasswd -B`, with a cost of at most {BCRYPT_COST}"
+            "secret {name} is not the output of `htpasswd`, with MD5, SHA-1, or bcrypt of a cost up to {BCRYPT_COST}"
         ));
     }
     if used + text.len() > PASSWORD_BYTES {

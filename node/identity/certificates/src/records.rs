@@ -16,6 +16,7 @@ pub fn now() -> i64 {
 /// Creates and decrypts an [`EncryptedKey`].
 pub(crate) trait PrivateKey {
     fn generate(key: &ClusterKey, owner: &str) -> Result<EncryptedKey, String>;
+    fn encrypt(key: &ClusterKey, owner: &str, pair: &KeyPair) -> EncryptedKey;
     fn pem(&self, key: &ClusterKey, owner: &str) -> Result<String, String>;
     fn pair(&self, key: &ClusterKey, owner: &str) -> Result<KeyPair, String>;
 }
@@ -25,8 +26,12 @@ impl PrivateKey for EncryptedKey {
         // An ACME account needs this curve, and it makes the fastest handshakes.
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
             .map_err(|error| error.to_string())?;
+        Ok(EncryptedKey::encrypt(key, owner, &pair))
+    }
+
+    fn encrypt(key: &ClusterKey, owner: &str, pair: &KeyPair) -> EncryptedKey {
         let ciphertext = key.seal(&format!("ingress {owner}"), pair.serialize_pem().as_bytes());
-        Ok(EncryptedKey { ciphertext })
+        EncryptedKey { ciphertext }
     }
 
     fn pem(&self, key: &ClusterKey, owner: &str) -> Result<String, String> {
@@ -42,7 +47,7 @@ impl PrivateKey for EncryptedKey {
     }
 }
 
-/// The key of the cluster's account at an ACME server, named by the directory's URL.
+/// The key of the cluster's account at an ACME server, named by the directory's URL and the id of any external account.
 #[derive(Clone, prost::Message)]
 pub(crate) struct AccountRecord {
     #[prost(message, required, tag = "1")]

@@ -146,7 +146,8 @@ impl Update<'_> {
     }
 }
 
-async fn exchange(server: &str, request: &[u8]) -> std::io::Result<Vec<u8>> {
+/// Sends one message over TCP, and returns the response.
+pub(crate) async fn exchange(server: &str, request: &[u8]) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(server).await?;
     stream.write_all(&with_length(request)).await?;
     let length = stream.read_u16().await?;

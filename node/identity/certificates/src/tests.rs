@@ -148,7 +148,7 @@ impl Cluster {
         let grant = WildcardGrant {
             issuer: Some("dns".to_owned()),
             prefixes: vec![prefix.to_owned()],
-            site: None,
+            ..WildcardGrant::default()
         };
         self.settings
             .wildcards

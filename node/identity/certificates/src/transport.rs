@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
-use http::{HeaderMap, Request, StatusCode};
+use http::response::Parts;
+use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::BodyExt;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use shoal_http::client::{self, Client, Options};
@@ -41,7 +42,24 @@ impl Transport {
 
     async fn send(self, request: Request<BodyWrapper<Bytes>>) -> Result<BytesResponse, Error> {
         let (head, body) = request.into_parts();
-        let url = client::url(&head.uri.to_string()).map_err(other)?;
+        let (Ok(body), url) = (body.collect().await, head.uri.to_string());
+        let (parts, body) = self
+            .exchange(head.method, &url, head.headers, body.to_bytes())
+            .await?;
+        Ok(BytesResponse {
+            parts,
+            body: Box::new(Bytes::from(body)),
+        })
+    }
+
+    pub async fn exchange(
+        &self,
+        method: Method,
+        target: &str,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<(Parts, Vec<u8>), Error> {
+        let url = client::url(target).map_err(other)?;
         if url.scheme() != "https" {
             return Err(other("the ACME server names a URL without HTTPS"));
         }
@@ -50,11 +68,7 @@ impl Transport {
             options.trust.certificates = pem::certificates(ca).map_err(other)?;
         }
         let client = Client::new(options).map_err(other)?;
-        let Ok(body) = body.collect().await;
-        let request = client
-            .request(head.method, url)
-            .headers(head.headers)
-            .body(body.to_bytes());
+        let request = client.request(method, url).headers(headers).body(body);
         let response = client.send(request).await.map_err(other)?;
         let (mut parts, ()) = http::Response::new(()).into_parts();
         (parts.status, parts.headers) = (response.status(), response.headers().clone());
@@ -65,12 +79,9 @@ impl Transport {
             .await
             .map_err(other)?;
         if !parts.status.is_success() && !body.trim_ascii_start().starts_with(b"{") {
-            return Err(other(format!("{} answers {}", head.uri, parts.status)));
+            return Err(other(format!("{target} answers {}", parts.status)));
         }
-        Ok(BytesResponse {
-            parts,
-            body: Box::new(Bytes::from(body)),
-        })
+        Ok((parts, body))
     }
 }
 
@@ -85,17 +96,18 @@ impl HttpClient for Transport {
 
 /// The pause that an error response requests (RFC 8555, section 6.6).
 pub(crate) fn pause(status: StatusCode, headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
-    let text = headers
-        .get(RETRY_AFTER)
-        .and_then(|value| value.to_str().ok());
-    let requested = text
-        .filter(|_| !status.is_success())
-        .and_then(|text| match text.parse() {
-            Ok(seconds) => Some(Duration::from_secs(seconds)),
-            Err(_) => httpdate::parse_http_date(text)
-                .ok()?
-                .duration_since(now)
-                .ok(),
-        });
+    let requested = requested_pause(headers, now).filter(|_| !status.is_success());
     requested.or((status == StatusCode::TOO_MANY_REQUESTS).then_some(limits::ACME_RATE_LIMITED))
+}
+
+/// The value of `Retry-After`.
+pub(crate) fn requested_pause(headers: &HeaderMap, now: SystemTime) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    match text.parse() {
+        Ok(seconds) => Some(Duration::from_secs(seconds)),
+        Err(_) => httpdate::parse_http_date(text)
+            .ok()?
+            .duration_since(now)
+            .ok(),
+    }
 }

@@ -108,7 +108,11 @@ impl Deriver {
         // Agents of release 0.2 cannot reach a private network, and skip a port with options.
         let implied = row.spec.private_networks().map(|_| Listener::default());
         for (name, exposure) in &ports.exposures {
-            let (instances, backends) = self.backends(state, row, name, exposure);
+            let options = self.options(state, &row.spec, name);
+            let (instances, backends) = match options.is_closed && exposure.publish.is_none() {
+                true => Default::default(),
+                false => self.backends(state, row, name, exposure),
+            };
             all.push(Endpoint {
                 service: id.clone(),
                 number: row.number,
@@ -116,7 +120,7 @@ impl Deriver {
                 name: name.clone(),
                 exposure: exposure.clone(),
                 listener: ports.listeners.get(name).or(implied.as_ref()).cloned(),
-                options: self.options(state, &row.spec, name),
+                options,
                 backends,
                 instances,
             });
@@ -134,7 +138,7 @@ impl Deriver {
             let (_, backends) = self.backends(state, row, auth.0.port_name(), &Exposure::default());
             Some(backends)
         });
-        http::options(own, &backends.unwrap_or_default())
+        http::options(&state.effective_options(own), &backends.unwrap_or_default())
     }
 
     fn ports(&mut self, spec: &Arc<ServiceSpec>) -> Arc<Ports> {
@@ -261,7 +265,8 @@ pub fn routes(endpoints: &[Endpoint]) -> Routes {
         port: backend.port.into(),
     };
     let endpoints = endpoints.iter().filter(|endpoint| endpoint.site.is_none());
-    let http = endpoints.clone().flat_map(Endpoint::http_routes).collect();
+    let mut http = Vec::from_iter(endpoints.clone().flat_map(Endpoint::http_routes));
+    http::hide_hosts_with_rules(&mut http);
     let routes = endpoints.filter_map(|endpoint| {
         Some(Route {
             service: endpoint.service.to_string(),

@@ -367,6 +367,10 @@ mod tests {
             ("a", "*.x.test/api", false, None),
             ("a", "a.*.x.test", true, Some("it is not a valid DNS name")),
             ("a", "*a.x.test", true, Some("it is not a valid DNS name")),
+            ("a", "x.test/api*", true, None),
+            ("a", "x.test/api/*", true, None),
+            ("a", "x.test/$", true, None),
+            ("a", "y.test/a*/", true, Some("its path is not valid")),
             ("a", "y.test/*", true, Some("its path is not valid")),
             ("a", "y.test/a/../b", true, Some("its path is not valid")),
         ] {

@@ -48,21 +48,28 @@ impl Selection {
 pub struct Location {
     /// The host name or wildcard, in lower case.
     pub host: String,
-    /// A path prefix without a trailing slash. Empty for all paths.
+    /// A path prefix without a trailing slash, or a path that ends in `*` or `$`. Empty for all paths.
     pub path: String,
 }
 
 impl Location {
-    /// Reads `shop.example.org`, `shop.example.org/api` or `*.example.org`.
+    /// Reads `shop.example.org`, `shop.example.org/api`, `shop.example.org/api*` or `*.example.org`.
     pub fn parse(entry: &str) -> Option<Location> {
+        let has_pattern = shoal_workload::model::has_path_pattern(entry);
         let entry = entry.strip_suffix('/').unwrap_or(entry);
         let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
         let is_segment = |segment: &str| {
             !matches!(segment, "" | "." | "..")
                 && (segment.bytes()).all(|it| it.is_ascii_alphanumeric() || b"-._~".contains(&it))
         };
+        let text = &path[..path.len() - usize::from(has_pattern)];
+        let text = text
+            .strip_suffix('/')
+            .filter(|_| has_pattern)
+            .unwrap_or(text);
         let is_path = path.len() <= crate::limits::ROUTE_PATH_BYTES
-            && path.split('/').skip(1).all(is_segment);
+            && path != "/*"
+            && text.split('/').skip(1).all(is_segment);
         ((is_hostname(host) || is_wildcard(host)) && is_path).then(|| Location {
             host: host.to_ascii_lowercase(),
             path: path.to_owned(),

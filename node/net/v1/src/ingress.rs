@@ -35,6 +35,37 @@ pub struct IngressChange {
     pub response_timeout_ms: Option<u64>,
     /// The addresses or CIDR ranges of load balancers whose forwarding headers are kept.
     pub trusted_proxies: Option<Vec<String>>,
+    /// Whether trusted proxies may name the client with the PROXY protocol, version 1 or 2.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy_protocol: Option<bool>,
+    /// Whether allowlists test the address of a trusted proxy that names no client. Otherwise they refuse its requests.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub proxy_as_client: Option<bool>,
+    /// The host name whose certificate a client without SNI receives. Empty for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_certificate: Option<String>,
+    /// Whether Compose projects get routes from Traefik's labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traefik_labels: Option<bool>,
+    /// The external account of the ACME server. One with an empty id removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme_eab: Option<ExternalAccount>,
+}
+
+/// The credentials for external account binding (RFC 8555, section 7.3.4).
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ExternalAccount {
+    /// The key's identifier.
+    pub id: String,
+    /// The HMAC key, in Base64. No route returns it.
+    pub key: String,
+}
+
+impl std::fmt::Debug for ExternalAccount {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ExternalAccount").finish_non_exhaustive()
+    }
 }
 
 /// The certificates to replace now, with new keys.
@@ -66,6 +97,18 @@ pub struct Ingress {
     pub response_timeout_ms: Option<u64>,
     /// The load balancers whose forwarding headers are kept.
     pub trusted_proxies: Vec<String>,
+    /// Whether they may use the PROXY protocol.
+    #[serde(default)]
+    pub proxy_protocol: bool,
+    /// Whether allowlists test the address of one that names no client.
+    #[serde(default)]
+    pub proxy_as_client: bool,
+    /// The host name whose certificate a client without SNI receives.
+    #[serde(default)]
+    pub default_certificate: Option<String>,
+    /// Whether Compose projects get routes from Traefik's labels.
+    #[serde(default)]
+    pub traefik_labels: bool,
     /// The certificate of the private CA, in PEM. Absent before the ingress is first enabled, and without TLS.
     pub ca: Option<String>,
     /// The number of selected agents that are connected or in a site.
@@ -108,6 +151,8 @@ pub enum IngressFailureCause {
     Certificate,
     /// A route, which answers 503.
     Route,
+    /// A trusted proxy that names no client, so that an allowlist refuses its requests.
+    UnknownClient,
 }
 
 /// The certificate of one host name.
@@ -159,6 +204,15 @@ pub struct IssuerDefinition {
     pub dns_hook: bool,
     /// How long a record takes to reach all name servers of the zone. Default: 30 s.
     pub dns_wait_ms: Option<u64>,
+    /// Whether a CNAME at `_acme-challenge` is followed into the zone. The names may then be in any zone.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dns_follow_cname: bool,
+    /// The `HOST` or `HOST:PORT` that is asked for the CNAME over TCP. Default: the leader's resolver.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dns_resolver: Option<String>,
+    /// The external account of the ACME server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub acme_eab: Option<ExternalAccount>,
 }
 
 /// A named issuer.
@@ -183,4 +237,7 @@ pub struct IngressWildcard {
     pub issuer: Option<String>,
     /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
     pub site: Option<String>,
+    /// Whether other services are refused the names that it matches.
+    #[serde(default)]
+    pub reserved: bool,
 }

@@ -130,7 +130,7 @@ impl<'a> Definition<'a> {
         both.is_some_and(|((id, _), site)| id.as_str().ends_with(&member_suffix(site)))
     }
 
-    /// The services that it depends on, and those that approve its requests.
+    /// The services that it depends on, and those that approve its requests or define its middlewares.
     pub fn dependencies(&self) -> Vec<ServiceId> {
         let Some(spec) = self.spec() else {
             return Vec::new();
@@ -139,6 +139,7 @@ impl<'a> Definition<'a> {
         let approving = decoded
             .all_http()
             .filter_map(|it| it.forward_auth.as_ref()?.0.id());
+        let approving = approving.chain(decoded.all_http().flat_map(|it| it.middleware_services()));
         let named = spec
             .dependencies
             .iter()

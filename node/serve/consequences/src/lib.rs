@@ -39,6 +39,7 @@ use shoal_v1::warning::{Severity, Warning};
 pub use change::{Change, Departure, Exit};
 pub use data::policies::external;
 pub use data::stale::stale_copy;
+pub use exposure::ingress::pending_refusals;
 pub use index::Index;
 pub use loss::loss;
 pub use needs::hosts::Question;

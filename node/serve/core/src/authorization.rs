@@ -249,6 +249,10 @@ pub fn define(
             let action = format_args!("use the service '{path}' for forward authentication");
             caller.check_prefix(action, |prefix| prefix.covers(path))?;
         }
+        for path in options.middlewares.keys() {
+            let action = format_args!("use the middlewares of the service '{path}'");
+            caller.check_prefix(action, |prefix| prefix.covers(path))?;
+        }
     }
     crate::teams::may_define(caller, state, new, old)
 }

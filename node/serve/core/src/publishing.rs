@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use shoal_api::member::Member;
-use shoal_api::{FormatLevel, NodeId, ServiceId, ServiceSpec};
+use shoal_api::{Feature, FormatLevel, NodeId, ServiceId, ServiceSpec};
 use shoal_auth::authorize::Caller;
 use shoal_builtin::placement::FixedPorts;
 use shoal_builtin::services::{ServiceChange, Wanted};
@@ -13,6 +13,7 @@ pub use shoal_proxy::conflict::Conflict;
 use shoal_proxy::conflict::{Agent, Cluster};
 use shoal_proxy::exposure::exposures;
 use shoal_proxy::setup::Settings;
+use shoal_workload::model::has_path_pattern;
 
 use crate::state::Api;
 
@@ -100,6 +101,7 @@ fn check_level(state: &State, changes: &[ServiceChange]) -> Result<(), Conflict>
     let specs = changes.iter().filter_map(|change| change.wanted.spec());
     for entry in specs.flat_map(exposures).flat_map(|(_, it)| it.hostnames) {
         let (what, level) = match (entry.starts_with("*."), entry.contains('/')) {
+            _ if has_path_pattern(&entry) => ("path pattern", Feature::RouteRules.level().0),
             (true, _) => ("wildcard", 4),
             (false, true) => ("path", 3),
             (false, false) => continue,

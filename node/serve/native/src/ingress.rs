@@ -55,6 +55,8 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
         acme,
         issuers,
         wildcards,
+        proxy_as_client,
+        traefik_labels,
     } = stored(&state.records);
     let (agents, mut failures) =
         agents(&AgentReports::of(&api.routes, state), state).unwrap_or_default();
@@ -69,6 +71,10 @@ pub(crate) fn describe(api: &Api, state: &State, sight: &Sight) -> Ingress {
         max_body_bytes: setup.config.max_body_bytes,
         response_timeout_ms: setup.config.response_timeout_ms,
         trusted_proxies: setup.config.trusted_proxies,
+        proxy_protocol: setup.config.proxy_protocol,
+        proxy_as_client,
+        default_certificate: setup.config.default_certificate,
+        traefik_labels,
         ca: state
             .records
             .get(PrivateCa::NAME)
@@ -122,6 +128,7 @@ fn wildcard(grant: WildcardGrant, sight: &Sight) -> Option<IngressWildcard> {
         prefixes: visible(grant.prefixes, sight)?,
         issuer: grant.issuer,
         site: grant.site,
+        reserved: grant.is_reserved,
     })
 }
 

@@ -54,6 +54,7 @@ fn cause(failure: &Failure) -> IngressFailureCause {
         Cause::Port => IngressFailureCause::Port,
         Cause::Certificate => IngressFailureCause::Certificate,
         Cause::Route => IngressFailureCause::Route,
+        Cause::UnknownClient => IngressFailureCause::UnknownClient,
         Cause::Unknown => crate::compat::ingress_cause(failure),
     }
 }

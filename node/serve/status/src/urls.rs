@@ -36,6 +36,7 @@ pub(crate) fn of(
 
 /// `name` can have a path. Port 0 means that the ingress does not listen.
 fn of_hostname(scheme: &str, port: u32, name: &str) -> Option<String> {
+    let name = name.trim_end_matches(['*', '$']);
     let (host, path) = name.split_at(name.find('/').unwrap_or(name.len()));
     match (scheme, port) {
         (_, 0) => None,

@@ -13,7 +13,7 @@ use shoal_api::{ServiceId, ServiceSpec};
 use crate::Services;
 
 /// The keys of a port's `http` table that restrict access.
-const KEYS: [&str; 3] = ["allow", "basic_auth", "forward_auth"];
+const KEYS: [&str; 4] = ["allow", "basic_auth", "forward_auth", "closed"];
 
 /// Describes the first protection that `new` removes or changes on a route that it still serves.
 pub fn lost(id: &ServiceId, old: &ServiceSpec, new: &ServiceSpec) -> Option<String> {
@@ -67,17 +67,20 @@ fn exposed(definition: &Value) -> BTreeMap<&str, &Value> {
         .collect()
 }
 
-/// The entries of `hostnames`, each with a lower-case host and a trailing slash.
 fn locations(port: &Value) -> impl Iterator<Item = String> {
     let entries = port["hostnames"].as_array().into_iter().flatten();
-    entries.filter_map(Value::as_str).map(|entry| {
-        let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
-        format!(
-            "{}{}/",
-            host.to_ascii_lowercase(),
-            path.trim_end_matches('/')
-        )
-    })
+    entries.filter_map(Value::as_str).map(location)
+}
+
+/// An entry of `hostnames` with a lower-case host, in a form that starts with those of the entries that cover it.
+pub fn location(entry: &str) -> String {
+    let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
+    let host = host.to_ascii_lowercase();
+    match (path.strip_suffix('*'), path.strip_suffix('$')) {
+        (Some(characters), _) => host + characters,
+        (None, Some(exact)) => host + exact.trim_end_matches('/') + "/$",
+        (None, None) => host + path.trim_end_matches('/') + "/",
+    }
 }
 
 /// The port that receives the requests for a location: by its host or else a wildcard, then by the longest path.

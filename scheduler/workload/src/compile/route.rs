@@ -1,12 +1,13 @@
 //! Validates the `http` table of a port. Only the stored definition holds it, so a change replaces no instance.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::key::Key;
-use crate::limits::ROUTE_OPTIONS_BYTES;
+use crate::limits::{REWRITE_REGEX_BYTES, REWRITE_REGEXES, REWRITES, ROUTE_OPTIONS_BYTES};
 use crate::model::{
-    Duration, ForwardAuth, HttpOptions, Limit, Port, Protocol, Redirect, Service, Short, Size,
-    is_default,
+    Duration, ForwardAuth, HttpOptions, Limit, Port, Protocol, Redirect, Rewrite, Service, Short,
+    Size, has_path_pattern, is_default,
 };
 
 /// Headers that frame or route a message.
@@ -41,11 +42,15 @@ pub(super) fn check(outer: &Key, service: &Service, port: &Port) {
     let has_path = (port.hostnames.iter()).any(|it| it.trim_end_matches('/').contains('/'));
     let why = "needs a path in `hostnames`, such as \"example.org/api\"";
     key.refuse_if(own.strip_prefix && !has_path, "strip_prefix", why);
-    for (name, value) in &own.response_headers {
-        let key = key.at("response_headers").item(name);
-        check_header(&key, name);
-        let is_printable = value.bytes().all(|it| it == b' ' || it.is_ascii_graphic());
-        key.refuse_if(!is_printable, "", "must be one line of ASCII text");
+    check_headers(&key.at("response_headers"), &own.response_headers);
+    let all = service.all_ports().map(|it| &it.1.http);
+    let rewrites = all.flat_map(|it| it.before_auth.iter().chain(&it.after_auth));
+    match rewrites.filter(|it| it.url_regex.is_some()).count() > REWRITE_REGEXES {
+        true => key.refuse(
+            "",
+            format!("a service has at most {REWRITE_REGEXES} rewrites with `url_regex`"),
+        ),
+        false => check_rules(&key, port),
     }
     if let Some(Short(redirect)) = &own.redirect {
         check_redirect(&key.at("redirect"), redirect, &port.hostnames);
@@ -53,6 +58,92 @@ pub(super) fn check(outer: &Key, service: &Service, port: &Port) {
     if own.is_protected() {
         check_protection(&key, own);
         check_bypass(&key, service, port);
+    }
+}
+
+fn check_rules(key: &Key, port: &Port) {
+    let own = &port.http;
+    let has_pattern = port.hostnames.iter().any(|it| has_path_pattern(it));
+    let why = "cannot be combined with a path that ends in `*` or `$`; use `after_auth`";
+    key.refuse_if(has_pattern && own.strip_prefix, "strip_prefix", why);
+    key.refuse_if(has_pattern && own.redirect.is_some(), "redirect", why);
+    let lacks_prefix = own.redirect_to_slash && !own.strip_prefix;
+    key.refuse_if(lacks_prefix, "redirect_to_slash", "needs `strip_prefix`");
+    let (lacks_users, why) = (own.basic_auth.is_none(), "needs `basic_auth`");
+    key.refuse_if(
+        lacks_users && own.keep_authorization,
+        "keep_authorization",
+        why,
+    );
+    if let Some(name) = &own.user_header {
+        key.refuse_if(lacks_users, "user_header", why);
+        check_header(&key.at("user_header"), name);
+    }
+    let is_idle = own.exempt_preflight && lacks_users && own.forward_auth.is_none();
+    key.refuse_if(
+        is_idle,
+        "exempt_preflight",
+        "needs `basic_auth` or `forward_auth`",
+    );
+    let has_controls = own.closed.iter().any(|it| it.contains(char::is_control));
+    key.refuse_if(has_controls, "closed", "must be one line of text");
+    let names = own.middlewares.values().flat_map(BTreeMap::keys);
+    let is_invalid = own.middleware_services().count() < own.middlewares.len()
+        || names.flat_map(|it| it.chars()).any(char::is_control);
+    key.refuse_if(
+        is_invalid,
+        "middlewares",
+        "must name services and their middlewares",
+    );
+    for (name, all) in [
+        ("before_auth", &own.before_auth),
+        ("after_auth", &own.after_auth),
+    ] {
+        key.at_most(name, all.len(), REWRITES);
+        for (index, rewrite) in all.iter().enumerate().take(REWRITES) {
+            check_rewrite(&key.at(name).item(index), rewrite);
+        }
+    }
+}
+
+fn check_rewrite(key: &Key, own: &Rewrite) {
+    let is_paired = own.url_regex.is_some() == own.redirect.is_some();
+    key.refuse_if(
+        !is_paired,
+        "redirect",
+        "must be set together with `url_regex`",
+    );
+    let is_invalid = own.url_regex.as_ref().is_some_and(|text| {
+        let mut builder = regex::RegexBuilder::new(text);
+        builder.size_limit(REWRITE_REGEX_BYTES).build().is_err()
+    });
+    key.refuse_if(
+        is_invalid,
+        "url_regex",
+        "is not a regular expression, or is too complex",
+    );
+    let is_invalid = own
+        .redirect
+        .as_ref()
+        .is_some_and(|it| !is_url_text(&it.replace('#', "")));
+    key.refuse_if(is_invalid, "redirect", "must be the text of a URL");
+    let is_path = |it: &String| it.starts_with('/') && is_url_text(it) && !it.contains('?');
+    let why = "must be a path, such as \"/api\"";
+    key.refuse_if(
+        !own.strip_prefixes.iter().all(is_path),
+        "strip_prefixes",
+        why,
+    );
+    key.refuse_if(!own.add_prefix.iter().all(is_path), "add_prefix", why);
+    check_headers(&key.at("headers"), &own.headers);
+}
+
+fn check_headers(key: &Key, all: &BTreeMap<String, String>) {
+    for (name, value) in all {
+        let key = key.item(name);
+        check_header(&key, name);
+        let is_printable = value.bytes().all(|it| it == b' ' || it.is_ascii_graphic());
+        key.refuse_if(!is_printable, "", "must be one line of ASCII text");
     }
 }
 
@@ -169,6 +260,16 @@ mod tests {
             ("http.response_headers.Upgrade = 'a'", "manages this header"),
             ("http.response_headers.a = \"b\\nc\"", "one line"),
             ("http.strip_prefix = true", "needs a path"),
+            ("http.redirect_to_slash = true", "needs `strip_prefix`"),
+            ("http.exempt_preflight = true", "needs `basic_auth` or"),
+            (
+                "http.after_auth = [{ add_prefix = 'a' }]",
+                "after_auth.0.add_prefix`",
+            ),
+            (
+                "http.before_auth = [{ url_regex = '(', redirect = '/' }]",
+                "url_regex`",
+            ),
             ("http.basic_auth = 'a'\npublish = 80", "port `a` publishes"),
             (
                 "http.allow = ['::1']\n[ports.b]\ncontainer = 80\npublish = 80",

@@ -59,6 +59,7 @@ table! {
         /// Starts each published TCP connection with a PROXY protocol header, which carries the client's address.
         pub proxy_protocol: Option<ProxyProtocol>,
         /// The host names that the ingress or Traefik routes to this port, each with an optional path: `"example.org/api"`.
+        /// `/api*` also matches `/apiary`, and `/api$` matches only that path.
         pub hostnames: Vec<String>,
         /// Whether the ingress or Traefik terminates TLS for `hostnames`. Default: false.
         pub tls: bool,

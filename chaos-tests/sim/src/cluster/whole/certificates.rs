@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use shoal_controllers::Inputs;
 use shoal_controllers::certificates::{
-    Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder, Origin,
-    Outcome, Validity, Wanted, account_limits,
+    Advice, Authority, Certificates, Demand, Effect, EncryptedKey, HostRecord, Issued, OpenOrder,
+    Origin, Outcome, Validity, Wanted, account_limits,
 };
 use shoal_ledger::records::{Record, Records, Transaction};
 use shoal_master::{Request, State};
@@ -54,8 +54,14 @@ fn certificate(directory: Option<String>, now: i64) -> Issued {
     Issued::new(String::new(), EncryptedKey::default(), validity, directory)
 }
 
+#[derive(Debug)]
+pub(in crate::cluster) enum Attempt {
+    Order(Option<OpenOrder>),
+    Inquiry,
+}
+
 impl Authority for Ingress {
-    type Attempt = Option<OpenOrder>;
+    type Attempt = Attempt;
 
     fn is_enabled(&self, records: &Records) -> bool {
         records.get::<Enabled>("").is_some()
@@ -105,8 +111,12 @@ impl Authority for Ingress {
         state.offers.agents().find(|(_, it)| it.is_connected())?;
         Some((
             due[0],
-            state.records.get::<HostRecord>(&self.names[due[0]])?.order,
+            Attempt::Order(state.records.get::<HostRecord>(&self.names[due[0]])?.order),
         ))
+    }
+
+    fn inquiry(&self, _: usize) -> Option<Attempt> {
+        Some(Attempt::Inquiry)
     }
 }
 
@@ -117,16 +127,28 @@ impl Simulated for Certificates<Ingress> {
         };
         world.count_effect("ACME attempts");
         tasks.spawn(world, Duration::from_secs(1), move |world| match order {
+            Attempt::Inquiry => {
+                // Some certificates are revoked, so their window has passed.
+                let start = world.true_seconds() + if world.injects(200) { -60 } else { LIFETIME };
+                let window = Some(Validity {
+                    start,
+                    end: start + 30,
+                });
+                Outcome::Advised(Advice {
+                    window,
+                    pause: Duration::ZERO,
+                })
+            }
             _ if world.injects(100) => Outcome::Failed {
                 error: "the server is down".to_owned(),
                 retry_after: world.injects(300).then_some(Duration::from_secs(2)),
                 ends_order: world.injects(500),
             },
-            None => Outcome::Placed(OpenOrder {
+            Attempt::Order(None) => Outcome::Placed(OpenOrder {
                 url: world.queue.now().to_string(),
                 ..OpenOrder::default()
             }),
-            Some(_) => Outcome::Issued(certificate(
+            Attempt::Order(Some(_)) => Outcome::Issued(certificate(
                 Some(DIRECTORY.to_owned()),
                 world.true_seconds(),
             )),

@@ -24,6 +24,8 @@ pub(crate) fn of(view: &View) -> Routes {
         all.routes
             .extend(plan.published.iter().map(|port| route(seen, port)));
     }
+    // The data plane can be older than its agent.
+    http::hide_hosts_with_rules(&mut all.http);
     all
 }
 

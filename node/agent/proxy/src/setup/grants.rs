@@ -40,6 +40,20 @@ pub struct Dns01 {
     /// How long a record takes to reach all name servers of the zone.
     #[prost(uint64, tag = "4")]
     pub wait_ms: u64,
+    /// Whether a CNAME at `_acme-challenge` is followed. Then only its target must be in the zone.
+    #[prost(bool, tag = "150")]
+    pub follows_cname: bool,
+    /// The `HOST:PORT` that is asked for it. Absent for the leader's resolver.
+    #[prost(string, optional, tag = "151")]
+    pub resolver: Option<String>,
+}
+
+impl Dns01 {
+    /// Whether a name in lower case and without a final dot is in the zone.
+    pub fn has(&self, name: &str) -> bool {
+        let rest = name.strip_suffix(&self.zone);
+        rest.is_some_and(|it| it.is_empty() || it.ends_with('.'))
+    }
 }
 
 /// The right to a name such as `*.example.org`.
@@ -54,6 +68,9 @@ pub struct WildcardGrant {
     /// The site whose agents hold its key. Absent for the agents that are not confined to a site.
     #[prost(string, optional, tag = "3")]
     pub site: Option<String>,
+    /// Whether other services are refused the names that it matches.
+    #[prost(bool, tag = "150")]
+    pub is_reserved: bool,
 }
 
 /// The certificate for one host name of a service.
@@ -105,13 +122,10 @@ impl Settings {
             Some(None) if host.starts_with("*.") => Err(format!(
                 "{host} needs DNS-01, but issuer '{name}' uses HTTP-01"
             )),
-            Some(Some(Dns01 { zone, .. }))
-                if host != zone && !host.ends_with(&format!(".{zone}")) =>
-            {
-                Err(format!(
-                    "{host} is outside the zone {zone} of issuer '{name}'"
-                ))
-            }
+            Some(Some(dns)) if !dns.follows_cname && !dns.has(host) => Err(format!(
+                "{host} is outside the zone {} of issuer '{name}'",
+                dns.zone
+            )),
             Some(_) | None => Ok(()),
         }
     }
@@ -128,10 +142,13 @@ impl Settings {
         issuer: Option<&str>,
     ) -> Result<Choice, String> {
         let wildcard = wildcard_of(host).unwrap_or_default();
-        let grant = self
-            .wildcards
-            .get(&wildcard)
-            .filter(|it| covers(&it.prefixes, service));
+        let any = self.wildcards.get(&wildcard);
+        let grant = any.filter(|it| covers(&it.prefixes, service));
+        if host != wildcard && grant.is_none() && any.is_some_and(|it| it.is_reserved) {
+            return Err(format!(
+                "{service} cannot use {host}: the names under {wildcard} are reserved for another team"
+            ));
+        }
         let site = spec.site().map(|policy| &*policy.site);
         let holds_key = grant.is_some_and(|it| it.site.as_deref() == site);
         if host == wildcard && !holds_key {

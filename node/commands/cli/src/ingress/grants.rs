@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 use shoal_v1::ingress::{Ingress, IngressIssuer, IngressWildcard, IssuerDefinition, grant_path};
 
-use super::{content, milliseconds};
+use super::{BindingFlags, content, milliseconds};
 use crate::output::{ColumnOf, table};
 use crate::response::to_json;
 
@@ -34,6 +34,8 @@ pub struct IssuerFlags {
     /// The CA of a private ACME server.
     #[arg(long, value_name = "FILE", value_parser = content)]
     acme_ca: Option<String>,
+    #[command(flatten)]
+    binding: BindingFlags,
     /// The services that may select it; / for all.
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     prefix: Vec<String>,
@@ -57,6 +59,12 @@ pub struct IssuerFlags {
     /// How long a record takes to propagate. Default: 30s.
     #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "dns_zone")]
     dns_wait: Option<u64>,
+    /// Follow a CNAME at _acme-challenge into the zone, for names in any zone.
+    #[arg(long, requires = "dns_zone")]
+    dns_follow_cname: bool,
+    /// Ask this name server for the CNAME. Default: the leader's resolver.
+    #[arg(long, value_name = "ADDRESS", requires = "dns_follow_cname")]
+    dns_resolver: Option<String>,
 }
 
 /// `shoal ingress wildcard`.
@@ -75,6 +83,9 @@ pub enum WildcardCommand {
         /// Give its key only to the agents of this site.
         #[arg(long, value_name = "NAME")]
         site: Option<String>,
+        /// Refuse the names under it to all other services.
+        #[arg(long)]
+        reserve: bool,
     },
     /// Remove a wildcard that no service has as a host name.
     Remove {
@@ -88,6 +99,8 @@ pub(super) struct Change {
     pub path: String,
     pub body: Option<Value>,
     pub text: String,
+    /// The wildcard that it grants.
+    wildcard: Option<String>,
 }
 
 impl Change {
@@ -98,8 +111,24 @@ impl Change {
         };
         Change {
             path: grant_path(kind, name, verb),
+            wildcard: body.as_ref().map(|_| name.to_ascii_lowercase()),
             body,
             text: format!("{kind} {name} is {result}\n"),
+        }
+    }
+
+    /// What the stored grant of a wildcard means for other teams.
+    pub fn reservation(&self, ingress: &Ingress) -> &'static str {
+        match self
+            .wildcard
+            .as_ref()
+            .and_then(|it| ingress.wildcards.get(it))
+        {
+            None => "",
+            Some(grant) if grant.reserved => "the names under it are reserved for these services\n",
+            Some(_) => {
+                "it reserves no names: other teams can use those under it, unless you add --reserve\n"
+            }
         }
     }
 }
@@ -118,6 +147,9 @@ impl IssuerCommand {
                     tsig_key: flags.tsig_key,
                     dns_hook: flags.dns_hook,
                     dns_wait_ms: flags.dns_wait,
+                    dns_follow_cname: flags.dns_follow_cname,
+                    dns_resolver: flags.dns_resolver,
+                    acme_eab: flags.binding.into_account(),
                 };
                 Change::new("issuer", &flags.name, Some(to_json(&definition)))
             }
@@ -134,11 +166,13 @@ impl WildcardCommand {
                 prefix: prefixes,
                 issuer,
                 site,
+                reserve,
             } => {
                 let grant = IngressWildcard {
                     prefixes,
                     issuer,
                     site,
+                    reserved: reserve,
                 };
                 Change::new("wildcard", &name, Some(to_json(&grant)))
             }
@@ -155,11 +189,12 @@ const ISSUERS: [ColumnOf<(String, IngressIssuer)>; 5] = [
     ColumnOf::new("SERVER", |row| row.1.acme.clone()),
 ];
 
-const WILDCARDS: [ColumnOf<(String, IngressWildcard)>; 4] = [
+const WILDCARDS: [ColumnOf<(String, IngressWildcard)>; 5] = [
     ColumnOf::new("WILDCARD", |row| row.0.clone()),
     ColumnOf::new("ISSUER", |row| row.1.issuer.clone().unwrap_or_default()),
     ColumnOf::new("GRANTED TO", |row| row.1.prefixes.join(",")),
     ColumnOf::new("SITE", |row| row.1.site.clone().unwrap_or_default()),
+    ColumnOf::new("RESERVED", |row| row.1.reserved.to_string()),
 ];
 
 /// The tables of issuers and wildcards that have rows.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use shoal_api::extension::Exposure;
 use shoal_api::{AgentId, AgentInfo, Feature, ServiceId, ServiceSpec};
+use shoal_builtin::extension::protection::location;
 use shoal_master::listeners;
 use shoal_proxy::exposure::Selection;
 use shoal_proxy::setup::Settings;
@@ -13,7 +14,6 @@ use shoal_workload::Decoded;
 
 use crate::change::Exit;
 use crate::definition::{Definition, Id};
-use crate::exposure::protected_routes::location;
 use crate::index::Link;
 use crate::report::{about, listed};
 use crate::world::{Comparison, World};

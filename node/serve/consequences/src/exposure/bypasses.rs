@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use shoal_builtin::extension::protection::location;
 use shoal_v1::warning::{Code, Warning};
 use shoal_workload::model::{Port, Protocol};
 
-use super::protected_routes::location;
 use crate::definition::Definition;
 
 /// One way around the protection of the port entry `protected`.
@@ -39,10 +39,9 @@ fn bypasses(own: &Definition<'_>) -> BTreeSet<Bypass> {
         service.with_implied_network(),
     );
     let mut all = BTreeSet::new();
-    for (name, port) in service
-        .all_ports()
-        .filter(|it| it.1.http.is_protected() && it.1.http.redirect.is_none())
-    {
+    for (name, port) in service.all_ports().filter(|it| {
+        it.1.http.is_protected() && it.1.http.redirect.is_none() && it.1.http.closed.is_none()
+    }) {
         let is_same = |(key, other): &(&String, &Port)| {
             *key == name
                 || port.container > Some(0)

@@ -1,7 +1,7 @@
 //! The exposure model: the ways into each port, and the protection on each.
 
 mod bypasses;
-mod ingress;
+pub(crate) mod ingress;
 pub(crate) mod protected_routes;
 
 use std::collections::BTreeSet;

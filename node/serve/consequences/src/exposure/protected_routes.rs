@@ -1,7 +1,7 @@
 //! Finds the changes of services that open a protected route of the ingress.
 
 use shoal_api::{ServiceId, ServiceSpec};
-use shoal_builtin::extension::protection;
+use shoal_builtin::extension::protection::{self, location};
 use shoal_v1::warning::{Code, Kind, Warning};
 use shoal_workload::Decoded;
 use shoal_workload::model::HttpOptions;
@@ -138,15 +138,10 @@ struct Route {
     is_protected: bool,
 }
 
-/// An entry of `hostnames` with its host in lower case, and a trailing slash.
-pub(crate) fn location(entry: &str) -> String {
-    let (host, path) = entry.split_at(entry.find('/').unwrap_or(entry.len()));
-    host.to_ascii_lowercase() + path.trim_end_matches('/') + "/"
-}
-
 fn routes(spec: &ServiceSpec, guard: Guard) -> Vec<Route> {
     let (decoded, mut all) = (Decoded::of(spec), Vec::new());
-    for (port, exposure) in decoded.exposures() {
+    let is_closed = |port: &str| decoded.http(port).is_some_and(|it| it.closed.is_some());
+    for (port, exposure) in decoded.exposures().iter().filter(|it| !is_closed(&it.0)) {
         let published = exposure.publish.map(|it| format!(":{it}"));
         for entry in exposure.hostnames.iter().chain(&published) {
             all.push(Route {

@@ -15,6 +15,7 @@ use shoal_workload::Decoded;
 use crate::definition::{Definition, Id, full_name, member_suffix};
 use crate::index::Link;
 use crate::limits::TRAFFIC_AGENTS;
+use crate::report::listed;
 use crate::world::{Comparison, World};
 
 /// The agents whose ingress routes to one service.
@@ -91,11 +92,11 @@ pub(super) fn compare(both: &Comparison<'_>, out: &mut Vec<Warning>) {
                 .chain([Id::Service(id.clone())]),
         );
     }
-    out.extend(
-        routed
-            .iter()
-            .filter_map(|it| missing_approver(both, &world.get(it)?)),
-    );
+    out.extend(routed.iter().filter_map(|it| world.get(it)).flat_map(|it| {
+        closed_routes(both, &it)
+            .into_iter()
+            .chain(missing_approver(both, &it))
+    }));
     if world.change.ingress.is_some() {
         out.extend(
             world
@@ -163,6 +164,39 @@ fn invalid_passwords(world: &World<'_>, id: &ServiceId, spec: &ServiceSpec) -> V
         Some(finding.with_remedy(format!("run `shoal secret set {name}`")))
     });
     invalid.collect()
+}
+
+/// The host names of a service that answer 503 as a whole, with the reason.
+fn closures(world: &World<'_>, own: &Definition<'_>) -> Vec<(String, String)> {
+    let Some(decoded) = own.spec().map(Decoded::of) else {
+        return Vec::new();
+    };
+    let all = decoded.exposures().iter().filter_map(|(port, exposure)| {
+        let why = (decoded.http(port)?).why_closed(|id| world.spec(id).map(Decoded::of))?;
+        let hosts = exposure
+            .hostnames
+            .iter()
+            .filter_map(|it| it.split('/').next());
+        Some((listed(BTreeSet::from_iter(hosts)), why))
+    });
+    all.collect()
+}
+
+fn closed_routes(both: &Comparison<'_>, new: &Definition<'_>) -> Vec<Warning> {
+    let old = both.before.get(&new.id());
+    let old = old
+        .map(|it| closures(&both.before, &it))
+        .unwrap_or_default();
+    let added = closures(&both.after, new)
+        .into_iter()
+        .filter(|it| !old.contains(it));
+    let findings = added.map(|(hosts, why)| {
+        let (id, code) = (new.id(), Code::RouteUnavailable);
+        let finding = Warning::new(code, format!("{hosts} of {id} will answer 503: {why}"));
+        id.tag(finding)
+            .with_remedy("correct its labels if necessary, and apply its project again")
+    });
+    findings.collect()
 }
 
 /// Why no service approves the requests of a route with `forward_auth`.

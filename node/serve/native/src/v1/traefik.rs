@@ -46,6 +46,8 @@ fn configuration(
     };
     let protected = endpoints.iter().filter(|it| it.options.is_protected());
     let protected = BTreeSet::from_iter(protected.flat_map(hosts_of));
+    let with_rules = endpoints.iter().flat_map(Endpoint::http_routes);
+    let with_rules = BTreeSet::from_iter(with_rules.filter(|it| it.has_rules()).map(|it| it.host));
     let mut used = BTreeSet::new();
     for endpoint in endpoints {
         let hostnames = endpoint.exposure.hostnames.iter();
@@ -75,7 +77,8 @@ fn configuration(
         }
         // Traefik would not enforce the options. It also compares paths differently, so the service's other paths on that
         // host could lead to the protected one. Without servers, the router stays and answers 503.
-        let is_open = hosts_of(endpoint).all(|it| !protected.contains(&it));
+        let is_open =
+            hosts_of(endpoint).all(|it| !protected.contains(&it) && !with_rules.contains(&it.1));
         let backends = endpoint.backends.iter().filter(|_| is_open);
         let servers = backends.map(|backend| Server {
             url: format!("http://{backend}"),

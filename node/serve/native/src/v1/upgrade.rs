@@ -108,6 +108,7 @@ fn status(view: &View, members: &[Member]) -> UpgradeStatus {
     agents.sort();
     blockers.sort();
     let mut findings = pending_host_ports(&view.state);
+    findings.extend(shoal_consequences::pending_refusals(&view.state));
     findings.extend(backup_warning(level).map(|it| Warning::new(Code::NeedsUpgrade, it)));
     UpgradeStatus {
         level,

@@ -2,7 +2,7 @@
 
 use crate::conditions::{
     INGRESS_CERTIFICATE_EXPIRING, INGRESS_CERTIFICATE_FAILING, INGRESS_WITHOUT_AGENTS, PORT_TAKEN,
-    ROUTE_AUTH_UNAVAILABLE,
+    ROUTE_AUTH_UNAVAILABLE, ROUTE_CLIENT_UNKNOWN,
 };
 use shoal_pki::certificate::to_seconds;
 use shoal_v1::ingress::IngressFailureCause;
@@ -64,14 +64,15 @@ pub(super) fn problems(inspector: &Inspector<'_>) -> Vec<Problem> {
     {
         let condition = match first.cause {
             Some(IngressFailureCause::Route) => ROUTE_AUTH_UNAVAILABLE,
+            Some(IngressFailureCause::UnknownClient) => ROUTE_CLIENT_UNKNOWN,
             Some(IngressFailureCause::Certificate) => INGRESS_CERTIFICATE_FAILING,
             Some(IngressFailureCause::Port) | None => PORT_TAKEN,
         };
-        problems.push(new(
-            Error,
-            condition,
-            format!("the ingress on {}: {}", first.agent, first.error),
-        ));
+        let mut message = format!("the ingress on {}: {}", first.agent, first.error);
+        if first.cause == Some(IngressFailureCause::UnknownClient) {
+            message += "; make it send `X-Forwarded-For`, or the PROXY protocol with `shoal ingress enable --proxy-protocol`";
+        }
+        problems.push(new(Error, condition, message));
     }
     problems
 }

@@ -206,8 +206,12 @@ table! {
             "The ingress is enabled, but no agent runs it.";
         ROUTE_AUTH_UNAVAILABLE = "route_auth_unavailable", "port",
             "A route answers 503, because its password file or its authentication service is unavailable.";
+        ROUTE_CLOSED = "route_closed", "port",
+            "A host name answers 503, because one of its Traefik labels cannot be translated, or a middleware that it uses has changed.";
+        ROUTE_CLIENT_UNKNOWN = "route_client_unknown", "port",
+            "An allowlist refuses the requests of a trusted proxy, because the proxy sends no client address.";
         ROUTE_UNSUPPORTED = "route_unsupported", "port",
-            "A route has `http` options, but the ingress is disabled or runs on an agent of an earlier release.";
+            "A route has `http` options or needs the PROXY protocol, but the ingress is disabled or runs on an agent of an earlier release.";
     }
     [volumes::problems], Workloads, Owners {
         VOLUME_MOVE_STALLED = "volume_move_stalled", "volume",

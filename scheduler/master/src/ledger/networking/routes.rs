@@ -1,6 +1,6 @@
 //! Resolves the options of routes, for the routes of the cluster and for the plans of sites.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shoal_api::{ServiceId, ServiceSpec};
 use shoal_builtin::services::ServiceRow;
@@ -56,12 +56,18 @@ impl State {
         all
     }
 
-    /// The ports with host names of a site's service. `protected` holds the site's [`protected_hosts`].
-    pub(crate) fn plan_http(
-        &self,
-        spec: &ServiceSpec,
-        protected: &BTreeSet<String>,
-    ) -> Vec<HttpPort> {
+    /// The options as the ingress applies them: closed if one of their `middlewares` is outdated, and without those.
+    pub fn effective_options(&self, own: &HttpOptions) -> HttpOptions {
+        let find = |id: &ServiceId| Some(Decoded::of(&self.services.service(id)?.spec));
+        HttpOptions {
+            closed: own.why_closed(find),
+            middlewares: BTreeMap::new(),
+            ..own.clone()
+        }
+    }
+
+    /// The ports with host names of a site's service.
+    pub(crate) fn plan_http(&self, spec: &ServiceSpec, hidden: &HiddenHosts) -> Vec<HttpPort> {
         let decoded = Decoded::of(spec);
         let named = decoded
             .exposures()
@@ -73,14 +79,22 @@ impl State {
                 options.and_then(|it| self.auth_service(spec, &it.forward_auth.as_ref()?.0).ok());
             // A wildcard would receive the requests for a hidden name.
             let is_hidden =
-                |entry: &String| entry.starts_with('*') || protected.contains(&host(entry));
+                |entry: &String| entry.starts_with('*') || hidden.protected.contains(&host(entry));
+            let meets_rules = port.hostnames.iter().any(|entry| {
+                hidden.with_rules.contains(&host(entry))
+                    || entry.starts_with('*') && !hidden.with_rules.is_empty()
+            });
+            let options = options.map(|it| self.effective_options(it));
             let (hidden_hostnames, hostnames) = port.hostnames.iter().cloned().partition(is_hidden);
             HttpPort {
                 name: name.clone(),
                 hostnames,
                 tls: port.tls,
                 hidden_hostnames,
-                options: options.map(HttpOptions::encode),
+                options: match meets_rules {
+                    true => Some(options.unwrap_or_default().encode_with_rules()),
+                    false => options.as_ref().map(HttpOptions::encode),
+                },
                 auth_service: auth.map(|it| it.0.to_string()),
             }
         });
@@ -88,9 +102,32 @@ impl State {
     }
 }
 
+/// The host names of a site that agents of earlier releases must not serve.
+#[derive(Default)]
+pub(crate) struct HiddenHosts {
+    /// Hidden from release 0.3.
+    protected: BTreeSet<String>,
+    /// Hidden from release 0.4 too.
+    with_rules: BTreeSet<String>,
+}
+
+impl HiddenHosts {
+    pub(crate) fn of<'a>(services: impl Iterator<Item = &'a ServiceSpec>) -> HiddenHosts {
+        let mut all = HiddenHosts::default();
+        for spec in services {
+            let decoded = Decoded::of(spec);
+            let with_rules = Vec::from_iter(decoded.entries_with_rules().map(|it| host(it)));
+            all.protected.extend(protected_hosts(spec));
+            all.protected.extend(with_rules.clone());
+            all.with_rules.extend(with_rules);
+        }
+        all
+    }
+}
+
 /// The hosts of a service that restricts access to any of its ports. An agent of release 0.3.0 can mistake one port for
 /// another during an update, so the hosts of the other ports count too.
-pub(crate) fn protected_hosts(spec: &ServiceSpec) -> Vec<String> {
+fn protected_hosts(spec: &ServiceSpec) -> Vec<String> {
     let decoded = Decoded::of(spec);
     let is_protected = decoded.all_http().any(HttpOptions::is_protected);
     let ports = decoded.exposures().iter().filter(|_| is_protected);

@@ -10,7 +10,7 @@ use shoal_site::plan::{Job, Listener, Member, Plan, Published, Selector, Service
 
 use super::{Site, site_settings};
 use crate::ledger::networking::listeners;
-use crate::ledger::networking::routes::protected_hosts;
+use crate::ledger::networking::routes::HiddenHosts;
 use crate::ledger::state::State;
 use crate::limits::SITE_MEMBERS;
 
@@ -18,18 +18,14 @@ impl State {
     /// The plan of a site, with an index of 0.
     pub fn site_plan(&self, name: &str, site: &Site<'_>) -> Plan {
         let services = site.services.iter();
-        let protected = BTreeSet::from_iter(
-            services
-                .clone()
-                .flat_map(|(_, row)| protected_hosts(&row.spec)),
-        );
+        let hidden = HiddenHosts::of(services.clone().map(|(_, row)| &*row.spec));
         Plan {
             site: name.to_owned(),
             incarnation: self.incarnation().0,
             index: 0,
             members: self.plan_members(site),
             services: services
-                .map(|(id, row)| service(site, self, id, row, &protected))
+                .map(|(id, row)| service(site, self, id, row, &hidden))
                 .collect(),
             jobs: self.plan_jobs(site),
             drained: self.drained_nodes(site.members.iter().copied()),
@@ -129,7 +125,7 @@ fn service(
     state: &State,
     id: &ServiceId,
     row: &ServiceRow,
-    protected: &BTreeSet<String>,
+    hidden: &HiddenHosts,
 ) -> Service {
     let goal = &row.goal;
     let policy = goal.spec.site();
@@ -161,6 +157,6 @@ fn service(
         minority_may_start: site.is_dark() && definitions().all(|it| it.may_start_on_minority()),
         is_movable: definitions().all(|it| it.is_movable()),
         is_exclusive: goal.spec.is_exclusive(),
-        http: state.plan_http(&row.spec, protected),
+        http: state.plan_http(&row.spec, hidden),
     }
 }

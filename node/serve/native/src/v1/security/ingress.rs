@@ -8,14 +8,15 @@ use std::sync::Arc;
 use http::StatusCode;
 use shoal_api::Feature;
 use shoal_certificates::inventory::{Host, Inventory, Source};
-use shoal_certificates::pem;
 use shoal_certificates::private_ca::PrivateCa;
 use shoal_certificates::records::{HostRecord, now};
+use shoal_certificates::{account, pem};
 use shoal_consequences::Change;
 use shoal_http::reply::Reply;
 use shoal_ledger::records::{Records, Transaction};
-use shoal_master::Refused;
-use shoal_master::View;
+use shoal_master::{Refused, State, View};
+use shoal_pki::ClusterKey;
+use shoal_proxy::exposure::{is_hostname, is_wildcard};
 use shoal_proxy::protocol::Selector;
 use shoal_proxy::setup::{Acme, Settings};
 use shoal_serve_core::publishing;
@@ -73,15 +74,11 @@ impl Call<'_> {
     async fn enable_ingress(&self, change: &IngressChange) -> Result<Vec<Warning>, Box<Reply>> {
         let view = self.view().await?;
         let state = &view.state;
-        if !state.level().supports(Feature::Ingress) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::Ingress.level(),
-            ))));
-        }
         let has_key = self.api.secrets_key().is_some();
         let wanted = |records: &Records| {
-            let new = changed(stored(records), change.clone())
+            let new = changed(stored(records), change.clone(), self.api.secrets_key())
                 .map_err(|why| problem(StatusCode::BAD_REQUEST, why, ""))?;
+            check_level(state, Feature::Ingress, &new)?;
             if new.acme.is_some() && !has_key {
                 self.trust()?;
             }
@@ -151,10 +148,45 @@ impl Call<'_> {
     }
 }
 
+/// Refuses a feature that the cluster's level lacks, and the settings that masters of that level would drop.
+fn check_level(state: &State, feature: Feature, new: &Settings) -> Result<(), Box<Reply>> {
+    let (config, issuers) = (&new.setup.config, new.issuers.values());
+    let mut servers = new.acme.iter().chain(issuers.clone().map(|it| &it.acme));
+    let mut zones = issuers.filter_map(|it| it.dns.as_ref());
+    let used = [
+        (feature, true),
+        (
+            Feature::LoadBalancers,
+            config.proxy_protocol || config.default_certificate.is_some(),
+        ),
+        (Feature::RouteRules, new.traefik_labels),
+        (
+            Feature::ReservedWildcards,
+            new.wildcards.values().any(|it| it.is_reserved),
+        ),
+        (
+            Feature::AcmeExtensions,
+            servers.any(|it| it.binding.is_some()) || zones.any(|it| it.follows_cname),
+        ),
+    ];
+    let mut missing = used
+        .iter()
+        .filter(|it| it.1 && !state.level().supports(it.0));
+    missing.next().map_or(Ok(()), |(feature, _)| {
+        Err(Box::new(refusal(&Refused::NeedsLevel(feature.level()))))
+    })
+}
+
 /// The enabled settings after a change, or why they are invalid.
-fn changed(mut settings: Settings, change: IngressChange) -> Result<Settings, String> {
+fn changed(
+    mut settings: Settings,
+    change: IngressChange,
+    key: Option<&ClusterKey>,
+) -> Result<Settings, String> {
     settings.is_enabled = true;
-    settings.acme = changed_acme(settings.acme, &change)?;
+    settings.acme = changed_acme(settings.acme, &change, key)?;
+    settings.proxy_as_client = change.proxy_as_client.unwrap_or(settings.proxy_as_client);
+    settings.traefik_labels = change.traefik_labels.unwrap_or(settings.traefik_labels);
     if let Some(on) = change.on {
         settings.on = on.iter().map(|it| selector(it)).collect::<Result<_, _>>()?;
     }
@@ -185,6 +217,20 @@ fn changed(mut settings: Settings, change: IngressChange) -> Result<Settings, St
             ));
         }
         config.trusted_proxies = proxies;
+    }
+    config.proxy_protocol = change.proxy_protocol.unwrap_or(config.proxy_protocol);
+    if config.proxy_protocol && config.trusted_proxies.is_empty() {
+        return Err(
+            "the PROXY protocol needs trusted proxies: list them, or turn it off".to_owned(),
+        );
+    }
+    if let Some(name) = change.default_certificate {
+        if !(name.is_empty() || is_hostname(&name) || is_wildcard(&name)) {
+            return Err(format!(
+                "the default certificate '{name:.253}' is not a host name"
+            ));
+        }
+        config.default_certificate = (!name.is_empty()).then(|| name.to_ascii_lowercase());
     }
     check_settings(&settings)?;
     Ok(settings)
@@ -224,12 +270,19 @@ fn selector(text: &str) -> Result<Selector, String> {
     selector.ok_or_else(|| format!("'{text:.100}' is not a comparison with `==`, `!=`, `=~` or `!~`, such as 'edge == true'"))
 }
 
-fn changed_acme(old: Option<Acme>, change: &IngressChange) -> Result<Option<Acme>, String> {
+fn changed_acme(
+    old: Option<Acme>,
+    change: &IngressChange,
+    key: Option<&ClusterKey>,
+) -> Result<Option<Acme>, String> {
     let directory = match change
         .acme
         .as_deref()
         .or(old.as_ref().map(|it| &*it.directory))
     {
+        None | Some("off") if change.acme_eab.is_some() => {
+            return Err("an external account needs an ACME server".to_owned());
+        }
         None | Some("off") if change.acme_email.is_none() && change.acme_ca.is_none() => {
             return Ok(None);
         }
@@ -254,9 +307,8 @@ fn changed_acme(old: Option<Acme>, change: &IngressChange) -> Result<Option<Acme
         .or(old.email)
         .filter(|it| !it.is_empty());
     let is_address = |text: &str| {
-        text.split_once('@').is_some_and(|(user, host)| {
-            !user.is_empty() && shoal_proxy::exposure::is_hostname(host)
-        })
+        text.split_once('@')
+            .is_some_and(|(user, host)| !user.is_empty() && is_hostname(host))
     };
     if let Some(text) = email.as_ref().filter(|it| !is_address(it)) {
         return Err(format!("'{text:.100}' is not an email address"));
@@ -275,8 +327,14 @@ fn changed_acme(old: Option<Acme>, change: &IngressChange) -> Result<Option<Acme
             )
         }
     };
+    let binding = match &change.acme_eab {
+        None => old.binding.filter(|_| old.directory == directory),
+        Some(account) if account.id.is_empty() => None,
+        Some(account) => Some(account::bind(&account.id, &account.key, key)?),
+    };
     Ok(Some(Acme {
         directory,
+        binding,
         email,
         ca,
     }))
@@ -290,7 +348,9 @@ mod tests {
         let mut changes = changes
             .iter()
             .map(|it| serde_json::from_str(&format!("{{{it}}}")).unwrap());
-        changes.try_fold(stored(&Records::default()), changed)
+        changes.try_fold(stored(&Records::default()), |old, it| {
+            changed(old, it, None)
+        })
     }
 
     #[test]
@@ -316,6 +376,8 @@ mod tests {
             (r#""on": ["unique rack"]"#, "not a comparison"),
             (r#""trusted_proxies": ["10.0.0.0/33"]"#, "not an IP address"),
             (r#""response_timeout_ms": 0"#, "between"),
+            (r#""proxy_protocol": true"#, "needs trusted proxies"),
+            (r#""default_certificate": "a.test/b""#, "not a host name"),
             (r#""acme_email": "a@b.test""#, "needs an ACME server"),
             (r#""acme": "http://ca.test""#, "https://"),
             (r#""acme": "https://a:b@ca.test""#, "password"),

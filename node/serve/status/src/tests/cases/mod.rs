@@ -39,7 +39,7 @@ cases! {
     cluster(""): certificate_expiring ca_expiring token_expiring sso_unavailable orphans_running framework_disconnected
         notifications_delayed heartbeat_failing size_limit store_full;
     routes(""): port_taken service_unreachable ingress_certificate_failing ingress_certificate_expiring
-        ingress_without_agents route_auth_unavailable route_unsupported route_bypassed;
+        ingress_without_agents route_auth_unavailable route_closed route_client_unknown route_unsupported route_bypassed;
     volumes(""): volume_move_stalled snapshot_failing snapshot_unavailable volume_diverged volume_writes_lost volume_loss_unacknowledged failover_blocked volume_lost
         offsite_stale offsite_paused offsite_damaged offsite_full;
     services(""): service_down service_degraded service_unplaceable host_directory_left rollout_unmeasured

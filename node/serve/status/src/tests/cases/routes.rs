@@ -113,6 +113,36 @@ pub(super) fn route_auth_unavailable(case: &mut Case) {
     case.is_quiet();
 }
 
+pub(super) fn route_closed(case: &mut Case) {
+    let lender = |value: &str| {
+        service(
+            "auth",
+            &format!("labels.'shoal.middleware.lan' = '{value}'"),
+        )
+    };
+    case.apply(&lender("1"));
+    route(case, "http.middlewares.'/auth'.lan = '1'");
+    case.is_quiet();
+    case.apply(&lender("2"));
+    case.fires(Error, &["service /web"]);
+    route(case, "http.middlewares.'/auth'.lan = '2'");
+    case.is_quiet();
+    route(case, "http.closed = 'a label is unknown'");
+    case.fires(Error, &["service /web"]);
+}
+
+pub(super) fn route_client_unknown(case: &mut Case) {
+    route(case, "http.allow = ['::1']");
+    case.is_quiet();
+    let refusal = Failure {
+        service: shoal_proxy::ingress::SERVICE.to_owned(),
+        cause: shoal_proxy::protocol::Cause::UnknownClient.into(),
+        ..failure(0)
+    };
+    case.observe(move |it| it.agents.failures = [(node("a"), [refusal.clone()].into())].into());
+    case.fires(Error, &[]);
+}
+
 pub(super) fn route_unsupported(case: &mut Case) {
     route(case, "http.allow = ['::1']");
     case.is_quiet();

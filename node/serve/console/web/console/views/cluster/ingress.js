@@ -44,8 +44,8 @@ function grants({ issuers, wildcards }) {
   const rows = [
     ...Object.entries(issuers ?? {}).map(([name, { acme, dns_zone: zone, prefixes }]) =>
       ({ name, prefixes, detail: `${zone ? `DNS-01 in ${zone}` : "HTTP-01"} at ${acme}` })),
-    ...Object.entries(wildcards ?? {}).map(([name, { issuer, site, prefixes }]) =>
-      ({ name, prefixes, detail: (issuer ? `Shared, from ${issuer}` : "Not shared") + (site ? `, in site ${site}` : "") })),
+    ...Object.entries(wildcards ?? {}).map(([name, { issuer, site, prefixes, reserved }]) =>
+      ({ name, prefixes, detail: (issuer ? `Shared, from ${issuer}` : "Not shared") + (site ? `, in site ${site}` : "") + (reserved ? "; names reserved" : "") })),
   ];
   return rows.length > 0 && html`
     <${Card} title="Issuers and wildcards" flush>
@@ -69,6 +69,11 @@ function content(ingress) {
         ["Agents", number(ingress.agents)],
         ["Selected by", ingress.on.join(", ") || null],
         ["Issuer", ingress.acme ?? (ingress.ca ? "Private CA" : "None: HTTPS needs a cluster with TLS")],
+        ["Trusted proxies", ingress.trusted_proxies.join(", ") || null],
+        ["PROXY protocol", ingress.proxy_protocol ? "Accepted" : null],
+        ["A proxy that names no client", ingress.proxy_as_client ? "Counts as the client" : null],
+        ["Default certificate", ingress.default_certificate],
+        ["Traefik's labels", ingress.traefik_labels ? "Translated" : null],
         ["Private CA", ingress.ca && html`<a download="ingress-ca.crt" href="data:application/x-pem-file,${encodeURIComponent(ingress.ca)}">Download</a>`],
       ]} />
     <//>

@@ -7,7 +7,6 @@ use shoal_auth::prefix::Prefix;
 use shoal_certificates::limits::{DNS_WAIT_MAX_MS, DNS_WAIT_MS};
 use shoal_certificates::rfc2136::TsigKey;
 use shoal_http::reply::Reply;
-use shoal_master::Refused;
 use shoal_pki::ClusterKey;
 use shoal_pki::certificate::is_site;
 use shoal_proxy::exposure::{is_hostname, is_wildcard};
@@ -15,7 +14,7 @@ use shoal_proxy::setup::Settings;
 use shoal_proxy::setup::grants::{Dns01, NamedIssuer, PRIVATE, WildcardGrant};
 use shoal_v1::ingress::{IngressChange, IngressWildcard, IssuerDefinition};
 
-use super::{Call, changed_acme, check_settings, problem, refusal, store};
+use super::{Call, changed_acme, check_level, check_settings, problem, store};
 use crate::ingress::stored;
 
 impl Call<'_> {
@@ -68,14 +67,11 @@ impl Call<'_> {
         change: impl Fn(&mut Settings) -> Result<(), Box<Reply>>,
     ) -> Result<(), Box<Reply>> {
         let state = self.view().await?.state;
-        if !state.level().supports(Feature::Issuers) {
-            return Err(Box::new(refusal(&Refused::NeedsLevel(
-                Feature::Issuers.level(),
-            ))));
-        }
+        check_level(&state, Feature::Issuers, &Settings::default())?;
         let changed = self.update_records(|records, writes| {
             let (old, mut new) = (stored(records), stored(records));
             change(&mut new)?;
+            check_level(&state, Feature::Issuers, &new)?;
             check_settings(&new).map_err(invalid)?;
             let of_wildcard = new.wildcards.iter().find_map(|(name, grant)| {
                 Some((
@@ -138,6 +134,7 @@ fn wildcard(name: &str, wanted: IngressWildcard) -> Result<WildcardGrant, String
         prefixes: prefixes(&wanted.prefixes)?,
         issuer: wanted.issuer,
         site: wanted.site,
+        is_reserved: wanted.reserved,
     })
 }
 
@@ -152,23 +149,29 @@ fn issuer(name: &str, wanted: IssuerDefinition, key: &ClusterKey) -> Result<Name
         acme: Some(wanted.acme),
         acme_email: wanted.acme_email,
         acme_ca: wanted.acme_ca,
+        acme_eab: wanted.acme_eab,
         ..IngressChange::default()
     };
     Ok(NamedIssuer {
-        acme: changed_acme(None, &server)?.ok_or("an issuer needs an ACME server")?,
+        acme: changed_acme(None, &server, Some(key))?.ok_or("an issuer needs an ACME server")?,
         dns,
         prefixes: prefixes(&wanted.prefixes)?,
     })
 }
 
 fn dns(wanted: &IssuerDefinition, key: &ClusterKey) -> Result<Option<Dns01>, String> {
+    if wanted.dns_resolver.is_some() && !wanted.dns_follow_cname {
+        return Err("a resolver is only used to follow a CNAME".to_owned());
+    }
     let (zone, server, tsig_key) = match (
         &wanted.dns_zone,
         &wanted.dns_server,
         &wanted.tsig_key,
         wanted.dns_hook,
     ) {
-        (None, None, None, false) if wanted.dns_wait_ms.is_none() => return Ok(None),
+        (None, None, None, false) if wanted.dns_wait_ms.is_none() && !wanted.dns_follow_cname => {
+            return Ok(None);
+        }
         (Some(zone), None, None, true) => (zone, None, Vec::new()),
         (Some(zone), Some(server), Some(text), false) => {
             (zone, Some(address(server)?), TsigKey::encrypt(text, key)?)
@@ -196,6 +199,8 @@ fn dns(wanted: &IssuerDefinition, key: &ClusterKey) -> Result<Option<Dns01>, Str
         server,
         tsig_key,
         wait_ms,
+        follows_cname: wanted.dns_follow_cname,
+        resolver: wanted.dns_resolver.as_deref().map(address).transpose()?,
     }))
 }
 
