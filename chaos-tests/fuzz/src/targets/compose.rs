@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use shoal_compose::{Report, Request, load, translate};
+use shoal_compose::{Context, Report, Request, load, translate};
 use shoal_spec::read::{Variables, read};
 
 use crate::target::{Memory, Target, Verdict};
@@ -31,6 +31,10 @@ services:
     healthcheck: { test: [CMD, check], interval: 1m }
     depends_on: { b: { condition: service_completed_successfully } }
     deploy: { replicas: 2, placement: { constraints: [node.labels.a == b] } }
+    labels:
+      - traefik.http.routers.a.rule=Host(`a.test`) && (PathPrefix(`/a`) || Path(`/`))
+      - traefik.http.routers.a.middlewares=b
+      - traefik.http.middlewares.b.stripprefix.prefixes=/a
     x-shoal: { ports: { http: { container: 80, hostnames: [example.org] } } }
   side:
     extends: { file: d/b.yml, service: b }
@@ -63,8 +67,17 @@ fn project(input: &[u8]) -> Verdict {
         ..Request::default()
     };
     let mut report = Report::default();
+    // Both ways of reading Traefik's labels are covered.
+    let context = Context {
+        traefik: files
+            .values()
+            .next()
+            .filter(|it| it.len() % 2 == 0)
+            .map(|_| Default::default()),
+        ..Context::default()
+    };
     let translation = load(&request, &files, &mut report)
-        .and_then(|it| translate(&it, &files, &Default::default(), &mut report));
+        .and_then(|it| translate(&it, &files, &context, &mut report));
     assert_eq!(translation.is_some(), report.errors.is_empty());
     let documents = Vec::from_iter(translation.map(|it| it.document));
     read(

@@ -65,9 +65,11 @@ impl Images {
                 .iter()
                 .fold(None, |lower, it| Some(chain_id(lower.as_ref(), it)));
             let process = config.config.unwrap_or_default();
-            let matches_cache = self
-                .record(&name)
-                .is_some_and(|it| it.layers.last() == top.as_ref() && it.process == process);
+            let matches_cache = self.record(&name).is_some_and(|mut it| {
+                // An older record lacks the ports, and they change no container.
+                it.process.exposed_ports.clone_from(&process.exposed_ports);
+                it.layers.last() == top.as_ref() && it.process == process
+            });
             let (digest, health) = (Some(digest_of(&bytes)), Some(health::of_config(&bytes)));
             Ok(Description {
                 digest,

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
 /// How a service is translated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rules {
@@ -24,6 +27,17 @@ pub struct Context {
     pub stores_expose: bool,
     /// Whether the cluster can store the key `update.whole_batch`.
     pub stores_whole_batch: bool,
+    /// Present if Traefik's labels become routes.
+    pub traefik: Option<TraefikContext>,
+}
+
+/// What the translation of Traefik's labels needs from the cluster.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct TraefikContext {
+    /// The middlewares of other projects within the caller's prefix: by name, the definition that each service has.
+    pub middlewares: BTreeMap<String, BTreeMap<String, String>>,
+    /// The lowest TCP port that each image declares, by service id and sidecar. The main container has the empty name.
+    pub image_ports: BTreeMap<String, BTreeMap<String, u16>>,
 }
 
 impl Context {

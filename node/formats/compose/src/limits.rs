@@ -32,3 +32,15 @@ pub const DIAGNOSTICS: usize = 500;
 pub const NAMED_PROTECTIONS: usize = 4;
 /// Ports of one `expose` that are recorded. The native key takes no more.
 pub const EXPOSED_PORTS: usize = 64;
+/// The combinations of a host name and a path in one rule of Traefik.
+pub const RULE_TERMS: usize = 256;
+/// The same in all rules of a project.
+pub const PROJECT_TERMS: usize = 4_096;
+/// The middlewares of one router, including those of its chains. More: its host names answer 503.
+pub const ROUTER_MIDDLEWARES: usize = 30;
+/// The labels of Traefik in a project whose labels are translated.
+pub const TRAEFIK_LABELS: usize = 2_000;
+/// Bytes in the value of one of them.
+pub const TRAEFIK_LABEL_BYTES: usize = 16 * 1024;
+/// Bytes of a compiled `redirectregex`. More: the host names of its routers answer 503.
+pub const TRAEFIK_REGEX_BYTES: usize = 256 * 1024;

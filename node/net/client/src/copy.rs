@@ -258,6 +258,9 @@ pub struct InspectedImage {
     pub manifest: Option<String>,
     /// Whether the agent's cache has the same build under this name.
     pub matches_cache: bool,
+    /// The lowest TCP port of its `EXPOSE`.
+    #[serde(default)]
+    pub lowest_port: Option<u16>,
 }
 
 /// One line of a response. An empty line is a heartbeat.

@@ -73,6 +73,7 @@ impl ProjectPlan {
         Context {
             stores_expose: self.stores_expose,
             stores_whole_batch: self.stores_whole_batch,
+            traefik: self.traefik.clone(),
             ..outline.keeping(&self.earlier, &self.local_volumes)
         }
     }

@@ -50,6 +50,9 @@ pub struct ProjectPlan {
     /// Whether the cluster can store the key `update.whole_batch`.
     #[serde(default)]
     pub stores_whole_batch: bool,
+    /// Present if the cluster translates Traefik's labels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub traefik: Option<shoal_compose::TraefikContext>,
     /// The keys to add to the other services, by id.
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
     /// The value of the key `digests`, by id.

@@ -106,8 +106,9 @@ fn metadata(service: &mut Service<'_>) {
                     "Swarm's templates are not expanded; the task can read $SHOAL_INSTANCE_INDEX",
                 );
             }
-            if to == "labels" && name.starts_with("traefik.") && !service.extension.has("ports") {
-                service.warn(&value, from, "the ingress does not read Traefik's labels; set `container` and `hostnames` in `x-shoal.ports.http`");
+            let is_routed = service.extension.has("ports") || service.context.traefik.is_some();
+            if to == "labels" && name.starts_with("traefik.") && !is_routed {
+                service.warn(&value, from, "the ingress does not read Traefik's labels; an admin can run `shoal ingress enable --traefik-labels`, or set `container` and `hostnames` in `x-shoal.ports.http`");
             }
             service.native.make(to).map().insert(name, value);
         }

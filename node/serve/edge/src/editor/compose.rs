@@ -53,7 +53,7 @@ pub(super) fn translate(
     if !own.secrets.is_empty() {
         return Err(vec![Diagnostic::new(
             start,
-            "only `shoal apply` stores the values of `secrets`",
+            "only `shoal apply` stores the values of `secrets`, and the passwords in Traefik's labels",
         )]);
     }
     let why =

@@ -61,7 +61,9 @@ pub(super) fn read(
         let refusals = plan.reported(Severity::Refusal);
         return Err(refusals.iter().map(locate).collect());
     }
-    if project.is_some() && !(plan.earlier.is_empty() && plan.local_volumes.is_empty()) {
+    let is_default =
+        plan.earlier.is_empty() && plan.local_volumes.is_empty() && plan.traefik.is_none();
+    if project.is_some() && !is_default {
         warnings.clear();
         objects = read(&plan.context(&outline), warnings)?.0;
     }

@@ -233,6 +233,15 @@ impl<'a> Inspections<'a> {
             .collect()
     }
 
+    /// The lowest port that the image of each container declares, with its service and its sidecar.
+    pub fn lowest_ports(&self) -> impl Iterator<Item = (&str, &str, u16)> {
+        let wanted = self.uses.iter().filter(|it| it.1 != Version::Running);
+        wanted.filter_map(|(id, _, sidecar, at)| {
+            let port = self.answers[*at].as_ref().ok()?.lowest_port?;
+            Some((*id, sidecar.as_deref().unwrap_or_default(), port))
+        })
+    }
+
     /// The images of a service. `moved` has the names whose latest build it will run.
     pub fn results(&self, id: &str, moved: &[String]) -> Answers {
         let mut all = Answers::new();

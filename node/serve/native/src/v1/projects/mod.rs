@@ -16,6 +16,7 @@ mod rules;
 mod subject;
 #[cfg(test)]
 mod tests;
+mod traefik;
 
 use std::sync::Arc;
 
@@ -153,6 +154,7 @@ pub fn plan(
         }
     }
     digests::check(&mut plan);
+    plan.traefik = traefik::context(state, &sight, request, &inspections);
     let current = subjects.iter().zip(&rules);
     let current = current.filter(|(it, rules)| is_current(it, rules));
     notes::add(&Vec::from_iter(current.map(|it| it.0)), &mut plan);

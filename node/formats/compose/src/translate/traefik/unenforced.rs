@@ -1,4 +1,4 @@
-//! Warns of Traefik's labels that restrict access, because the ingress reads none of them.
+//! Warns of Traefik's labels that restrict access and are not translated.
 //!
 //! It knows the labels of versions 1 to 3, whose keys ignore case. It quotes no value but the name of a middleware.
 
@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use shoal_document::Node;
 use shoal_document::warning::Code;
 
-use super::Service;
 use crate::limits::NAMED_PROTECTIONS;
 use crate::load::Project;
+use crate::translate::Service;
 use crate::tree::Tree;
 
 /// What a label restricts access with.
@@ -98,10 +98,10 @@ fn labels(service: &Node) -> impl Iterator<Item = (&'static str, &Node, Label<'_
 }
 
 /// The labels that define each middleware of a project. A router may use that of another service.
-pub(super) struct Middlewares<'a>(BTreeMap<String, Vec<Label<'a>>>);
+pub(in crate::translate) struct Middlewares<'a>(BTreeMap<String, Vec<Label<'a>>>);
 
 impl<'a> Middlewares<'a> {
-    pub(super) fn of(project: &'a Project) -> Middlewares<'a> {
+    pub fn of(project: &'a Project) -> Middlewares<'a> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
         let services = project.root.entries("services");
         for (.., mut label) in services.flat_map(|it| labels(it.1)) {
@@ -133,12 +133,15 @@ impl<'a> Middlewares<'a> {
     }
 
     /// Warns once if the labels of a translated service describe a protection that one of its routes lacks.
-    pub(super) fn check(&self, service: &mut Service<'_>) {
+    pub fn check(&self, service: &mut Service<'_>) {
         let routes = service
             .native
             .entries("ports")
             .filter(|(_, port)| port.has("hostnames") && !port.has("http.redirect"));
         let routes = Vec::from_iter(routes);
+        if service.context.traefik.is_some() && routes.is_empty() {
+            return;
+        }
         let open = |protection: &Protection| {
             let has = |port: &Node, key| port.has(&format!("http.{key}"));
             let mut all = routes.iter();
