@@ -10,7 +10,7 @@ const FLAGS = [
   "--disable-sync",
   "--no-pings",
   "--no-proxy-server",
-  "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 192.0.2.*",
+  "--host-resolver-rules=MAP *.example.test 192.0.2.1, MAP * ~NOTFOUND, EXCLUDE 127.*, EXCLUDE 192.0.2.*",
   "--ignore-certificate-errors",
 ];
 const [tools, executablePath] = process.argv.slice(2);
