@@ -14,6 +14,7 @@ import json
 import os
 import socket
 import ssl
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Self
 
@@ -73,7 +74,7 @@ def presented(address: str, name: str, ca: Path) -> dict[str, Any]:
 class AcmeZone:
     """Runs both servers. `root` is the CA of the issued certificates, and `key` is the TSIG key."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, pebble_settings: Mapping[str, object] | None = None, resolver_port: int = DNS_PORT) -> None:
         self.directory = own = directory / "acme"
         own.mkdir()
         self.root, self.key, self.https = own / "root.pem", own / "tsig.key", own / "https.pem"
@@ -92,8 +93,8 @@ class AcmeZone:
             "certificate": "https.pem",
             "privateKey": "https.key",
         }
-        (own / "pebble.json").write_text(json.dumps({"pebble": config}))
-        pebble = ["pebble", "-config", "pebble.json", "-dnsserver", f"{LAN_ADDRESS}:{DNS_PORT}"]
+        (own / "pebble.json").write_text(json.dumps({"pebble": {**config, **(pebble_settings or {})}}))
+        pebble = ["pebble", "-config", "pebble.json", "-dnsserver", f"{LAN_ADDRESS}:{resolver_port}"]
         predictable = {"PEBBLE_VA_NOSLEEP": "1", "PEBBLE_WFE_NONCEREJECT": "0", "PEBBLE_AUTHZREUSE": "0"}
         self._processes = [
             spawn(["/usr/sbin/knotd", "--config", own / "knot.conf"], own / "knot.log"),
