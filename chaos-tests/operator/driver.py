@@ -41,7 +41,7 @@ class Operator:
         # The project that each directory had at its last successful apply, unless another command has changed it since.
         self.applied: dict[str, Project] = {}
         self.secrets: dict[str, str] = {}
-        self.has_dry_runs = False
+        self.has_dry_runs = self.translates_labels = False
         self.read_manual()
 
     def read_manual(self) -> None:

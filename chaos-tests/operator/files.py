@@ -9,6 +9,7 @@ from projects import FINITE, PEERS, SHOWN, Project, Service
 IMAGE, IMAGE_WITH_VOLUME = "app:1", "app-with-volume:1"
 # The last byte of the LAN address from which clients with credentials connect.
 TRUSTED_HOST = 2
+TRUSTED_ADDRESSES = [f"192.0.2.{TRUSTED_HOST}", f"192.168.1.{TRUSTED_HOST}"]
 USERS = {
     "first": "ann:$2y$04$abcdefghijklmnopqrstuuvybHXQqehXl2NdtAhT6BAmwe6EZ8HOi",
     "second": "ann:$2y$04$abcdefghijklmnopqrstuu0m4FNu/b0Ul0dVXpD5yXn5kdSneXCgS",
@@ -67,7 +68,7 @@ class Files:
         name = self.project.name
         guards = {
             "password": {"basic_auth": f"{name}/users"},
-            "allowlist": {"allow": [f"192.0.2.{TRUSTED_HOST}", f"192.168.1.{TRUSTED_HOST}"]},
+            "allowlist": {"allow": TRUSTED_ADDRESSES},
             "forward": {"forward_auth": {"service": self.auth_service(), "path": "/verify"}},
         }
         port: Document = {"container": self.listen(service.role)} if self.project.network != "host" else {}
@@ -75,6 +76,23 @@ class Files:
             port |= {"hostnames": [service.hostname + "/app" * (service.route == "path")], "tls": service.route == "tls"}
             port |= {"http": guards[service.guard]} if service.guard in guards else {}
         return port
+
+    def labels(self, service: Service) -> Document:
+        """Traefik's labels for the route. Each service has a middleware of its own."""
+        own, auth = service.role, self.project.services.get("auth")
+        guards = {
+            "allowlist": {"ipallowlist.sourcerange": ",".join(TRUSTED_ADDRESSES)},
+            "forward": {"forwardauth.address": f"http://{auth.name if auth else 'auth'}:{self.listen('auth')}/verify"},
+        }
+        guard = guards.get(service.guard, {"basicauth.users": USERS[self.project.password].replace("$", "$$")})
+        labels = {
+            f"routers.{own}.rule": f"Host(`{service.hostname}`)" + " && PathPrefix(`/app`)" * (service.route == "path"),
+            f"routers.{own}.entrypoints": "websecure" if service.route == "tls" else "web",
+            f"services.{own}.loadbalancer.server.port": str(self.listen(own)),
+        }
+        if service.guard:
+            labels |= {f"routers.{own}.middlewares": own} | {f"middlewares.{own}.{key}": it for key, it in guard.items()}
+        return {f"traefik.http.{key}": it for key, it in labels.items()}
 
     def auth_service(self) -> str:
         auth = self.project.services.get("auth")
@@ -93,7 +111,7 @@ class Files:
             keys["snapshots"] = {"every": "10s"} | ({"failover": True} if service.snapshots == "failover" else {})
         if service.snapshots == "failover":
             keys["takeover_after"] = "20s"
-        if service.route or service.role == "auth":
+        if (service.route or service.role == "auth") and not self.project.has_labels:
             keys["ports"] = {"http": self.main_port(service)}
         flaws: dict[str, Document] = {
             "unknown_secret": {"env": {"OTHER": {"secret": f"{self.project.name}/unknown"}}},
@@ -123,12 +141,6 @@ class Files:
         awaited = {it: "service_healthy" if project.services[it].has_check else "service_started" for it in self.peers(service)}
         if role == "web" and "migrate" in project.services:
             awaited["migrate"] = "service_completed_successfully"
-        router = f"traefik.http.routers.{role}"
-        labels = {
-            f"{router}.rule": f"Host(`{service.hostname}`)",
-            f"{router}.middlewares": "staff",
-            "traefik.http.middlewares.staff.basicauth.users": USERS["first"].replace("$", "$$"),
-        }
         optional = {
             "volumes": [it for it in (stores.get(service.store), mounts.get(service.mount)) if it],
             "tmpfs": ["/scratch"] * (service.mount == "tmpfs"),
@@ -138,7 +150,7 @@ class Files:
             "container_name": f"{project.name}-{role}-container" * service.has_container_name,
             "healthcheck": service.has_check and {"test": ["CMD", "nc", "127.0.0.1", str(listen), "-e", "true"], "interval": "5s"},
             "deploy": service.instances != 1 and {"replicas": service.instances},
-            "labels": service.guard == "labels" and labels,
+            "labels": (service.route if project.has_labels else service.guard == "labels") and self.labels(service),
             "x-shoal": self.shared_keys(service),
         }
         return keys | {name: value for name, value in optional.items() if value}

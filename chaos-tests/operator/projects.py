@@ -81,6 +81,8 @@ class Project:
     services: Mapping[str, Service] = field(default_factory=dict)
     password: str = "first"
     is_stopped: bool = False
+    # Whether Traefik's labels describe its routes.
+    has_labels: bool = False
 
     def edit(self, role: str, **changes: Any) -> "Project":
         return replace(self, services={**self.services, role: replace(self.services[role], **changes)})

@@ -50,6 +50,7 @@ def create(op: Operator) -> None:
     if len(op.projects) >= MAX_PROJECTS:
         raise InapplicableError
     project = generate(op.draws, op.number, op.fleet.sites)
+    project = replace(project, has_labels=op.translates_labels and project.form == "compose")
     for machine in op.fleet.machines:
         (machine.disk / "srv" / project.name).mkdir()
     if project.services["db"].store == "directory" and op.draws.chance("existing data", 0.5):
@@ -111,7 +112,11 @@ def release_with_surge(op: Operator) -> None:
 
 @weighted(2)
 def release_canary(op: Operator) -> None:
-    project = op.project(lambda it: it.count("web") > 1 and it.services["web"].port != "fixed")
+    def allows_canaries(own: Project) -> bool:
+        """The flag applies to every service of the file, and a database with failover cannot run twice."""
+        return own.services["web"].port != "fixed" and own.services["db"].snapshots != "failover"
+
+    project = op.project(lambda it: it.count("web") > 1 and allows_canaries(it))
     new, web = project.edit("web", release=op.number), project.services["web"]
     if project.name not in op.applied:
         op.apply(project)
@@ -307,11 +312,14 @@ def change_secret(op: Operator) -> None:
 def change_password(op: Operator) -> None:
     project = op.project(lambda it: any(own.is_protected and own.guard == "password" for own in it.servers()))
     new = replace(project, password=next(it for it in USERS if it != project.password))
-    if op.draws.chance("deletes it first", 0.3):
-        op.change(f"shoal secret delete --force {project.name}/users")
-        del op.secrets[f"{project.name}/users"]
-    op.set_secret(f"{project.name}/users", USERS[new.password])
-    op.expect(op.with_project(new))
+    if project.has_labels:
+        op.apply(new)
+    else:
+        if op.draws.chance("deletes it first", 0.3):
+            op.change(f"shoal secret delete --force {project.name}/users")
+            del op.secrets[f"{project.name}/users"]
+        op.set_secret(f"{project.name}/users", USERS[new.password])
+        op.expect(op.with_project(new))
     op.judges.settle()
     admitted = op.clients.admitted(project)
     require(not admitted, Judge.ACCESS, "the old password still works", admitted)

@@ -95,6 +95,9 @@ def run_seed(binary: Path, first_binary: Path, directory: Path, seed: int, steps
         try:
             for line in f"shoal image load {IMAGE}.tar", f"shoal image load {IMAGE_WITH_VOLUME}.tar", "shoal ingress enable":
                 op.terminal.must(line)
+            if Draws(str(seed)).chance("labels", 0.5) and "--traefik-labels" in fleet.shoal("ingress", "enable", "--help"):
+                op.terminal.must("shoal ingress enable --traefik-labels")
+                op.translates_labels = True
             for number, kinds in steps:
                 take(op, result, number, kinds)
         except ViolationError as violation:
