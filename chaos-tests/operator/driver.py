@@ -127,7 +127,7 @@ class Operator:
             require(not is_repeated, Judge.REPETITION, "an unchanged one-shot ran again", finite)
         return outcome
 
-    def state(self) -> list[object]:
+    def state(self) -> list[list[Any]]:
         """What a dry run and a refused command must leave as it is."""
         services = self.fleet.get("services", 30)["services"]
         agents = self.fleet.get("agents", 30)["agents"]
@@ -138,8 +138,16 @@ class Operator:
             self.fleet.get("secrets", 30)["secrets"],
         ]
 
-    def require_same(self, state: list[object], what: str) -> None:
-        differences = [it for it in zip(state, self.state(), strict=True) if it[0] != it[1]]
+    def require_same(self, state: list[list[Any]], what: str) -> None:
+        """An earlier update may fail meanwhile. Its automatic rollback adds one version, which is not the command's."""
+        now = self.state()
+        if now[0] != state[0]:
+            deployments = self.fleet.get("deployments?ended=true", 30)["deployments"]
+            undoes = {service: it["undoes"] for it in deployments for service in it["services"]}
+            versions = {service: version for service, version, _ in now[0]}
+            rolled_back = {service for service, version, _ in state[0] if undoes.get(service) and versions.get(service) == version + 1}
+            state, now = ([[row for row in it[0] if row[0] not in rolled_back], *it[1:]] for it in (state, now))
+        differences = [it for it in zip(state, now, strict=True) if it[0] != it[1]]
         require(not differences, Judge.REPETITION, f"{what} has changed the cluster", differences)
 
     def refused(self, line: str, project: str = "") -> Done:
