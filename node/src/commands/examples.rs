@@ -831,7 +831,7 @@ mod tests {
         for (path, examples) in all() {
             for example in *examples {
                 let words = example.split(" > ").next().unwrap_or_default();
-                let words: Vec<&str> = words.split(' ').collect();
+                let words: Vec<&str> = words.split(' ').map(|it| it.trim_matches('\'')).collect();
                 assert_eq!(&words[1..=path.len()], *path, "{example}");
                 let read = command().try_get_matches_from(&words);
                 assert!(read.is_ok(), "{example}: {}", read.unwrap_err());
