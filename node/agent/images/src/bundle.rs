@@ -211,7 +211,7 @@ impl Images {
             record,
             health: crate::health::of_config(b"{}"),
         };
-        self.keep(name, &stored, None)
+        self.keep(name, &stored, None, None)
             .map_err(|it| it.to_string())?;
         Ok((stored.record, pinned))
     }

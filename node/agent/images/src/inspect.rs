@@ -20,12 +20,38 @@ pub struct Description {
     pub process: Process,
     /// Its `HEALTHCHECK`.
     pub health: Option<ImageHealth>,
+    /// The lowest TCP port that it exposes.
+    pub lowest_port: Option<u16>,
     /// The digest under which a registry serves it to all platforms.
     #[serde(skip)]
     pub manifest: Option<Digest>,
     /// Whether the cache has the same build under this name.
     #[serde(skip)]
     pub matches_cache: bool,
+}
+
+/// The lowest TCP port in an image's configuration.
+pub(crate) fn lowest_port(config: &[u8]) -> Option<u16> {
+    let config: serde_json::Value = serde_json::from_slice(config).ok()?;
+    lowest_exposed(&config["config"])
+}
+
+fn lowest_exposed(parameters: &serde_json::Value) -> Option<u16> {
+    let all = parameters["ExposedPorts"].as_object()?.keys();
+    let all = all.filter_map(|it| it.trim_end_matches("/tcp").parse().ok());
+    all.filter(|it| *it != 0).min()
+}
+
+impl Description {
+    /// Describes an image by its execution parameters, as a Docker daemon reports them.
+    pub fn of_parameters(digest: Option<Digest>, parameters: serde_json::Value) -> Option<Self> {
+        Some(Description {
+            digest,
+            lowest_port: lowest_exposed(&parameters),
+            process: serde_json::from_value(parameters).ok()?,
+            ..Description::default()
+        })
+    }
 }
 
 impl Images {
@@ -65,16 +91,15 @@ impl Images {
                 .iter()
                 .fold(None, |lower, it| Some(chain_id(lower.as_ref(), it)));
             let process = config.config.unwrap_or_default();
-            let matches_cache = self.record(&name).is_some_and(|mut it| {
-                // An older record lacks the ports, and they change no container.
-                it.process.exposed_ports.clone_from(&process.exposed_ports);
-                it.layers.last() == top.as_ref() && it.process == process
-            });
+            let matches_cache = self
+                .record(&name)
+                .is_some_and(|it| it.layers.last() == top.as_ref() && it.process == process);
             let (digest, health) = (Some(digest_of(&bytes)), Some(health::of_config(&bytes)));
             Ok(Description {
                 digest,
                 process,
                 health,
+                lowest_port: lowest_port(&bytes),
                 manifest,
                 matches_cache,
             })
@@ -100,13 +125,28 @@ impl Images {
             && let Some(Description {
                 digest,
                 health: Some(health),
+                lowest_port,
                 ..
             }) = self.describe(known)
         {
             record.name = name.cache_key();
-            if let Err(error) = self.keep(name, &RecordWithHealth { record, health }, digest) {
+            let stored = RecordWithHealth { record, health };
+            if let Err(error) = self.keep(name, &stored, digest, lowest_port) {
                 tracing::warn!(image = %name, %error, "cannot cache an image under this name");
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_lowest_port_is_a_tcp_port() {
+        let config =
+            br#"{"config":{"ExposedPorts":{"53/udp":{},"8080/tcp":{},"443":{},"0/tcp":{}}}}"#;
+        assert_eq!(lowest_port(config), Some(443));
+        assert_eq!(lowest_port(br#"{"config":null}"#), None);
     }
 }

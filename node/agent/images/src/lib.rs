@@ -111,6 +111,15 @@ struct RecordWithDigest<'a> {
     digest: Option<Digest>,
 }
 
+/// The file of an image. Releases before 0.5 did not write its lowest port.
+#[derive(Serialize)]
+struct RecordWithPort<'a> {
+    #[serde(flatten)]
+    record: RecordWithDigest<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lowest_port: Option<u16>,
+}
+
 /// Where they are in an agent's folder.
 fn home_in(data: &Path) -> PathBuf {
     data.join("images")
@@ -291,8 +300,12 @@ impl Images {
         name: &ImageName,
         record: &health::RecordWithHealth,
         digest: Option<Digest>,
+        lowest_port: Option<u16>,
     ) -> io::Result<()> {
-        let record = &RecordWithDigest { record, digest };
+        let record = &RecordWithPort {
+            record: RecordWithDigest { record, digest },
+            lowest_port,
+        };
         let (path, text) = (self.record_path(name), serde_json::to_vec(record)?);
         if fs::read(&path).is_ok_and(|stored| stored == text) {
             return Ok(());

@@ -23,9 +23,6 @@ pub struct Process {
     pub stop_signal: Option<String>,
     /// The directories in which it keeps data.
     pub volumes: Option<BTreeMap<String, Option<Empty>>>,
-    /// Its ports, such as `80/tcp`. Releases before 0.5 do not keep them in their cache.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub exposed_ports: Option<BTreeMap<String, Option<Empty>>>,
 }
 
 /// The value of a JSON object that is used as a set.
@@ -72,13 +69,6 @@ impl Process {
                 environment.push((name.to_owned(), value.to_owned()));
             }
         }
-    }
-
-    /// The lowest of its TCP ports.
-    pub fn lowest_port(&self) -> Option<u16> {
-        let all = self.exposed_ports.iter().flat_map(BTreeMap::keys);
-        let all = all.filter_map(|it| it.trim_end_matches("/tcp").parse().ok());
-        all.filter(|it| *it != 0).min()
     }
 
     /// The usable paths of its volumes, relative to the root.

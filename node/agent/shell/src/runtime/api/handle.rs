@@ -216,7 +216,7 @@ impl AgentHandle {
                 .volume_paths()
                 .map(|it| format!("/{it}"))
                 .collect(),
-            lowest_port: found.process.lowest_port(),
+            lowest_port: found.lowest_port,
             user: found.process.user.unwrap_or_default(),
             retries: check.map(|it| it.timing(Default::default()).failures),
             manifest: found.manifest.map(|it| it.to_string()),

@@ -11,7 +11,7 @@ use std::{fs, io};
 
 use serde::Deserialize;
 use shoal_agent::Signal;
-use shoal_agent::image::{Digest, ImageName, Platform, Process};
+use shoal_agent::image::{Digest, ImageName, Platform};
 use shoal_api::limits::STATUS_MESSAGE_BYTES;
 use shoal_api::{Image, Timestamp};
 use shoal_host::cancel::Cancel;
@@ -178,7 +178,7 @@ impl Client {
     }
 
     /// The id and the configuration of an image, if the daemon has it.
-    pub fn inspect_image(&self, image: &Image) -> Option<(Option<Digest>, Process)> {
+    pub fn inspect_image(&self, image: &Image) -> Option<(Option<Digest>, serde_json::Value)> {
         let format = "--format=[{{json .Id}},{{json .Config}}]";
         serde_json::from_str(
             &self

@@ -154,7 +154,10 @@ impl AgentContext {
 
 impl Docker {
     /// The id and the configuration of an image, if the daemon has it.
-    pub(crate) fn inspect_image(&self, image: &Image) -> Option<(Option<Digest>, ImageConfig)> {
+    pub(crate) fn inspect_image(
+        &self,
+        image: &Image,
+    ) -> Option<(Option<Digest>, serde_json::Value)> {
         self.client.inspect_image(image)
     }
 

@@ -62,11 +62,7 @@ pub(crate) fn inspect(context: &AgentContext, wanted: &Inspection) -> Result<Des
     let cached = match daemon {
         Some(daemon) => daemon
             .inspect_image(image)
-            .map(|(digest, process)| Description {
-                digest,
-                process,
-                ..Description::default()
-            }),
+            .and_then(|(digest, parameters)| Description::of_parameters(digest, parameters)),
         None if context.isolation.images.is_none() => {
             return Err("images are disabled on this agent (image_providers)".to_owned());
         }
