@@ -49,11 +49,9 @@ struct Started {
     /// The PKCE verifier, or the device code.
     secret: String,
     state: String,
+    /// A device flow has no nonce, and keeps its PKCE verifier here if it has one.
     nonce: String,
     redirect_uri: String,
-    /// The PKCE verifier of a device flow that has one.
-    #[serde(default)]
-    verifier: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -142,7 +140,7 @@ impl Flows<'_> {
         let (device, verifier) = self.authorize_device(&client).await?;
         let started = Started {
             secret: device.device_code,
-            verifier,
+            nonce: verifier.unwrap_or_default(),
             ..self.begin(&client, request.rule)
         };
         let page = |url: Option<String>| {
@@ -208,7 +206,9 @@ impl Flows<'_> {
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", started.secret.as_str()),
         ];
-        form.extend(started.verifier.as_deref().map(|it| ("code_verifier", it)));
+        if !started.nonce.is_empty() {
+            form.push(("code_verifier", started.nonce.as_str()));
+        }
         let identity = self.redeem(&client, &form, None).await?;
         Ok((identity, started.rule))
     }
