@@ -8,6 +8,7 @@ use crate::allowance::Allowance;
 use crate::health::{self, RecordWithHealth};
 use crate::layers::chain_id;
 use crate::layout::parse;
+use crate::ports::{lowest_exposed, lowest_port};
 use crate::pull::Found;
 use crate::{Images, digest_of, failed};
 
@@ -28,18 +29,6 @@ pub struct Description {
     /// Whether the cache has the same build under this name.
     #[serde(skip)]
     pub matches_cache: bool,
-}
-
-/// The lowest TCP port in an image's configuration.
-pub(crate) fn lowest_port(config: &[u8]) -> Option<u16> {
-    let config: serde_json::Value = serde_json::from_slice(config).ok()?;
-    lowest_exposed(&config["config"])
-}
-
-fn lowest_exposed(parameters: &serde_json::Value) -> Option<u16> {
-    let all = parameters["ExposedPorts"].as_object()?.keys();
-    let all = all.filter_map(|it| it.trim_end_matches("/tcp").parse().ok());
-    all.filter(|it| *it != 0).min()
 }
 
 impl Description {
@@ -135,18 +124,5 @@ impl Images {
                 tracing::warn!(image = %name, %error, "cannot cache an image under this name");
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_lowest_port_is_a_tcp_port() {
-        let config =
-            br#"{"config":{"ExposedPorts":{"53/udp":{},"8080/tcp":{},"443":{},"0/tcp":{}}}}"#;
-        assert_eq!(lowest_port(config), Some(443));
-        assert_eq!(lowest_port(br#"{"config":null}"#), None);
     }
 }

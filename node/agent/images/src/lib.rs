@@ -35,6 +35,7 @@ mod loaded;
 mod merged;
 mod pax;
 mod platform;
+mod ports;
 mod pull;
 mod registry;
 mod remove;

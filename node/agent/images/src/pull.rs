@@ -265,7 +265,7 @@ impl Images {
         };
         let health = crate::health::of_config(&draft.config);
         let stored = crate::health::RecordWithHealth { record, health };
-        let port = crate::inspect::lowest_port(&draft.config);
+        let port = crate::ports::lowest_port(&draft.config);
         self.keep(name, &stored, Some(crate::digest_of(&draft.config)), port)
             .map_err(|error| error.to_string())?;
         Ok((stored.record, pinned))
