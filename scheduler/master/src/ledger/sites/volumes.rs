@@ -230,12 +230,19 @@ impl State {
             every_ms: every
                 .filter(|_| self.delegates_volumes(site))
                 .map_or(0, |it| it.as_millis() as u64),
-            keep: policies
-                .iter()
-                .map(|it| it.keep.unwrap_or(SNAPSHOTS_KEPT))
-                .max()
-                .unwrap_or(SNAPSHOTS_KEPT),
+            keep: self.snapshots_kept(site, &policies),
         })
+    }
+
+    /// A site does not know which snapshot a restore reads, so it deletes none while a member sends one.
+    fn snapshots_kept(&self, site: &Site<'_>, policies: &[Snapshots]) -> u32 {
+        let is_member = |agent| site.members.iter().any(|(own, _)| *own == agent);
+        let mut active = self.services.volumes.transfers.active();
+        if active.any(|it| it.snapshot.is_some() && is_member(it.sender())) {
+            return u32::MAX;
+        }
+        let counts = policies.iter().map(|it| it.keep.unwrap_or(SNAPSHOTS_KEPT));
+        counts.max().unwrap_or(SNAPSHOTS_KEPT)
     }
 
     /// The directory of a named volume on the source of its move.

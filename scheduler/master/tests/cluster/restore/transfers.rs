@@ -159,6 +159,32 @@ fn a_restore_in_place_stops_the_instance_only_for_the_final_pass_and_keeps_its_h
 }
 
 #[test]
+fn a_site_deletes_no_snapshot_while_a_restore_reads_one() {
+    let mut world = World::with_database();
+    let keep = |world: &World, member| {
+        let (state, agent) = (world.state(), world.id_of(member));
+        let site = shoal_master::Site {
+            members: vec![(agent, state.offers.agent(agent).unwrap())],
+            services: state.services.services().collect(),
+            ..Default::default()
+        };
+        state.site_plan("shop", &site).volumes[0].keep
+    };
+    let usual = keep(&world, 1);
+    let restore = Some(Restore {
+        kind: RestoreKind::InPlace,
+        ..Restore::of_lost("last".to_owned(), world.id_of(1))
+    });
+    world.command(transfers::start(Start {
+        restore,
+        ..world.move_to(0)
+    }));
+    assert_eq!([keep(&world, 0), keep(&world, 1)], [usual, u32::MAX]);
+    world.succeed(2);
+    assert_eq!(keep(&world, 1), usual);
+}
+
+#[test]
 fn a_failed_cutover_restarts_the_source_and_refuses_its_late_result() {
     let mut world = World::with_database();
     world.command(transfers::start(world.move_to(1)));
