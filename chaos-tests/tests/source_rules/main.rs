@@ -494,6 +494,16 @@ fn every_crate_takes_the_lints_of_the_workspace() {
 }
 
 #[test]
+fn every_crate_has_a_description() {
+    let without = crates()
+        .into_iter()
+        .filter(|(_, _, manifest)| !manifest.contains("\ndescription = \""))
+        .map(|(_, name, _)| name)
+        .collect();
+    none("a crate has a description", without);
+}
+
+#[test]
 fn dependencies_are_named_in_one_place() {
     let mut own = Vec::new();
     for (_, name, manifest) in crates() {
