@@ -9,13 +9,13 @@ use bytes::Bytes;
 use shoal_api::{ClusterId, Incarnation, Index, RaftId, Term, Timestamp};
 use shoal_quorum::{EntryKind, HardState, LogEntry, Membership};
 
-use crate::backup::{self, Backup, BackupBytes, BackupHeader};
 use crate::directory;
-use crate::frames::{self, END};
 use crate::inspect::{Ending, walk, walk_snapshot};
 use crate::record::{HEAD, Record};
 use crate::recovery::{Replay, scan};
 use crate::snapshot::{self, Head};
+use shoal_backup::frames::{self, END};
+use shoal_backup::{Backup, BackupBytes, BackupHeader};
 
 /// A segment, the last one or another.
 pub fn segment(input: &[u8]) -> bool {
@@ -141,7 +141,7 @@ fn one_snapshot(bytes: &Bytes) -> bool {
 pub fn backup(input: &[u8]) -> bool {
     let raw = one_backup(input);
     let mut sealed = input.to_vec();
-    seal_frames(&mut sealed, backup::MAGIC.len() + 4);
+    seal_frames(&mut sealed, shoal_backup::MAGIC.len() + 4);
     one_backup(&sealed) || raw
 }
 

@@ -13,11 +13,11 @@ use shoal_api::{Index, Term};
 use shoal_quorum::{HardState, LogEntry, Membership};
 
 use crate::directory::{self, DirectoryError, Identity};
-use crate::frames::{FrameError, Frames};
+use crate::log;
 use crate::record::Record;
 use crate::recovery::{later, mark, used_length};
 use crate::snapshot::{self, Head};
-use crate::{backup, log};
+use shoal_backup::frames::{FrameError, Frames};
 
 /// What a path is.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub fn kind_of(path: &Path) -> io::Result<Kind> {
     Ok(
         if head == snapshot::MAGIC || named.starts_with(snapshot::PREFIX) {
             Kind::Snapshot
-        } else if head == backup::MAGIC {
+        } else if head == shoal_backup::MAGIC {
             Kind::Backup
         } else if Record::begins(&head) || named.starts_with(log::PREFIX) {
             Kind::Segment
@@ -222,7 +222,7 @@ pub(crate) fn walk_snapshot(
         return damaged(0, "it is not a snapshot file");
     }
     let mut frames = Frames::new(reader, 8);
-    let head = match frames.next(1) {
+    let head = match frames.read(1) {
         Ok(Some(head)) => head,
         Ok(None) => return damaged(8, "it has no header"),
         Err(FrameError::Damaged { offset, why }) => return damaged(offset, why),
@@ -243,7 +243,7 @@ pub(crate) fn walk_snapshot(
     });
     loop {
         let offset = frames.offset();
-        match frames.next(1) {
+        match frames.read(1) {
             Ok(Some(piece)) => chunk(offset, piece),
             Ok(None) => return Ok((head, Ending::Whole(offset + 8))),
             Err(FrameError::Damaged { offset, why }) => {

@@ -5,13 +5,11 @@
 //! checkpoints and sandboxes (the executor keeps its own files).
 
 mod append;
-mod backup;
 mod copy;
 mod directory;
 #[cfg(feature = "faults")]
 pub mod faulty;
 mod file;
-mod frames;
 #[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 pub mod inspect;
@@ -24,10 +22,10 @@ mod snapshot;
 mod writer;
 
 pub use append::append;
-pub use backup::{Backup, BackupBytes, BackupError, BackupHeader};
 pub use directory::{DataDirectory, DirectoryError, Identity, Minted};
 pub use file::{Io, System};
 pub use recovery::{DamageError, recover};
+pub use shoal_backup::{Backup, BackupBytes, BackupError, BackupHeader};
 pub use shoal_durable::{
     atomic_write, atomic_write_private, create_private, create_private_directory, is_full,
     sync_folder, sync_path, sync_tree,

@@ -1,5 +1,7 @@
 //! Limits and sizes of the ledger's files.
 
+pub use shoal_backup::limits::CHUNK_BYTES;
+
 /// Bytes in a log segment. A larger batch gets a segment of its own size. Ours: one second of a busy master's writes,
 /// so that old segments can be deleted early.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
@@ -12,8 +14,6 @@ pub const UNCACHE_BYTES: u64 = 1 << 20;
 /// Bytes of a snapshot that are synced at a time. Ours: a concurrent log sync then waits milliseconds, not for the
 /// whole snapshot.
 pub const SNAPSHOT_SYNC_BYTES: u64 = 2 << 20;
-/// Bytes in one chunk of a snapshot. Ours.
-pub const CHUNK_BYTES: usize = 64 << 20;
 /// How long the log is idle before its durability marker is written. Ours: longer than the gap between entries of a quiet
 /// cluster, and shorter than the kernel's writeback delay of 30 seconds.
 pub const MARK_REST: std::time::Duration = std::time::Duration::from_secs(15);

@@ -15,10 +15,10 @@ use shoal_api::{Index, Term};
 use shoal_quorum::{Membership, Snapshot};
 
 use crate::file::{Io, uncache};
-use crate::frames::{self, END};
 use crate::limits::SNAPSHOT_SYNC_BYTES;
 use crate::recovery::DamageError;
 use crate::{create_private, sync_folder};
+use shoal_backup::frames::{self, END};
 
 pub(crate) const MAGIC: &[u8; 8] = b"shoalsn1";
 pub(crate) const PREFIX: &str = "snapshot-";

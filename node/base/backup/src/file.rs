@@ -19,7 +19,8 @@ use thiserror::Error;
 
 use crate::frames::{self, FrameError, Frames};
 
-pub(crate) const MAGIC: &[u8; 8] = b"shoalbk1";
+/// The first bytes of a backup.
+pub const MAGIC: &[u8; 8] = b"shoalbk1";
 /// The newest format that this version reads.
 ///
 /// Up to this level, a backup's format is the level of its ledger. Later backups have format 1, because the framing has
@@ -154,7 +155,7 @@ impl Backup {
 
 impl<R: Read> Backup<R> {
     /// Reads the header of what comes from that path.
-    pub(crate) fn read(path: &Path, mut reader: R) -> Result<Backup<R>, BackupError> {
+    pub fn read(path: &Path, mut reader: R) -> Result<Backup<R>, BackupError> {
         let io = |error| BackupError::Io {
             path: path.to_owned(),
             error,
@@ -181,7 +182,7 @@ impl<R: Read> Backup<R> {
             }
         }
         let mut frames = Frames::new(reader, HEAD);
-        let header = frames.next(1).map_err(|error| translate(path, error))?;
+        let header = frames.read(1).map_err(|error| translate(path, error))?;
         let header = header.ok_or_else(|| damaged(path, HEAD, "it has no header"))?;
         let header = postcard::from_bytes(&header)
             .map_err(|_| damaged(path, HEAD, "its header is invalid"))?;
@@ -203,7 +204,7 @@ impl<R: Read> Backup<R> {
     /// [`BackupError::Damaged`] with the place, or the kernel refuses.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, BackupError> {
         let path = &self.path;
-        self.frames.next(1).map_err(|error| translate(path, error))
+        self.frames.read(1).map_err(|error| translate(path, error))
     }
 
     /// How far it has been read, in bytes.

@@ -13,11 +13,11 @@ use bytes::{BufMut, Bytes};
 use crate::limits::CHUNK_BYTES;
 
 /// Stands where a length would: no piece is that long, while one may well be empty.
-pub(crate) const END: u32 = u32::MAX;
+pub const END: u32 = u32::MAX;
 const _: () = assert!(CHUNK_BYTES < END as usize);
 
 /// What stands before a piece.
-pub(crate) fn before(piece: &[u8]) -> [u8; 8] {
+pub fn before(piece: &[u8]) -> [u8; 8] {
     assert!(
         piece.len() <= CHUNK_BYTES,
         "a piece of {} bytes",
@@ -30,7 +30,7 @@ pub(crate) fn before(piece: &[u8]) -> [u8; 8] {
 }
 
 /// What stands after so many pieces.
-pub(crate) fn end(count: u32) -> [u8; 8] {
+pub fn end(count: u32) -> [u8; 8] {
     pair(END, count)
 }
 
@@ -44,7 +44,7 @@ fn pair(first: u32, second: u32) -> [u8; 8] {
 
 /// Why the next piece cannot be read.
 #[derive(Debug)]
-pub(crate) enum FrameError {
+pub enum FrameError {
     /// The kernel refuses.
     Io(io::Error),
     /// These bytes were not written so.
@@ -58,7 +58,7 @@ pub(crate) enum FrameError {
 
 /// Reads frames one by one, from behind the magic; holds one piece at a time.
 #[derive(Debug)]
-pub(crate) struct Frames<R> {
+pub struct Frames<R> {
     reader: R,
     offset: u64,
     count: u32,
@@ -67,7 +67,7 @@ pub(crate) struct Frames<R> {
 
 impl<R: Read> Frames<R> {
     /// From a reader that stands at that offset of its file.
-    pub(crate) fn new(reader: R, offset: u64) -> Frames<R> {
+    pub fn new(reader: R, offset: u64) -> Frames<R> {
         Frames {
             reader,
             offset,
@@ -78,7 +78,7 @@ impl<R: Read> Frames<R> {
 
     /// The next piece; `None` after the last, once the count and the end of the file are as they must
     /// be. `uncounted` pieces, heads, are not in the count.
-    pub(crate) fn next(&mut self, uncounted: u32) -> Result<Option<Bytes>, FrameError> {
+    pub fn read(&mut self, uncounted: u32) -> Result<Option<Bytes>, FrameError> {
         if self.ended {
             return Ok(None);
         }
@@ -114,7 +114,7 @@ impl<R: Read> Frames<R> {
     }
 
     /// Where the next frame begins.
-    pub(crate) fn offset(&self) -> u64 {
+    pub fn offset(&self) -> u64 {
         self.offset
     }
 

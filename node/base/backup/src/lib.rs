@@ -1,0 +1,7 @@
+//! The file format of ledger backups, and the frames that it shares with snapshots. Clients and masters both read it.
+
+mod file;
+pub mod frames;
+pub mod limits;
+
+pub use file::{Backup, BackupBytes, BackupError, BackupHeader, MAGIC};
