@@ -27,8 +27,9 @@ const ARROWS: &[(&str, &str)] = &[
     ("membership", "api"),
     ("agent", "api feed lanes site"),
     ("failpoint", ""),
-    ("durable", ""),
-    ("repository", ""),
+    ("portable", ""),
+    ("durable", "portable"),
+    ("repository", "portable"),
     ("backup", "api quorum"),
     ("disk", "api backup durable failpoint quorum"),
     ("keeper", "failpoint"),
@@ -187,7 +188,12 @@ fn groups_depend_only_on_lower_groups() {
 #[test]
 fn every_workspace_dependency_is_used() {
     let crates = crates();
-    let sections = ["dependencies", "dev-dependencies", "build-dependencies"];
+    let sections = [
+        "dependencies",
+        "dev-dependencies",
+        "build-dependencies",
+        "target.'cfg(windows)'.dependencies",
+    ];
     let used: BTreeSet<&str> = crates
         .iter()
         .flat_map(|(_, _, manifest)| sections.map(|section| dependencies(manifest, section)))

@@ -2,8 +2,9 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
+
+use shoal_portable::{DirBuilderExt, OpenOptionsExt};
 
 /// An empty file that only its owner can read: what tasks are told is in ledgers, secrets too.
 ///
@@ -87,5 +88,5 @@ pub fn is_full(error: &io::Error) -> bool {
 /// # Errors
 /// As of `fsync`.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
-    File::open(folder)?.sync_all()
+    shoal_portable::sync_directory(folder)
 }

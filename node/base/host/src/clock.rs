@@ -3,15 +3,22 @@
 use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use rustix::time::{ClockId, clock_gettime};
 use shoal_api::{Instant, Timestamp};
 
 /// The monotonic time, since the kernel's start.
+#[cfg(target_os = "linux")]
 pub fn now() -> Instant {
-    let time = clock_gettime(ClockId::Boottime);
+    let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let seconds = u64::try_from(time.tv_sec).unwrap_or(0);
     let nanos = u64::try_from(time.tv_nsec).unwrap_or(0);
     Instant::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
+}
+
+/// The monotonic time, since the first call. Only nodes compare it across processes.
+#[cfg(not(target_os = "linux"))]
+pub fn now() -> Instant {
+    static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    Instant::from_nanos(ORIGIN.elapsed().as_nanos() as u64)
 }
 
 /// The calendar time; it may jump.

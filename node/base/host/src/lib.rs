@@ -1,6 +1,6 @@
 //! Access to the local machine and process: clocks, entropy, descriptors, cgroups, shutdown and exit codes.
 //!
-//! The lowest shell crate: it depends on no other shell crate.
+//! The lowest shell crate: it depends on no other shell crate. The modules that only a node needs exist only on Linux.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -8,9 +8,11 @@
 pub mod address;
 pub mod backlog;
 pub mod cancel;
+#[cfg(target_os = "linux")]
 pub mod cgroups;
 pub mod clock;
 pub mod control_socket;
+#[cfg(target_os = "linux")]
 pub mod descriptors;
 pub mod dial;
 pub mod entropy;
@@ -18,14 +20,22 @@ mod error_code;
 pub mod failure;
 pub mod io_runtime;
 pub mod limits;
+#[cfg(target_os = "linux")]
 pub mod machine;
+#[cfg(target_os = "linux")]
 pub mod mounts;
+pub mod process_group;
+#[cfg(target_os = "linux")]
 pub mod process_stat;
 pub mod progress;
+#[cfg(target_os = "linux")]
 pub mod reserve;
 pub mod roles;
+#[cfg(target_os = "linux")]
 pub mod scripts;
+pub mod signal;
 pub mod stop;
 pub mod telemetry;
 pub mod text;
+#[cfg(target_os = "linux")]
 pub mod trial;

@@ -33,3 +33,6 @@ pub const RESERVE_LOOK_BYTES: u64 = 16 * 1024 * 1024;
 pub const RESERVE_WRITERS: u64 = 16;
 
 const _: () = assert!(RESERVE_LOOK_BYTES < RESERVE_BYTES);
+/// How often a command on Windows reads the size of its console.
+#[cfg(windows)]
+pub const WINDOW_POLL: std::time::Duration = std::time::Duration::from_millis(500);

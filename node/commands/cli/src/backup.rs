@@ -1,7 +1,6 @@
 //! `shoal backup`: the ledger of a running cluster, streamed into a file that is checked and durable
 //! before it has its name.
 
-use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
@@ -108,7 +107,7 @@ pub fn store(client: &Client, file: &Path) -> Result<Backup, Failure> {
     // A link does not replace what somebody else put there meanwhile.
     let named = std::fs::hard_link(&partial, file).and_then(|()| std::fs::remove_file(&partial));
     named
-        .and_then(|()| File::open(folder_of(file))?.sync_all())
+        .and_then(|()| shoal_portable::sync_directory(folder_of(file)))
         .map_err(|error| failed(&format!("cannot name {}: {error}", file.display())))?;
     Ok(backup)
 }

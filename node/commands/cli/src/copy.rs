@@ -2,14 +2,14 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Component, MAIN_SEPARATOR, Path, PathBuf};
 use std::thread::{self, JoinHandle};
 
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::ExecRequest;
 use shoal_host::failure::{Exit, Failure};
 use shoal_images::Gate;
+use shoal_portable::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
 use shoal_v1::warning::Code;
 
 use crate::exec::{open, relay};
@@ -52,7 +52,8 @@ pub fn run(client: &Client, flags: &CopyFlags) -> Result<(), Failure> {
 /// Splits `NAME:PATH`. An index, and the task id of a job, put colons into the name.
 fn remote(text: &str) -> Option<(&str, &str)> {
     let at = text.find(":/").or_else(|| text.rfind(':'))?;
-    (!text.starts_with(['.', '/', ':'])).then(|| (&text[..at], &text[at + 1..]))
+    let is_local = text.starts_with(['.', '/', ':']) || Path::new(text).is_absolute();
+    (!is_local).then(|| (&text[..at], &text[at + 1..]))
 }
 
 /// A path's directory and last name. The name `.` stands for the contents of the directory.
@@ -80,8 +81,9 @@ fn upload(
             code => check(code).map(|()| true)?,
         }
     };
+    let slashed = from.replace(MAIN_SEPARATOR, "/");
     let (directory, name) = match is_directory {
-        true => (to, split(from).1),
+        true => (to, split(&slashed).1),
         false => split(to),
     };
     let stream = start(&["tar", "-xof", "-", "-C", directory])?;
@@ -200,7 +202,9 @@ fn locate(entry: &Path, name: &Path, root: &Path) -> io::Result<PathBuf> {
         .map_err(|_| outside())?
         .components()
     {
-        if path.is_symlink() || !matches!(part, Component::Normal(_)) {
+        // On Windows, a colon selects a drive or a stream.
+        let has_colon = cfg!(windows) && part.as_os_str().as_encoded_bytes().contains(&b':');
+        if path.is_symlink() || has_colon || !matches!(part, Component::Normal(_)) {
             return Err(outside());
         }
         path.push(part);

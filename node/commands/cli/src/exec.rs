@@ -3,14 +3,12 @@
 use std::io::{self, IsTerminal as _};
 
 use bytes::Bytes;
-use rustix::fs::{FileType, fstat};
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::{self, Frame, Frames, Outcome, PROTOCOL, Size};
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::signal::{Signal, SignalKind, signal};
 use shoal_v1::warning::Code;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::inside_flags::ExecFlags;
@@ -20,44 +18,22 @@ use crate::output::warn;
 use crate::response::to_json;
 use crate::run::as_run;
 use crate::tasks::task_path;
+use crate::terminal::{self, Raw};
 
 /// What Ctrl-C sends.
 const INTERRUPT: u8 = 2;
 /// What `kill` sends.
 const TERMINATE: u8 = 15;
+/// A Windows console sets no `TERM`.
+const DEFAULT_TERMINAL: &str = if cfg!(windows) { "xterm" } else { "" };
 /// The size of a terminal that does not say.
 const STANDARD: Size = Size {
     columns: 80,
     rows: 24,
 };
 
-/// This terminal hands on every key, until this is dropped.
-pub(crate) struct Raw(Termios);
-
-impl Raw {
-    pub(crate) fn set() -> Option<Raw> {
-        let before = tcgetattr(io::stdin()).ok()?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        tcsetattr(io::stdin(), OptionalActions::Flush, &raw).ok()?;
-        Some(Raw(before))
-    }
-}
-
-impl Drop for Raw {
-    fn drop(&mut self) {
-        // A terminal that is gone needs nothing.
-        let _gone = tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
-    }
-}
-
 fn size() -> Size {
-    let told = tcgetwinsize(io::stdout()).or_else(|_| tcgetwinsize(io::stdin()));
-    let told = told.ok().filter(|size| size.ws_col > 0 && size.ws_row > 0);
-    told.map_or(STANDARD, |size| Size {
-        columns: size.ws_col,
-        rows: size.ws_row,
-    })
+    terminal::size().map_or(STANDARD, |(columns, rows)| Size { columns, rows })
 }
 
 /// `shoal exec`; gives the command's code.
@@ -65,16 +41,14 @@ fn size() -> Size {
 /// # Errors
 /// [`Exit::RunFailed`] if the command could not be run, or its end is not known.
 pub fn exec(client: &Client, flags: &ExecFlags) -> Result<u8, Failure> {
-    let is_file = fstat(io::stdin())
-        .is_ok_and(|it| FileType::from_raw_mode(it.st_mode) == FileType::RegularFile);
-    if is_file && !flags.interactive {
+    if terminal::is_input_a_file() && !flags.interactive {
         warn(
             Code::InputIgnored,
             "the file on standard input is ignored; add -i to pass it on",
         );
     }
     let terminal = flags.tty.then(|| exec::Terminal {
-        kind: std::env::var("TERM").unwrap_or_default(),
+        kind: std::env::var("TERM").unwrap_or_else(|_| DEFAULT_TERMINAL.to_owned()),
         size: size(),
     });
     let (command, user) = (flags.command.clone(), flags.user.clone());

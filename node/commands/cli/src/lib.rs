@@ -82,6 +82,7 @@ pub mod task_commands;
 pub mod task_list;
 pub mod tasks;
 pub mod teams;
+pub mod terminal;
 pub mod tokens;
 pub mod top;
 mod top_history;

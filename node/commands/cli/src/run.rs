@@ -11,11 +11,11 @@ use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::secrets::RunSecret;
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::signal::{Signal, SignalKind, signal};
 use shoal_v1::responses::Empty;
 use shoal_v1::runs::{CreatedRun, NewRun, RunProgress, RunSlot, RunVariable};
 use shoal_v1::tasks::TaskExit;
 use shoal_v1::warning::Code;
-use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::flags::RunFlags;

@@ -96,7 +96,7 @@ pub fn top(client: &Client, form: OutputForm, flags: &TopFlags) -> Result<(), Fa
         if !live {
             return print_text(&text);
         }
-        let rows = rustix::termios::tcgetwinsize(io::stdout()).map_or(24, |size| size.ws_row);
+        let rows = crate::terminal::size().map_or(24, |(_, rows)| rows);
         let fitting = text.lines().take(usize::from(rows).saturating_sub(1));
         let fitting: Vec<&str> = fitting.collect();
         print_text(&format!("{CLEAR}{}\n", fitting.join("\n")))?;

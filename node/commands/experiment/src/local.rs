@@ -1,10 +1,9 @@
 //! Runs the commands of an experiment on this machine.
 
-use std::os::unix::process::CommandExt;
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use shoal_host::process_group::{self, Recipient};
 use shoal_spec::model::Command;
 
 /// How often to look whether a command has exited.
@@ -33,6 +32,7 @@ impl Running {
         limit: Duration,
     ) -> Result<Running, String> {
         let words: Vec<&str> = match command {
+            Command::Shell(line) if cfg!(windows) => vec!["cmd", "/C", line],
             Command::Shell(line) => vec!["/bin/sh", "-c", line],
             Command::Exec(words) => words.iter().map(String::as_str).collect(),
         };
@@ -43,8 +43,8 @@ impl Running {
             .stdin(Stdio::null())
             .stdout(output())
             .stderr(output());
+        process_group::lead(&mut process);
         let child = process
-            .process_group(0)
             .spawn()
             .map_err(|error| format!("cannot start: {error}"))?;
         Ok(Running {
@@ -78,7 +78,7 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            let _exited = kill_process_group(Pid::from_child(&self.child), Signal::KILL);
+            Recipient::Group(self.child.id()).kill();
             let _reaped = self.child.wait();
         }
     }

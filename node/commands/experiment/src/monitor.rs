@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use shoal_cli::say;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_host::signal::{SignalKind, signal};
 use shoal_v1::experiments::{ExperimentEvent, Verdict};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::clients::{self, Flow, Tally};
 use crate::entrance::Entrance;

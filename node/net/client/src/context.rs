@@ -1,15 +1,15 @@
 //! A context file: the addresses of a cluster's masters, its CA and an API token.
 
 use std::fmt;
-use std::fs::{self, OpenOptions, Permissions};
+use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
 use shoal_pki::token::{Token, hex, random};
+use shoal_portable::OpenOptionsExt as _;
 
 use crate::limits::{CONTEXT_BYTES, TOKEN_BYTES};
 use crate::transport::{Endpoint, Scheme};
@@ -126,7 +126,9 @@ impl Context {
     ///
     /// # Errors
     /// The file cannot be read or written.
+    #[cfg(unix)]
     pub fn readdress(path: &Path, former: &[String], current: &str) -> Result<(), Failure> {
+        use std::os::unix::fs::{MetadataExt as _, chown};
         let old = Context::load(path)?;
         let mut new = old.clone();
         let all = new
@@ -228,15 +230,27 @@ pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> io::Result<()> {
     let mut file = options.open(&temporary)?;
     let written = file
         .write_all(text.as_bytes())
-        .and_then(|()| file.set_permissions(Permissions::from_mode(mode)))
+        .and_then(|()| set_mode(&file, mode))
         .and_then(|()| file.sync_all())
         .and_then(|()| fs::rename(&temporary, path))
-        .and_then(|()| fs::File::open(path.with_file_name("."))?.sync_all());
+        .and_then(|()| shoal_portable::sync_directory(&path.with_file_name(".")));
     written.inspect_err(|_| drop(fs::remove_file(&temporary)))
+}
+
+#[cfg(unix)]
+fn set_mode(file: &fs::File, mode: u32) -> io::Result<()> {
+    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(mode))
+}
+
+#[cfg(windows)]
+fn set_mode(_file: &fs::File, _mode: u32) -> io::Result<()> {
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     #[test]

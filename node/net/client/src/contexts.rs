@@ -2,10 +2,10 @@
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use shoal_host::failure::{Exit, Failure};
+use shoal_portable::DirBuilderExt as _;
 
 use crate::context::{Context, replace};
 use crate::limits::{CONTEXT_BYTES, CONTEXT_NAME_CHARACTERS};
@@ -81,13 +81,16 @@ impl Located {
 }
 
 impl Contexts {
-    /// Those in `$XDG_CONFIG_HOME/shoal`, or else in `~/.config/shoal`.
+    /// Those in `$XDG_CONFIG_HOME/shoal`, or else in `~/.config/shoal`. Windows uses `%APPDATA%\shoal`.
     pub fn of_user() -> Contexts {
         let absolute = |name| {
             let path = std::env::var_os(name).map(PathBuf::from);
             path.filter(|path| path.is_absolute())
         };
-        let base = absolute("XDG_CONFIG_HOME").or_else(|| Some(absolute("HOME")?.join(".config")));
+        let base = absolute("XDG_CONFIG_HOME").or_else(|| match cfg!(windows) {
+            true => absolute("APPDATA"),
+            false => Some(absolute("HOME")?.join(".config")),
+        });
         Contexts {
             directory: base.map(|base| base.join("shoal")),
             node_directory: PathBuf::from(NODE_DIRECTORY),

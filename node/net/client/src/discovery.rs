@@ -1,7 +1,6 @@
 //! Keeps a context file current. A master reports the other masters and the trusted CAs in response headers.
 
 use std::fs::{self, OpenOptions};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use base64::Engine as _;
@@ -10,6 +9,7 @@ use http::{HeaderMap, HeaderValue};
 use shoal_api::agent::HostPort;
 use shoal_pki::Authority;
 use shoal_pki::certificate::pem;
+use shoal_portable::MetadataExt as _;
 
 use crate::context::Context;
 use crate::limits::DISCOVERED_MASTERS;
@@ -75,13 +75,10 @@ impl Discovery {
         let updated = self.applied(used, answered).filter(|new| new != used)?;
         let path = fs::canonicalize(path).ok()?;
         let file = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
-        let is_own = file.uid() == rustix::process::geteuid().as_raw() && file.mode() & 0o200 != 0;
-        let is_writable = is_own && OpenOptions::new().write(true).open(&path).is_ok();
-        // A new file would get the user's group, and lock out the members of the old one.
-        let is_shared =
-            file.mode() & 0o070 != 0 && file.gid() != rustix::process::getegid().as_raw();
+        let is_writable =
+            is_replaceable(&file) && OpenOptions::new().write(true).open(&path).is_ok();
         let is_unchanged = Context::load(&path).ok()? == *used;
-        (is_writable && !is_shared && is_unchanged).then_some(())?;
+        (is_writable && is_unchanged).then_some(())?;
         updated.write(&path, file.mode() & 0o777).ok()
     }
 
@@ -100,4 +97,18 @@ impl Discovery {
         }
         updated.validate().ok().map(|()| updated)
     }
+}
+
+/// Whether a new file of this user would have the same readers as `file`.
+#[cfg(unix)]
+fn is_replaceable(file: &fs::Metadata) -> bool {
+    let is_own = file.uid() == rustix::process::geteuid().as_raw() && file.mode() & 0o200 != 0;
+    // A new file would get the user's group, and lock out the members of the old one.
+    let is_shared = file.mode() & 0o070 != 0 && file.gid() != rustix::process::getegid().as_raw();
+    is_own && !is_shared
+}
+
+#[cfg(windows)]
+fn is_replaceable(file: &fs::Metadata) -> bool {
+    !file.permissions().readonly()
 }

@@ -94,7 +94,7 @@ fn packaged_socket() -> Option<Vec<Endpoint>> {
     let socket = ControlSocket::open(Path::new(PACKAGED_DATA)).ok()?;
     let is_default = !socket.master_marker().exists()
         && std::env::var_os("MESOS_SANDBOX").is_none()
-        && std::os::unix::net::UnixStream::connect(socket.path()).is_ok();
+        && socket.is_listening();
     is_default.then(|| vec![Endpoint::socket(PACKAGED_DATA)])
 }
 

@@ -93,7 +93,12 @@ impl Client {
     /// # Errors
     /// As [`Client::new`].
     pub fn of_socket(options: Options, socket: std::path::PathBuf) -> Result<Client, Error> {
-        Client::build(reqwest::Client::builder().unix_socket(socket), options)
+        let builder = reqwest::Client::builder();
+        #[cfg(unix)]
+        let builder = builder.unix_socket(socket);
+        #[cfg(windows)]
+        let builder = builder.windows_named_pipe(socket);
+        Client::build(builder, options)
     }
 
     fn build(builder: reqwest::ClientBuilder, mut options: Options) -> Result<Client, Error> {
@@ -109,6 +114,8 @@ impl Client {
         let proxies = Arc::new(options.proxies);
         let chooser = Arc::clone(&proxies);
         let proxy = reqwest::Proxy::custom(move |url| chooser.choose(url).ok().flatten().cloned());
+        #[cfg(target_os = "linux")]
+        let builder = builder.tcp_user_timeout(None);
         let inner = builder
             .tls_backend_preconfigured(tls)
             .proxy(proxy)
@@ -116,7 +123,6 @@ impl Client {
             .retry(reqwest::retry::never())
             .user_agent("shoal")
             .pool_max_idle_per_host(0)
-            .tcp_user_timeout(None)
             .connect_timeout(options.connect_timeout)
             .read_timeout(options.read_timeout)
             .build()

@@ -3,12 +3,15 @@
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
 
+#[cfg(target_os = "linux")]
 pub mod body;
 pub mod bounds;
 pub mod client;
 pub mod gzip;
 pub mod limits;
+#[cfg(target_os = "linux")]
 mod offload;
 pub mod query;
 pub mod reply;
+#[cfg(target_os = "linux")]
 pub mod server;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+#[cfg(target_os = "linux")]
 pub(crate) use shoal_host::limits::{ACCEPT_PAUSE, TCP_UNREAD};
 
 /// HTTP connections to all `http` addresses together, and to `agent_http`. Full: 1 in 64 is closed, starting with those

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::net::{IpAddr, Ipv6Addr};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use ctutils::CtEq as _;
 use serde::Deserialize;
 use shoal_api::Principal;
+use shoal_portable::MetadataExt as _;
 use tokio::time::Instant;
 
 use crate::limits::{CREDENTIALS, CREDENTIALS_BYTES, GUESSERS, GUESSES, SECRET_BYTES};
@@ -285,7 +285,7 @@ pub fn read(file: &Path) -> Result<String, String> {
     let name = file.display();
     let found = std::fs::metadata(file);
     let found = found.map_err(|error| format!("cannot read {name}: {error}"))?;
-    if found.permissions().mode() & 0o077 != 0 {
+    if cfg!(unix) && found.mode() & 0o077 != 0 {
         tracing::warn!(file = %name, "other users can read this secrets file: run chmod 600 on it");
     }
     let text = shoal_host::text::read_file(file, CREDENTIALS_BYTES);

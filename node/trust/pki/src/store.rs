@@ -10,12 +10,12 @@
 
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use prost::Message;
 use shoal_ledger::records::Transaction;
+use shoal_portable::DirBuilderExt;
 use tokio::sync::watch;
 
 use crate::bundle::Bundle;

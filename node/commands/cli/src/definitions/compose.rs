@@ -1,7 +1,6 @@
 //! Reads Compose files from this machine, and turns them into native definitions.
 
 use std::collections::BTreeMap;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 use std::{env, fs, io};
@@ -10,6 +9,7 @@ use clap::Args;
 use shoal_client::secrets::SecretValue;
 use shoal_compose::{Context, Entry, FILE_NAMES, Files, Outline, Request};
 use shoal_document::{Diagnostic, Position};
+use shoal_portable::MetadataExt as _;
 use shoal_spec::read::{self, Variables};
 use shoal_v1::warning::Warning;
 

@@ -1,19 +1,18 @@
 //! `shoal lock`: runs a command while it holds an ephemeral node.
 
 use std::io::{self, IsTerminal};
-use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::say;
 use clap::Args;
-use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use shoal_client::client::Client;
 use shoal_host::failure::{ErrorCode, Exit, Failure};
+use shoal_host::process_group::{self, Recipient};
+use shoal_host::signal::{SignalKind, signal};
 use shoal_kv::limits::{TIMEOUT_MAX, TIMEOUT_MIN};
 use shoal_v1::kv::{KvOpen, KvPut, KvSession, KvSessionKey, KvValue, KvWritten};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use crate::kv::api::{self, Query};
@@ -92,6 +91,9 @@ impl LockFlags {
         session: &KvSession,
         renewed: &watch::Receiver<Instant>,
     ) -> Result<Option<i64>, Failure> {
+        #[cfg(windows)]
+        let host = std::env::var("COMPUTERNAME").unwrap_or_default();
+        #[cfg(unix)]
         let host = rustix::system::uname()
             .nodename()
             .to_string_lossy()
@@ -156,9 +158,7 @@ impl LockFlags {
         let why = match runtime.and_then(|runtime| runtime.block_on(self.supervise(token, renewed)))
         {
             Ok(Some(status)) => {
-                return Ok(ExitCode::from(
-                    status.code().unwrap_or(128 + status.signal().unwrap_or(0)) as u8,
-                ));
+                return Ok(ExitCode::from(process_group::exit_code(status)));
             }
             Ok(None) => format!(
                 "lock {} could not be renewed, so the command was stopped",
@@ -189,37 +189,31 @@ impl LockFlags {
         // Only the foreground group can read the terminal.
         let has_group = !io::stdin().is_terminal();
         if has_group {
-            command.process_group(0);
+            process_group::lead(command.as_std_mut());
         }
         let mut child = command.spawn()?;
-        let pid = child
-            .id()
-            .and_then(|id| Pid::from_raw(id.cast_signed()))
-            .ok_or(io::ErrorKind::NotFound)?;
-        let send = |signal| {
-            _ = if has_group {
-                kill_process_group(pid, signal)
-            } else {
-                kill_process(pid, signal)
-            }
+        let pid = child.id().ok_or(io::ErrorKind::NotFound)?;
+        let recipient = match has_group {
+            true => Recipient::Group(pid),
+            false => Recipient::Process(pid),
         };
         let doubt = loop {
             let doubt = *renewed.borrow_and_update() + self.ttl * 2 / 3;
             tokio::select! {
                 status = child.wait() => return status.map(Some),
                 Ok(()) = renewed.changed() => {}
-                _ = interrupt.recv(), if has_group => send(Signal::INT),
-                _ = terminate.recv() => send(Signal::TERM),
-                _ = hang_up.recv() => send(Signal::HUP),
+                _ = interrupt.recv(), if has_group => recipient.signal(SignalKind::interrupt()),
+                _ = terminate.recv() => recipient.signal(SignalKind::terminate()),
+                _ = hang_up.recv() => recipient.signal(SignalKind::hangup()),
                 () = tokio::time::sleep_until(doubt.into()) => break doubt,
             }
         };
-        send(Signal::TERM);
+        recipient.signal(SignalKind::terminate());
         let has_exited = tokio::time::timeout_at((doubt + self.ttl / 6).into(), child.wait())
             .await
             .is_ok();
         if has_group || !has_exited {
-            send(Signal::KILL);
+            recipient.kill();
         }
         child.wait().await.map(|_| None)
     }

@@ -91,7 +91,8 @@ fn addresses(client: &Client) -> Vec<String> {
 fn path() -> Option<PathBuf> {
     let variable =
         |name| Some(PathBuf::from(std::env::var_os(name)?)).filter(|it| it.is_absolute());
-    let root = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?;
+    let root = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
+    let root = root.or_else(|| variable("LOCALAPPDATA").filter(|_| cfg!(windows)))?;
     Some(root.join("shoal/lane-nodes.json"))
 }
 

@@ -2,13 +2,13 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
 use serde::Serialize;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
+use shoal_portable::OpenOptionsExt as _;
 use shoal_v1::volumes::VolumeImport;
 use shoal_volumes::archive;
 

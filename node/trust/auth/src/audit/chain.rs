@@ -8,10 +8,10 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
+use shoal_portable::{DirBuilderExt as _, OpenOptionsExt as _};
 
 use crate::audit::entry::Entry;
 use crate::audit::limits;
@@ -201,11 +201,12 @@ impl Chain {
 
 /// The last line of a file. A line that a crash left incomplete is removed.
 fn last_link(path: &Path) -> io::Result<Option<Link>> {
-    let file = File::options().read(true).write(true).open(path)?;
+    let mut file = File::options().read(true).write(true).open(path)?;
     let length = file.metadata()?.len();
     let start = length.saturating_sub(2 * limits::LINE_BYTES);
     let mut tail = vec![0; (length - start) as usize];
-    file.read_exact_at(&mut tail, start)?;
+    io::Seek::seek(&mut file, io::SeekFrom::Start(start))?;
+    io::Read::read_exact(&mut file, &mut tail)?;
     let end = tail.iter().rposition(|byte| *byte == b'\n');
     let end = end.map_or(0, |end| end + 1);
     if end < tail.len() {

@@ -4,11 +4,12 @@
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{LazyLock, Mutex, OnceLock, PoisonError};
+
+use shoal_portable::{DirBuilderExt, OpenOptionsExt};
 
 use crate::telemetry::limits::{LOG_FILE_BYTES, LOG_LINE_BYTES, LOG_LINES};
 

@@ -1,5 +1,7 @@
 //! Metrics: one catalogue, handles held by whoever counts, one registry that is printed on request.
 
+mod family;
+#[cfg(target_os = "linux")]
 mod process;
 mod render;
 mod samples;
@@ -13,6 +15,7 @@ use prometheus::Registry;
 
 pub use shoal_catalogue as catalogue;
 
+#[cfg(target_os = "linux")]
 pub use process::{About, introduce};
 pub use render::{Form, render, render_with};
 pub use samples::Samples;
@@ -29,6 +32,7 @@ pub fn registry() -> &'static Registry {
         for metric in CATALOGUE {
             register(&recorder, metric);
         }
+        #[cfg(target_os = "linux")]
         registry
             .register(Box::new(process::Process::new()))
             .expect("the process' metrics have names of their own");

@@ -6,9 +6,10 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 
 use prometheus::core::{Collector, Desc};
-use prometheus::proto::{Counter, Gauge, LabelPair, Metric as Sample, MetricFamily, MetricType};
+use prometheus::proto::MetricFamily;
 
 use super::catalogue::{self, Metric};
+use super::family::{family, label};
 
 /// What a node tells once about itself.
 #[derive(Clone, Debug)]
@@ -108,13 +109,6 @@ impl Collector for Process {
     }
 }
 
-pub(super) fn label(name: &str, value: &str) -> LabelPair {
-    let mut pair = LabelPair::default();
-    pair.set_name(name.to_owned());
-    pair.set_value(value.to_owned());
-    pair
-}
-
 /// What this process wrote, as far as it went to a disk.
 fn written() -> Option<f64> {
     let text = fs::read_to_string("/proc/self/io").ok()?;
@@ -123,26 +117,6 @@ fn written() -> Option<f64> {
         .find_map(|line| line.strip_prefix("write_bytes: "))?
         .parse()
         .ok()
-}
-
-pub(super) fn family(metric: &Metric, value: f64, labels: Vec<LabelPair>) -> MetricFamily {
-    let mut sample = Sample::from_label(labels);
-    let mut family = MetricFamily::default();
-    family.set_name(metric.name.to_owned());
-    family.set_help(metric.help.to_owned());
-    if metric.name.ends_with("_total") {
-        let mut counter = Counter::default();
-        counter.set_value(value);
-        sample.set_counter(counter);
-        family.set_field_type(MetricType::COUNTER);
-    } else {
-        let mut gauge = Gauge::default();
-        gauge.set_value(value);
-        sample.set_gauge(gauge);
-        family.set_field_type(MetricType::GAUGE);
-    }
-    family.set_metric(vec![sample]);
-    family
 }
 
 /// What `/proc/self/stat` says, in base units.

@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use prometheus::proto::{Bucket, Histogram, MetricFamily, MetricType};
 
 use super::catalogue::{Kind, Metric};
-use super::process::{family, label};
+use super::family::{family, label};
 
 /// The samples of one scrape that are not in the registry.
 #[derive(Debug, Default)]
