@@ -114,6 +114,7 @@ fn speak(flags: &Flags) -> Result<(), Failure> {
 
 fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let (target, typed) = (target::given(matches).install(), target::typed(matches));
+    shoal_cli::trash::unpack_with(|from, root| shoal_volumes::archive::unpack(from, root));
     let (form, client) = (flags.output, || target.client());
     match &flags.command {
         Command::Node(flags) => return node::run(flags),

@@ -1,118 +1,26 @@
-//! Bundles: read-only directories and files that are stored, delivered and cached like loaded images.
-//!
-//! A bundle has a manifest and one layer. In place of an image's configuration it has its name, so no task can run it,
-//! and its id is useless under another name. The master authorizes the name.
+//! Stores and unpacks bundles. [`shoal_transfer::bundle`] has their format.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, BufWriter, Read, Write};
-use std::os::unix::fs::MetadataExt as _;
+use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use ring::digest::{Context, SHA256};
 use shoal_agent::image::{Digest, ImageName, Process};
 use shoal_api::ContainerId;
 use shoal_api::image::{BUNDLE_REPOSITORY, BundleMount};
 use shoal_host::cancel::Cancel;
-use tar::{EntryType, Header};
+use shoal_transfer::Gate;
+use shoal_transfer::bundle::{TOP, manifest, too_large};
+use tar::EntryType;
 
 use crate::allowance::Allowance;
 use crate::health::RecordWithHealth;
 use crate::layers::{Pinned, name_of, names};
-use crate::limits::{BUNDLE_ARCHIVE_BYTES, BUNDLE_BYTES, BUNDLE_ENTRIES, ROOT_YOUNG};
-use crate::sum::{digest, digest_of};
+use crate::limits::{BUNDLE_ARCHIVE_BYTES, ROOT_YOUNG};
+use crate::sum::digest_of;
 use crate::tree::{About, Tree};
-use crate::{Gate, Images, Record};
-
-/// The member of the layer that is mounted.
-const TOP: &str = "files";
-
-/// Writes the layer of a directory or a file. It depends only on names, contents, owners and permissions.
-///
-/// # Errors
-/// A file cannot be read, or a limit is exceeded.
-pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
-    let mut archive = tar::Builder::new(BufWriter::new(out));
-    let mut next = vec![(fs::canonicalize(root)?, PathBuf::from(TOP))];
-    let (mut entries, mut bytes) = (0, 0);
-    while let Some((path, name)) = next.pop() {
-        let unreadable = |error: io::Error| {
-            io::Error::new(
-                error.kind(),
-                format!("cannot read {}: {error}", path.display()),
-            )
-        };
-        let about = fs::symlink_metadata(&path).map_err(unreadable)?;
-        let size = if about.is_file() { about.len() } else { 0 };
-        (entries, bytes) = (entries + 1, bytes + size);
-        if entries > BUNDLE_ENTRIES || bytes > BUNDLE_BYTES {
-            return Err(too_large());
-        }
-        let mut header = Header::new_gnu();
-        header.set_uid(about.uid().into());
-        header.set_gid(about.gid().into());
-        header.set_mode(about.mode() & 0o777);
-        header.set_size(size);
-        if about.is_file() {
-            let file = File::open(&path).map_err(unreadable)?;
-            archive.append_data(&mut header, name, file.take(size))?;
-        } else if about.is_symlink() {
-            header.set_entry_type(EntryType::Symlink);
-            archive.append_link(&mut header, name, fs::read_link(&path)?)?;
-        } else if about.is_dir() {
-            header.set_entry_type(EntryType::Directory);
-            archive.append_data(&mut header, &name, io::empty())?;
-            let children = fs::read_dir(&path).map_err(unreadable)?;
-            let children: io::Result<BTreeSet<_>> =
-                children.map(|it| Ok(it?.file_name())).collect();
-            let children = children?.into_iter().filter(|it| it != ".git");
-            next.extend(children.map(|it| (path.join(&it), name.join(&it))));
-        }
-    }
-    archive.into_inner()?.flush()
-}
-
-/// The id that a directory or a file gets as the bundle with this name.
-///
-/// # Errors
-/// As for [`pack`].
-pub fn identify(name: &str, root: &Path) -> io::Result<Digest> {
-    let mut sum = Sum(Context::new(&SHA256), 0);
-    pack(root, &mut sum)?;
-    Ok(digest_of(manifest(name, &digest(sum.0), sum.1).as_bytes()))
-}
-
-/// Hashes and counts what is written.
-struct Sum(Context, u64);
-
-impl Write for Sum {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.update(bytes);
-        self.1 += bytes.len() as u64;
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// Clients and agents of all releases must compute the same bytes.
-fn manifest(name: &str, layer: &Digest, size: u64) -> String {
-    let (config, length) = (digest_of(name.as_bytes()), name.len());
-    format!(
-        r#"{{"config":{{"digest":"{config}","size":{length}}},"layers":[{{"digest":"{layer}","size":{size}}}]}}"#
-    )
-}
-
-fn too_large() -> io::Error {
-    let why = format!(
-        "it has more than {} GiB or {BUNDLE_ENTRIES} entries",
-        BUNDLE_BYTES >> 30
-    );
-    io::Error::new(io::ErrorKind::InvalidData, why)
-}
+use crate::{Images, Record};
 
 /// Whether an image name is that of a bundle.
 pub(crate) fn is_bundle(name: &ImageName) -> bool {
@@ -132,7 +40,7 @@ fn layer_of(mount: &BundleMount, first: Option<u32>) -> String {
 }
 
 impl Images {
-    /// Stores the output of [`pack`], and returns the bundle's id and size.
+    /// Stores the output of [`shoal_transfer::bundle::pack`], and returns the bundle's id and size.
     ///
     /// # Errors
     /// It is too large, or the disk's.
@@ -142,7 +50,7 @@ impl Images {
             return Err(too_large());
         }
         self.put_blob(name.as_bytes(), None)?;
-        let (id, _) = self.put_blob(manifest(name, &layer, size).as_bytes(), None)?;
+        let (id, _) = self.put_blob(manifest(name, &layer.to_string(), size).as_bytes(), None)?;
         Ok((id, size))
     }
 

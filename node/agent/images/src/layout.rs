@@ -15,9 +15,9 @@ use shoal_agent::image::{
     Descriptor, Digest, Document, ImageName, Naming, Parts, Version, of_name, of_platform,
 };
 use shoal_keeper::openat2;
+use shoal_transfer::Gate;
 use tar::EntryType;
 
-use crate::gate::Gate;
 use crate::limits;
 use crate::sum::digest_of;
 

@@ -21,11 +21,10 @@
 mod allowance;
 mod attributes;
 pub mod blocking;
-pub mod bundle;
+mod bundle;
 mod copy;
 pub mod downloads;
 pub mod fetch;
-mod gate;
 mod health;
 mod inspect;
 mod layers;
@@ -71,7 +70,6 @@ use self::layers::{Layers, Pinned, digest_in, names_of};
 use self::sum::digest_of;
 use crate::root::spare::Spare;
 
-pub use self::gate::Gate;
 pub use self::inspect::Description;
 pub use self::pax::Headers as PaxHeaders;
 pub use self::remove::remove_tree;

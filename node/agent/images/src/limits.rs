@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use shoal_transfer::limits::{BUNDLE_BYTES, BUNDLE_ENTRIES};
+
 pub(crate) use shoal_host::limits::RESERVE_FILE_BYTES;
 
 /// Bytes in one image, compressed and extracted together. More: refused. Ours.
@@ -46,8 +48,6 @@ pub const CARRY_SOURCE_KEPT: Duration = Duration::from_secs(30 * 86_400);
 pub const PREDECESSOR_WAIT: Duration = Duration::from_secs(30);
 /// Bytes in an image's user or group file, or in a Docker configuration file. Ours.
 pub const TEXT_BYTES: u64 = 1024 * 1024;
-/// Bytes in the headers of one archive entry: its name and other metadata. Ours: a name has at most 4096 bytes.
-pub const HEADER_BYTES: u64 = 2 * 1024 * 1024;
 /// Bytes in the paths of a layer's directories whose modification times are preserved. More: the others get the time of
 /// extraction. Ours.
 pub const FOLDERS_BYTES: usize = 64 * 1024 * 1024;
@@ -90,10 +90,6 @@ pub const SHARING_SURVEY: Duration = Duration::from_secs(1);
 /// Downloads of neighbours that an agent copies at once without needing them. More: the request is ignored.
 pub const REPLICAS: usize = 4;
 
-/// Bytes in the files of one bundle. More: refused.
-pub const BUNDLE_BYTES: u64 = 1024 * 1024 * 1024;
-/// Files, links and directories in one bundle. More: refused.
-pub const BUNDLE_ENTRIES: u64 = 200_000;
 /// Bytes in the archive of one bundle, with its headers. More: refused.
 pub const BUNDLE_ARCHIVE_BYTES: u64 = BUNDLE_BYTES + BUNDLE_ENTRIES * 2048;
 /// How long a credential helper may run. Longer: it is killed.

@@ -13,7 +13,7 @@ use crate::attributes::Attribute;
 const BLOCK: usize = 512;
 const PREFIX: &[u8] = b"SCHILY.xattr.";
 
-/// The bytes between the contents of two entries. The caller bounds them with a [`Gate`](crate::Gate).
+/// The bytes between the contents of two entries. The caller bounds them with a [`Gate`](shoal_transfer::Gate).
 #[derive(Debug, Default)]
 pub struct Headers(RefCell<Option<Vec<u8>>>);
 

@@ -4,11 +4,11 @@ use std::io::{self, BufRead as _, BufReader, Read};
 
 use flate2::bufread::MultiGzDecoder;
 use shoal_agent::image::{Digest, Mark, mark};
+use shoal_transfer::Gate;
 use tar::EntryType;
 
 use crate::allowance::Allowance;
 use crate::attributes::Attribute;
-use crate::gate::Gate;
 use crate::limits;
 use crate::pax::Headers;
 use crate::sum::Summed;

@@ -1,24 +1,18 @@
-//! Copies a directory as a tar stream, with owners, modes, modification times, links, holes, FIFOs and extended
-//! attributes.
-//!
-//! The last member is the directory itself, `.`, so a truncated stream is always detected. Sockets and device nodes
-//! are not copied.
+//! Unpacks the tar stream of a volume. [`shoal_transfer::archive`] has its format.
 
-use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Read, Seek as _, Write};
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _};
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 
 use rustix::fs::FileType;
-use shoal_images::{Gate, PaxHeaders};
+use shoal_images::PaxHeaders;
+use shoal_transfer::Gate;
+use shoal_transfer::archive::BLOCK;
+pub use shoal_transfer::archive::{is_complete, pack};
 use tar::{EntryType, Header};
 
 use crate::tree::{Attribute, Node, Tree, as_path};
-
-const BLOCK: usize = 512;
-/// The end of an archive from [`pack`]: the member `.` and tar's end marker.
-pub const TAIL_BYTES: usize = 3 * BLOCK;
 
 /// What happens to the set-id bits and capabilities of unpacked files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,55 +21,6 @@ pub enum Privileges {
     Keep,
     /// They are removed.
     Drop,
-}
-
-/// Writes the archive of a directory. Symbolic links are stored, never followed.
-///
-/// # Errors
-/// A file cannot be read, or `out` cannot be written. The archive is then incomplete.
-pub fn pack(root: &Path, out: impl Write) -> io::Result<()> {
-    let mut archive = tar::Builder::new(out);
-    archive.follow_symlinks(false);
-    // The first name of each file that has several.
-    let mut linked: BTreeMap<u64, PathBuf> = BTreeMap::new();
-    let mut open = vec![PathBuf::new()];
-    while let Some(directory) = open.pop() {
-        for file in fs::read_dir(root.join(&directory))? {
-            let file = file?;
-            let (name, metadata) = (directory.join(file.file_name()), file.metadata()?);
-            let mut header = Header::new_gnu();
-            header.set_metadata(&metadata);
-            header.set_size(0);
-            let kind = metadata.file_type();
-            if let Some(first) = linked.get(&metadata.ino()) {
-                header.set_entry_type(EntryType::Link);
-                archive.append_link(&mut header, &name, first)?;
-            } else if kind.is_symlink() {
-                append_symlink(&mut archive, header, &name, &fs::read_link(file.path())?)?;
-            } else if kind.is_fifo() {
-                archive.append_data(&mut header, &name, io::empty())?;
-            } else if kind.is_file() || kind.is_dir() {
-                append_attributes(&mut archive, &file.path())?;
-                archive.append_path_with_name(file.path(), &name)?;
-            }
-            if kind.is_dir() {
-                open.push(name);
-            } else if kind.is_file() && metadata.nlink() > 1 {
-                linked.entry(metadata.ino()).or_insert(name);
-            }
-        }
-    }
-    append_attributes(&mut archive, root)?;
-    archive.append_dir(".", root)?;
-    archive.into_inner()?.flush()
-}
-
-/// Whether these last bytes of a stream are the end of an archive from [`pack`].
-pub fn is_complete(tail: &[u8]) -> bool {
-    tail.last_chunk::<TAIL_BYTES>().is_some_and(|tail| {
-        let name = Header::from_byte_slice(&tail[..BLOCK]).path_bytes();
-        as_path(&name) == Path::new(".") && tail[BLOCK..] == [0; 2 * BLOCK]
-    })
 }
 
 /// A PAX comment, which readers ignore. It can precede an archive any number of times.
@@ -87,20 +32,6 @@ pub fn heartbeat() -> Vec<u8> {
     header.set_size(COMMENT.len() as u64);
     header.set_cksum();
     [header.as_bytes(), COMMENT, &[0; BLOCK - COMMENT.len()]].concat()
-}
-
-fn append_attributes(archive: &mut tar::Builder<impl Write>, path: &Path) -> io::Result<()> {
-    let records = Attribute::read(path)?
-        .into_iter()
-        .map(|Attribute { name, value }| {
-            // As in GNU tar, because `=` ends the key of a PAX record.
-            let name = String::from_utf8_lossy(&name)
-                .replace('%', "%25")
-                .replace('=', "%3D");
-            (format!("SCHILY.xattr.{name}"), value)
-        });
-    let records: Vec<_> = records.collect();
-    archive.append_pax_extensions(records.iter().map(|(key, value)| (&**key, &**value)))
 }
 
 /// Decodes the name of an attribute. As in GNU tar, any other `%` is literal.
@@ -116,23 +47,6 @@ fn unescape(mut name: &[u8]) -> Vec<u8> {
         plain.push(byte);
         name = rest;
     }
-}
-
-/// Stores the target byte for byte: `append_link` normalizes a target that fits in the header.
-pub(crate) fn append_symlink(
-    archive: &mut tar::Builder<impl Write>,
-    mut header: Header,
-    name: &Path,
-    target: &Path,
-) -> io::Result<()> {
-    let target = target.as_os_str().as_encoded_bytes();
-    if header.set_link_name_literal(target).is_err() {
-        let mut long = Header::new_gnu();
-        long.set_entry_type(EntryType::GNULongLink);
-        long.set_size(target.len() as u64 + 1);
-        archive.append_data(&mut long, "@LongLink", target.chain(&[0][..]))?;
-    }
-    archive.append_data(&mut header, name, io::empty())
 }
 
 /// Fills the empty directory `root` from an archive, and syncs it to disk. A missing `root` is created.
@@ -278,8 +192,9 @@ fn write_sparse(from: &mut impl Read, mut file: File) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use std::ffi::OsStr;
+    use std::fs;
     use std::os::unix::ffi::OsStrExt as _;
-    use std::os::unix::fs::{FileExt as _, PermissionsExt as _, lchown, symlink};
+    use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _, lchown, symlink};
 
     use rustix::fs::{CWD, Mode};
 

@@ -5,10 +5,9 @@
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Component, Path, PathBuf};
 
-use shoal_images::Gate;
+use shoal_transfer::Gate;
+use shoal_transfer::archive::append_symlink;
 use tar::{Entry, EntryType, Header};
-
-use crate::archive::append_symlink;
 
 /// A file in an archive.
 #[derive(Clone, Debug, PartialEq, Eq)]

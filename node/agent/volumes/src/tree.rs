@@ -12,10 +12,6 @@ use std::os::unix::fs::{
 use std::path::{Component, Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, FileType, Mode, Timespec, Timestamps, XattrFlags};
-use rustix::io::Errno;
-
-/// The size of an extended attribute, and of a list of their names. Source: `linux/limits.h`.
-const XATTR_BYTES: usize = 64 * 1024;
 
 /// One name in a tree, with everything but the contents of a regular file.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -63,26 +59,8 @@ impl Attribute {
 
     /// The attributes of a file, except its SELinux label, which belongs to the machine. Follows links.
     pub fn read(path: &Path) -> io::Result<Vec<Attribute>> {
-        if matches!(
-            rustix::fs::listxattr_query(path),
-            Ok(0) | Err(Errno::OPNOTSUPP)
-        ) {
-            return Ok(Vec::new());
-        }
-        let (mut names, mut value) = (vec![0; XATTR_BYTES], vec![0; XATTR_BYTES]);
-        let length = rustix::fs::listxattr(path, &mut names[..])?;
-        let names = names[..length].split(|byte| *byte == 0);
-        let mut attributes = Vec::new();
-        for name in names.filter(|name| !matches!(*name, b"" | b"security.selinux")) {
-            match rustix::fs::getxattr(path, name, &mut value[..]) {
-                Err(Errno::NODATA) => {}
-                length => attributes.push(Attribute {
-                    name: name.to_vec(),
-                    value: value[..length?].to_vec(),
-                }),
-            }
-        }
-        Ok(attributes)
+        let all = shoal_transfer::attributes::read(path)?.into_iter();
+        Ok(all.map(|(name, value)| Attribute { name, value }).collect())
     }
 }
 

@@ -8,8 +8,8 @@ use std::thread::{self, JoinHandle};
 use shoal_client::client::{Client, Upgraded};
 use shoal_client::exec::ExecRequest;
 use shoal_host::failure::{Exit, Failure};
-use shoal_images::Gate;
 use shoal_portable::{DirBuilderExt as _, OpenOptionsExt as _, symlink};
+use shoal_transfer::Gate;
 use shoal_v1::warning::Code;
 
 use crate::exec::{open, relay};
@@ -147,12 +147,26 @@ fn pack(to: impl Write, from: &Path, name: &Path) -> io::Result<()> {
     archive.finish()
 }
 
-/// Extracts the entry `name` and its children as `root`. The task controls the archive, so no link is followed.
-fn unpack(from: impl Read, name: &Path, root: &Path) -> io::Result<()> {
+/// Extracts the archive of a volume, without owners and attributes.
+pub(crate) fn unpack_volume(from: &mut dyn Read, root: &Path) -> io::Result<()> {
+    fs::create_dir_all(root)?;
+    match unpack(from, Path::new("."), root)? {
+        Some(last) if last == root => Ok(()),
+        Some(_) | None => Err(io::Error::other("the archive is incomplete")),
+    }
+}
+
+/// Extracts the entry `name` and its children as `root`, and returns the path of the last. The task controls the
+/// archive, so no link is followed.
+fn unpack(from: impl Read, name: &Path, root: &Path) -> io::Result<Option<PathBuf>> {
     let (gate, keeper) = Gate::new(from);
-    let mut archive = tar::Archive::new(gate);
+    let (mut archive, mut last) = (tar::Archive::new(gate), None);
     for entry in archive.entries()? {
         let mut entry = entry?;
+        if entry.header().entry_type().is_pax_global_extensions() {
+            keeper.shut();
+            continue;
+        }
         keeper.open();
         let path = locate(&entry.path()?, name, root)?;
         let (kind, mode) = (entry.header().entry_type(), entry.header().mode()? & 0o777);
@@ -165,7 +179,8 @@ fn unpack(from: impl Read, name: &Path, root: &Path) -> io::Result<()> {
             if existing.is_none_or(|it| !it.is_dir()) {
                 DirBuilder::new().mode(mode | 0o700).create(&path)?;
             }
-        } else if kind.is_file() || kind.is_symlink() || kind.is_hard_link() {
+        } else if kind.is_file() || kind.is_gnu_sparse() || kind.is_symlink() || kind.is_hard_link()
+        {
             // A destination such as /dev/stdout must not be replaced.
             if existing.is_some_and(|it| it.is_file() || (it.is_symlink() && path != root)) {
                 fs::remove_file(&path)?;
@@ -189,8 +204,9 @@ fn unpack(from: impl Read, name: &Path, root: &Path) -> io::Result<()> {
             );
         }
         keeper.shut();
+        last = Some(path);
     }
-    Ok(())
+    Ok(last)
 }
 
 /// The local path of an entry. It is `root` or below it, and no symbolic link leads to it.
@@ -215,6 +231,23 @@ fn locate(entry: &Path, name: &Path, root: &Path) -> io::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_archive_of_a_volume_is_unpacked_only_if_it_is_complete() {
+        let home = tempfile::tempdir().unwrap();
+        let [from, whole, cut] = ["from", "whole", "cut"].map(|it| home.path().join(it));
+        fs::create_dir_all(from.join("a")).unwrap();
+        File::create(from.join("a/sparse"))
+            .unwrap()
+            .set_len(1 << 20)
+            .unwrap();
+        let mut archive = Vec::new();
+        shoal_transfer::archive::pack(&from, &mut archive).unwrap();
+        unpack_volume(&mut &archive[..], &whole).unwrap();
+        assert_eq!(fs::read(whole.join("a/sparse")).unwrap().len(), 1 << 20);
+        archive.truncate(archive.len() - shoal_transfer::archive::TAIL_BYTES);
+        assert!(unpack_volume(&mut &archive[..], &cut).is_err());
+    }
 
     #[test]
     fn entries_stay_inside_the_destination() {

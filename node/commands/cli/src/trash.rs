@@ -10,7 +10,6 @@ use shoal_client::trash::{Entry, Listing, PATH, Reason, Restored, Target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_v1::warning::Code;
-use shoal_volumes::archive;
 
 use crate::ask;
 use crate::list::confirm;
@@ -212,6 +211,16 @@ fn restore(client: &Client, form: OutputForm, flags: &RestoreFlags) -> Result<()
     confirm(form, &to_json(&done), &text)
 }
 
+/// Fills a directory from the archive of a volume.
+pub type Unpack = fn(&mut dyn io::Read, &Path) -> io::Result<()>;
+
+static UNPACK: std::sync::OnceLock<Unpack> = std::sync::OnceLock::new();
+
+/// Replaces the default, which keeps neither owners nor extended attributes.
+pub fn unpack_with(unpack: Unpack) {
+    UNPACK.get_or_init(|| unpack);
+}
+
 /// Unpacks the archive of a route into a new or empty directory, and returns its absolute path.
 pub(crate) fn unpack(client: &Client, route: &str, to: &Path) -> Result<String, Failure> {
     let failed = |error: io::Error| {
@@ -229,7 +238,8 @@ pub(crate) fn unpack(client: &Client, route: &str, to: &Path) -> Result<String, 
         return Err(Failure::new(Exit::Failed, why, hint));
     }
     let mut stream = client.stream(route)?;
-    archive::unpack(BufReader::new(&mut stream), &directory).map_err(|error| Failure {
+    let unpack = *UNPACK.get_or_init(|| crate::copy::unpack_volume);
+    unpack(&mut BufReader::new(&mut stream), &directory).map_err(|error| Failure {
         hint: "the copy is incomplete; empty the directory and try again".to_owned(),
         ..failed(error)
     })?;

@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, BufReader, Read, Seek as _};
 use std::path::{Path, PathBuf};
 
-use crate::Gate;
 use flate2::read::MultiGzDecoder;
+use shoal_transfer::Gate;
 use tar::EntryType;
 use zip::{CompressionMethod, ZipArchive};
 

@@ -30,14 +30,14 @@ fn a_bundle_keeps_its_files_and_serves_only_its_name() {
     symlink(".wh.page", local.join("link")).unwrap();
     chown(local.join("link"), Some(12), Some(34)).unwrap();
     let mut layer = Vec::new();
-    bundle::pack(&local, &mut layer).unwrap();
+    shoal_transfer::bundle::pack(&local, &mut layer).unwrap();
     let (mount, cancel) = (loaded(&images, &layer), Cancel::default());
     File::open(local.join("link"))
         .unwrap()
         .set_modified(SystemTime::UNIX_EPOCH)
         .unwrap();
     assert_eq!(
-        bundle::identify(&mount.name, &local).unwrap().to_string(),
+        shoal_transfer::bundle::identify(&mount.name, &local).unwrap(),
         *mount.id
     );
 

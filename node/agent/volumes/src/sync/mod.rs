@@ -1,14 +1,12 @@
 //! Writes local edits into a volume while tasks use it. Those tasks are not trusted, so no link is ever followed.
 //!
-//! In the stream, each entry is a line of JSON followed by its contents, and an empty line marks the end.
+//! [`shoal_transfer::sync`] has the format of the stream.
 
-mod scan;
 #[cfg(test)]
 mod tests;
 
 use std::fs::{self, File, Metadata, Permissions};
-use std::io::{self, BufRead as _, BufReader, Read, Seek as _, Write};
-use std::os::unix::ffi::OsStringExt as _;
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
 use std::os::unix::fs::{
     MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown, lchown, symlink,
 };
@@ -16,12 +14,10 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
-use serde::{Deserialize, Serialize};
 use shoal_client::limits::SYNC_BYTES;
-use shoal_client::sync::{Fingerprint, Found, Listing};
-use xxhash_rust::xxh3::Xxh3;
+use shoal_client::sync::{Fingerprint, Found};
+use shoal_transfer::sync::{Edit, hash};
 
-pub use self::scan::Scan;
 use crate::limits::{COPY_DEPTH, COPY_PATH_BYTES, SYNC_HEADER_BYTES};
 use crate::tree::{as_path, if_present, path_of};
 
@@ -29,57 +25,6 @@ use crate::tree::{as_path, if_present, path_of};
 const GENERATION: &str = "user.shoal.generation";
 /// The name of a file until it is complete.
 const PARTIAL: &str = ".shoal-partial";
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Edit {
-    path: String,
-    /// The fingerprint that the volume's file must still have.
-    old: Fingerprint,
-    new: Fingerprint,
-    owner: (u32, u32),
-    mode: u32,
-    /// The target of a symbolic link.
-    target: Option<Vec<u8>>,
-    size: u64,
-}
-
-/// Writes the stream for the paths in `old`, from a directory whose scan gave `new`.
-///
-/// # Errors
-/// A file cannot be read, or `out` cannot be written.
-pub fn send(root: &Path, old: &Listing, new: &Listing, mut out: impl Write) -> io::Result<()> {
-    for (name, old) in old {
-        let new = new.get(name).copied().unwrap_or(Fingerprint::MISSING);
-        let path = root.join(if new == Fingerprint::MISSING {
-            "."
-        } else {
-            name
-        });
-        let metadata = fs::symlink_metadata(&path)?;
-        let target = metadata
-            .is_symlink()
-            .then(|| fs::read_link(&path))
-            .transpose()?;
-        let edit = Edit {
-            path: name.clone(),
-            old: *old,
-            new,
-            owner: (metadata.uid(), metadata.gid()),
-            mode: metadata.mode(),
-            target: target.map(|it| it.into_os_string().into_vec()),
-            size: if metadata.is_file() {
-                metadata.len()
-            } else {
-                0
-            },
-        };
-        writeln!(out, "{}", serde_json::to_string(&edit)?)?;
-        if metadata.is_file() {
-            io::copy(&mut File::open(path)?.take(edit.size), &mut out)?;
-        }
-    }
-    writeln!(out)
-}
 
 /// The state of the paths in a JSON list.
 ///
@@ -124,10 +69,9 @@ pub fn receive(volume: &Path, generation: u64, stream: impl Read) -> io::Result<
         }
         let edit: Edit = serde_json::from_str(&line)
             .map_err(|_| invalid("the stream of files is incomplete or malformed"))?;
-        edit.apply(volume, (&mut stream).take(edit.size.min(SYNC_BYTES)))
-            .map_err(|error| {
-                io::Error::new(error.kind(), format!("cannot write {}: {error}", edit.path))
-            })?;
+        apply(&edit, volume, (&mut stream).take(edit.size.min(SYNC_BYTES))).map_err(|error| {
+            io::Error::new(error.kind(), format!("cannot write {}: {error}", edit.path))
+        })?;
     }
     match rustix::fs::fsetxattr(
         &root,
@@ -140,66 +84,64 @@ pub fn receive(volume: &Path, generation: u64, stream: impl Read) -> io::Result<
     }
 }
 
-impl Edit {
-    fn apply(&self, volume: &Path, mut contents: impl Read) -> io::Result<()> {
-        let (directory, name) = parent(volume, &self.path, Some(self.owner))?;
-        let [path, partial] = [name, PARTIAL].map(|it| path_of(&directory).join(it));
-        // A new leader sends the stream again.
-        if fingerprint(&path)? == self.new {
-            return io::copy(&mut contents, &mut io::sink()).map(drop);
-        }
-        let check = || match fingerprint(&path)?.has_contents_of(self.old) {
-            true => Ok(()),
-            false => Err(invalid("a task has just changed it")),
-        };
-        if [Fingerprint::MISSING, Fingerprint::DIRECTORY].contains(&self.new) {
-            check()?;
-            if_present(fs::remove_file(&path))?;
-            if self.new == Fingerprint::DIRECTORY {
-                fs::create_dir(&path)?;
-                set_access(&open_directory(&path)?, self.owner, self.mode)?;
-            }
-        } else {
-            if_present(fs::remove_file(&partial))?;
-            let earlier = fs::symlink_metadata(&path).ok().filter(Metadata::is_file);
-            self.create(&partial, earlier.as_ref(), contents)
-                .and_then(|()| check())
-                .and_then(|()| fs::rename(&partial, &path))
-                .inspect_err(|_| drop(fs::remove_file(&partial)))?;
-        }
-        directory.sync_all()
+fn apply(edit: &Edit, volume: &Path, mut contents: impl Read) -> io::Result<()> {
+    let (directory, name) = parent(volume, &edit.path, Some(edit.owner))?;
+    let [path, partial] = [name, PARTIAL].map(|it| path_of(&directory).join(it));
+    // A new leader sends the stream again.
+    if fingerprint(&path)? == edit.new {
+        return io::copy(&mut contents, &mut io::sink()).map(drop);
     }
+    let check = || match fingerprint(&path)?.has_contents_of(edit.old) {
+        true => Ok(()),
+        false => Err(invalid("a task has just changed it")),
+    };
+    if [Fingerprint::MISSING, Fingerprint::DIRECTORY].contains(&edit.new) {
+        check()?;
+        if_present(fs::remove_file(&path))?;
+        if edit.new == Fingerprint::DIRECTORY {
+            fs::create_dir(&path)?;
+            set_access(&open_directory(&path)?, edit.owner, edit.mode)?;
+        }
+    } else {
+        if_present(fs::remove_file(&partial))?;
+        let earlier = fs::symlink_metadata(&path).ok().filter(Metadata::is_file);
+        create(edit, &partial, earlier.as_ref(), contents)
+            .and_then(|()| check())
+            .and_then(|()| fs::rename(&partial, &path))
+            .inspect_err(|_| drop(fs::remove_file(&partial)))?;
+    }
+    directory.sync_all()
+}
 
-    /// Like an edit in place, it keeps the owner and the permissions that an entrypoint gave the `earlier` file.
-    fn create(
-        &self,
-        path: &Path,
-        earlier: Option<&Metadata>,
-        mut contents: impl Read,
-    ) -> io::Result<()> {
-        let owner = earlier.map_or(self.owner, |it| (it.uid(), it.gid()));
-        if let Some(target) = &self.target {
-            symlink(as_path(target), path)?;
-            let (uid, gid) = settable(owner);
-            return lchown(path, uid, gid);
-        }
-        let mut file = File::options()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
-        io::copy(&mut contents, &mut file)?;
-        file.rewind()?;
-        if hash(b'f', &file, self.mode)? != self.new {
-            return Err(invalid("it changed during the upload"));
-        }
-        let mode = earlier
-            .map(Metadata::mode)
-            .filter(|it| (it ^ self.mode) & 0o100 == 0);
-        set_access(&file, owner, mode.unwrap_or(self.mode))?;
-        file.sync_all()
+/// Like an edit in place, it keeps the owner and the permissions that an entrypoint gave the `earlier` file.
+fn create(
+    edit: &Edit,
+    path: &Path,
+    earlier: Option<&Metadata>,
+    mut contents: impl Read,
+) -> io::Result<()> {
+    let owner = earlier.map_or(edit.owner, |it| (it.uid(), it.gid()));
+    if let Some(target) = &edit.target {
+        symlink(as_path(target), path)?;
+        let (uid, gid) = settable(owner);
+        return lchown(path, uid, gid);
     }
+    let mut file = File::options()
+        .read(true)
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(path)?;
+    io::copy(&mut contents, &mut file)?;
+    file.rewind()?;
+    if hash(b'f', &file, edit.mode)? != edit.new {
+        return Err(invalid("it changed during the upload"));
+    }
+    let mode = earlier
+        .map(Metadata::mode)
+        .filter(|it| (it ^ edit.mode) & 0o100 == 0);
+    set_access(&file, owner, mode.unwrap_or(edit.mode))?;
+    file.sync_all()
 }
 
 /// Only root can keep owners.
@@ -267,17 +209,6 @@ fn fingerprint(path: &Path) -> io::Result<Fingerprint> {
         ),
         _ => Ok(Fingerprint::OTHER),
     }
-}
-
-fn hash(kind: u8, mut contents: impl Read, mode: u32) -> io::Result<Fingerprint> {
-    let (mut sum, mut block) = (Xxh3::new(), [0; 16 * 1024]);
-    sum.update(&[kind]);
-    while let length @ 1.. = contents.read(&mut block)? {
-        sum.update(&block[..length]);
-    }
-    Ok(Fingerprint(
-        ((sum.digest() >> 12) << 1) | u64::from(mode & 0o100 != 0),
-    ))
 }
 
 fn invalid(why: &str) -> io::Error {

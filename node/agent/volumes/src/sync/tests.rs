@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use shoal_transfer::sync::{Scan, send};
 use tempfile::TempDir;
 
 use super::*;

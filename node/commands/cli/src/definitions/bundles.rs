@@ -11,11 +11,7 @@ static IDS: Mutex<BTreeMap<(PathBuf, String), Id>> = Mutex::new(BTreeMap::new())
 
 /// The id of a local path as the bundle with this name.
 pub(super) fn identify(path: &Path, name: &str) -> Id {
-    let hash = || {
-        shoal_images::bundle::identify(name, path)
-            .map(String::from)
-            .map_err(|it| it.to_string())
-    };
+    let hash = || shoal_transfer::bundle::identify(name, path).map_err(|it| it.to_string());
     let mut ids = IDS.lock().unwrap_or_else(PoisonError::into_inner);
     ids.entry((path.to_owned(), name.to_owned()))
         .or_insert_with(hash)

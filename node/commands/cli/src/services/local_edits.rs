@@ -10,11 +10,11 @@ use shoal_client::secrets::SecretValue;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
 use shoal_spec::limits::EDITED_FILES_BYTES;
+use shoal_transfer::sync::{self, Scan};
 use shoal_v1::images::{self, ImageList};
 use shoal_v1::project_operations::EditedFiles;
 use shoal_v1::volumes::{CompareFiles, FileComparison, FilesWritten, PATH};
 use shoal_v1::warning::Code;
-use shoal_volumes::sync::{self, Scan};
 
 use super::local_data;
 use crate::definitions::Definition;
@@ -199,7 +199,7 @@ fn send_bundle(client: &Client, reference: &str, path: &Path) -> Result<(), Fail
     let route = format!("{}/load?bundle={}", images::PATH, encode(name));
     // A refusal during the upload could be lost with the connection.
     client.send("PUT", &format!("{route}&dry_run=true"), None)?;
-    let stored: ImageList = upload(client, &route, path, shoal_images::bundle::pack)?;
+    let stored: ImageList = upload(client, &route, path, shoal_transfer::bundle::pack)?;
     if stored.images.iter().all(|it| it.reference != reference) {
         let why = format!(
             "{} changed during its upload, so nothing was deployed",

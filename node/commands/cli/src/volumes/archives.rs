@@ -9,8 +9,8 @@ use serde::Serialize;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_portable::OpenOptionsExt as _;
+use shoal_transfer::archive;
 use shoal_v1::volumes::VolumeImport;
-use shoal_volumes::archive;
 
 use super::{Selection, bytes, route};
 use crate::list::confirm;

@@ -1,12 +1,12 @@
 //! Lists the entries of a local directory whose edits can be sent. Replacing some files of a database would corrupt it.
 
-use std::path::Path;
+use std::path::{MAIN_SEPARATOR, Path};
 use std::{fs, io};
 
 use shoal_client::limits::{SYNC_BYTES, SYNC_ENTRIES, SYNC_PATH_BYTES};
 use shoal_client::sync::Listing;
 
-use super::fingerprint;
+use super::fingerprint::of_local;
 
 /// A directory that has one of these paths belongs to a database server.
 const DATABASE_MARKERS: &str = "PG_VERSION ibdata1 aria_log_control mysql.ibd WiredTiger dump.rdb appendonly.aof appendonlydir member/wal CURRENT KEYREGISTRY chunks_head influxd.bolt node.lock meta.properties commitlog mnesia preprocessed_configs master.mdf _dbs.couch";
@@ -53,7 +53,7 @@ impl Scan {
                     "beyond the {} GiB that are compared",
                     SYNC_BYTES >> 30
                 )),
-                false => fingerprint(&root.join(&name)).map_err(unreadable),
+                false => of_local(&root.join(&name)).map_err(unreadable),
             };
             match found {
                 Ok(found) => _ = scan.files.insert(name, found),
@@ -85,9 +85,10 @@ fn visit(root: &Path, name: &str, next: &mut Vec<String>) -> Result<u64, String>
         it if it.is_dir() => {
             for entry in fs::read_dir(&path).map_err(unreadable)? {
                 let child = entry.map_err(unreadable)?.file_name();
-                next.extend(
-                    (child != ".git").then(|| Path::new(name).join(child).display().to_string()),
-                );
+                if child != ".git" {
+                    let path = Path::new(name).join(child);
+                    next.push(path.to_string_lossy().replace(MAIN_SEPARATOR, "/"));
+                }
             }
             Ok(0)
         }
