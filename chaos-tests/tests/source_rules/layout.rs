@@ -105,7 +105,8 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("cli", "transfer v1"),
     ("experiment", "chaos cli"),
     ("bench", "cli serve-core"),
-    ("setup", "cli config security"),
+    ("repair", "cli"),
+    ("setup", "config repair security"),
     (
         "node",
         "bench console dataplane experiment floating serve-chaos serve-edge serve-kv serve-marathon serve-mesos serve-serf setup",

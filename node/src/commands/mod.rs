@@ -31,12 +31,13 @@ use shoal_auth::credentials::Credential;
 use shoal_cli::agents::undrain;
 use shoal_cli::output::{self, say};
 use shoal_cli::{
-    agents, backup, context, dashboards, events, frameworks, inspect, jobs, keyring, list,
-    maintenance, members, quorum, resources, restore, roles, run, services, upgrade,
+    agents, backup, context, dashboards, events, frameworks, jobs, keyring, list, maintenance,
+    members, quorum, resources, roles, run, services, upgrade,
 };
 use shoal_client::client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::telemetry::log::{self, LogFilter, LogFormat};
+use shoal_repair::{inspect, recover, reset, restore};
 
 use crate::dev::flags::DevFlags;
 use tree::{Command, Flags, KeeperFlags};
@@ -158,9 +159,9 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Upgrade { command } => upgrade::run(&client()?, form, command),
         Command::Version => version::run(form),
         Command::Restore(flags) => restore::run(form, flags),
-        Command::Reset(data) => shoal_cli::reset::run(form, data.path()),
+        Command::Reset(data) => reset::run(form, data.path()),
         Command::Inspect(flags) => inspect::run(form, flags),
-        Command::Quorum { command } => quorum::run(target, form, command),
+        Command::Quorum { command } => on_quorum(target, form, command),
         Command::Keyring { command } => return keyring::run(target, form, command),
         Command::Roles => roles::roles(&client()?, form),
         Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
@@ -182,6 +183,22 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Events(flags) => events::events(&client()?, form, flags),
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn on_quorum(
+    target: &shoal_client::target::Target,
+    form: output::OutputForm,
+    command: &shoal_cli::flags::QuorumCommand,
+) -> Result<(), Failure> {
+    use shoal_cli::flags::QuorumCommand::{Recover, Reset};
+    match command {
+        Recover {
+            data,
+            yes_i_lose_data,
+        } => recover::run(form, data.path(), *yes_i_lose_data),
+        Reset { data } => reset::master(form, data.path()),
+        other => quorum::run(target, form, other),
+    }
 }
 
 /// Logs at `level`, unless the variables of a node say otherwise.

@@ -49,6 +49,12 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// The client-only binary cannot run this command.
+    pub fn needs_node(command: &str) -> Failure {
+        let why = format!("`shoal {command}` needs a node, and this binary is only a client");
+        Failure::new(Exit::Usage, why, "run it on a Linux node")
+    }
+
     /// A failure with a hint, and with the general code of its exit code.
     pub fn new(exit: Exit, error: impl Into<String>, hint: impl Into<String>) -> Failure {
         let code = match exit {

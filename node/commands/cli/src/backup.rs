@@ -5,8 +5,9 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use serde_json::json;
+use shoal_backup::Backup;
 use shoal_client::client::Client;
-use shoal_disk::{Backup, create_private};
+use shoal_durable::create_private;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::{Progress, Sign};
 use shoal_master::State;
@@ -15,7 +16,6 @@ use shoal_v1::warning::Code;
 
 use crate::flags::BackupFlags;
 use crate::list::confirm;
-use crate::offline::failed;
 use crate::output::{ColumnOf, OutputForm, calendar, note, print_rows, printable, say};
 use crate::response::read;
 
@@ -112,6 +112,10 @@ pub fn store(client: &Client, file: &Path) -> Result<Backup, Failure> {
     Ok(backup)
 }
 
+fn failed(error: &dyn std::fmt::Display) -> Failure {
+    Failure::new(Exit::Failed, error.to_string(), "")
+}
+
 fn folder_of(file: &Path) -> &Path {
     match file.parent() {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
@@ -159,7 +163,7 @@ fn check(partial: &Path) -> Result<Backup, Failure> {
 #[cfg(test)]
 mod tests {
     use shoal_api::{ClusterId, FormatLevel, Incarnation, Index, RaftId, Term, Timestamp};
-    use shoal_disk::{BackupBytes, BackupHeader};
+    use shoal_backup::{BackupBytes, BackupHeader};
     use shoal_ledger::snapshot::{SectionId, Writer};
     use shoal_ledger::{ModuleNumber, StateHash, TableNumber};
     use shoal_quorum::Membership;

@@ -1,4 +1,4 @@
-//! The commands that call the HTTP API or read the files of a stopped node.
+//! The commands that call the HTTP API.
 
 // `eprintln!` panics when standard error is closed.
 #![warn(clippy::print_stderr)]
@@ -29,7 +29,6 @@ pub mod images;
 pub mod import;
 pub mod ingress;
 pub mod inside_flags;
-pub mod inspect;
 pub mod job_run;
 pub mod job_show;
 
@@ -51,7 +50,6 @@ pub mod members_flags;
 mod named_volumes;
 pub mod names;
 pub mod networks;
-pub mod offline;
 mod offsite;
 mod one_off;
 pub mod output;
@@ -60,13 +58,10 @@ mod placement;
 pub mod port_forward;
 pub mod quorum;
 pub mod rebalance;
-pub mod recover;
 
-pub mod reset;
 pub mod resource_flags;
 pub mod resources;
 pub mod response;
-pub mod restore;
 pub mod review;
 pub mod roles;
 pub mod run;

@@ -1,24 +1,18 @@
 //! `shoal quorum`: who votes, and what an operator does about it.
 
-use std::path::Path;
-
 use serde_json::Value;
 use shoal_client::client::Client;
 use shoal_client::limits::CLIENT_LOOK;
 use shoal_client::target::Target;
-use shoal_disk::DataDirectory;
-use shoal_disk::Minted;
 use shoal_host::address::parse_host_port;
-use shoal_host::entropy;
 use shoal_host::failure::{Exit, Failure};
-use shoal_host::progress::during;
 use shoal_v1::quorum::{Quorum, QuorumChange, QuorumChanged, QuorumMaster};
 
+use crate::ask;
 use crate::flags::QuorumCommand;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable};
 use crate::response::{read, to_json};
-use crate::{ask, recover};
 
 const COLUMNS: [ColumnOf<QuorumMaster>; 8] = [
     ColumnOf::new("RAFT ID", |row| row.raft_id.clone()),
@@ -33,7 +27,7 @@ const COLUMNS: [ColumnOf<QuorumMaster>; 8] = [
     ColumnOf::new("HAS LOG TO", |row| optional(row.matched)),
 ];
 
-/// `shoal quorum`.
+/// `shoal quorum`. The node's binary runs `recover` and `reset` itself.
 ///
 /// # Errors
 /// What the API says.
@@ -51,11 +45,8 @@ pub fn run(target: &Target, form: OutputForm, command: &QuorumCommand) -> Result
             let document = change("promote", Some(master))?;
             confirm(form, &document, &format!("{master} is now a voter\n"))
         }
-        QuorumCommand::Recover {
-            data,
-            yes_i_lose_data,
-        } => recover::run(form, data.path(), *yes_i_lose_data),
-        QuorumCommand::Reset { data } => reset(form, data.path()),
+        QuorumCommand::Recover { .. } => Err(Failure::needs_node("quorum recover")),
+        QuorumCommand::Reset { .. } => Err(Failure::needs_node("quorum reset")),
         QuorumCommand::Remove { yes, master } => {
             if !yes {
                 confirmed(&client()?, master)?;
@@ -131,20 +122,6 @@ fn confirmed(client: &Client, master: &str) -> Result<(), Failure> {
     let what = printable(&what);
     let question = format!("Remove master {what}? If you confirm, {follows}. Type yes: ");
     ask::ask(&question, "yes")
-}
-
-fn reset(form: OutputForm, data: &Path) -> Result<(), Failure> {
-    let reset = during("reset: moving the ledger aside", || {
-        DataDirectory::reset_master(data, Minted::from_entropy(entropy::draw))
-    });
-    let aside = reset.map_err(|error| Failure::new(Exit::Failed, error.to_string(), ""))?;
-    let aside = aside.map(|aside| aside.display().to_string());
-    let kept = aside.as_deref().map_or(String::new(), |aside| {
-        format!("; its old ledger is in {aside}")
-    });
-    let document = serde_json::json!({ "data": data.display().to_string(), "aside": aside });
-    let line = format!("{} will start as a new master{kept}\n", data.display());
-    confirm(form, &document, &line)
 }
 
 #[cfg(test)]

@@ -8,7 +8,6 @@ use clap::Args;
 use serde::Serialize;
 use shoal_api::{HostPort, Timestamp};
 use shoal_cli::list::confirm;
-use shoal_cli::offline::{ago, contents, failed, finalize_note};
 use shoal_cli::output::{OutputForm, calendar, printable, warn};
 use shoal_host::address::parse_host_port;
 use shoal_host::failure::{Exit, Failure};
@@ -21,6 +20,7 @@ use shoal_pki::certificate::to_seconds;
 use shoal_pki::founding::Founding;
 use shoal_pki::records::{ApiTokenRecord, JoinTokenRecord, NodeRecord};
 use shoal_pki::{Authority, Bundle, ClusterKey, TrustStore};
+use shoal_repair::offline::{ago, contents, failed, finalize_note};
 use shoal_v1::warning::Code;
 
 use crate::files::{self, cannot, pki_failure};
@@ -253,7 +253,7 @@ fn install(
 ) -> Result<TrustStore, Failure> {
     let data = plan.node.data.clone();
     files::create_directory(&data, 0o751)?;
-    let state = shoal_cli::restore::write_directory(backup, &data, |_| Ok(()))?.state;
+    let state = shoal_repair::restore::write_directory(backup, &data, |_| Ok(()))?.state;
     let node = plan.prepare()?;
     let (now, base) = (
         clock::calendar(),

@@ -104,9 +104,10 @@ const TAG_FILES: [&str; 2] = [
 ];
 
 /// The crates whose types are written only as JSON or TOML. Their structs may gain fields, as the API's responses may.
-const TEXT_CRATES: [&str; 14] = [
+const TEXT_CRATES: [&str; 15] = [
     "node/commands/cli/",
     "node/commands/experiment/",
+    "node/commands/repair/",
     "node/commands/setup/",
     "node/formats/spec/",
     "node/net/client/",

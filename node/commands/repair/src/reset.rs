@@ -3,11 +3,10 @@
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-use shoal_disk::DataDirectory;
+use shoal_cli::list::confirm;
+use shoal_cli::output::OutputForm;
+use shoal_disk::{DataDirectory, Minted};
 use shoal_host::failure::{Exit, Failure};
-
-use crate::list::confirm;
-use crate::output::OutputForm;
 
 /// Moves the identity and the data of the node aside.
 ///
@@ -30,4 +29,22 @@ pub fn run(form: OutputForm, data: &Path) -> Result<(), Failure> {
 fn has_keeper(data: &Path) -> bool {
     let lock = File::open(DataDirectory::agent_of(data).join("keeper/keeper.lock"));
     lock.is_ok_and(|lock| matches!(lock.try_lock(), Err(TryLockError::WouldBlock)))
+}
+
+/// `shoal quorum reset`.
+///
+/// # Errors
+/// The node is running, or its directory cannot be changed.
+pub fn master(form: OutputForm, data: &Path) -> Result<(), Failure> {
+    let reset = shoal_host::progress::during("reset: moving the ledger aside", || {
+        DataDirectory::reset_master(data, Minted::from_entropy(shoal_host::entropy::draw))
+    });
+    let aside = reset.map_err(|error| Failure::new(Exit::Failed, error.to_string(), ""))?;
+    let aside = aside.map(|aside| aside.display().to_string());
+    let kept = aside.as_deref().map_or(String::new(), |aside| {
+        format!("; its old ledger is in {aside}")
+    });
+    let document = serde_json::json!({ "data": data.display().to_string(), "aside": aside });
+    let line = format!("{} will start as a new master{kept}\n", data.display());
+    confirm(form, &document, &line)
 }

@@ -4,6 +4,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use shoal_api::{ClusterId, Feature, Incarnation, Timestamp};
+use shoal_cli::output::say;
+use shoal_cli::response::read;
 use shoal_client::client::Client;
 use shoal_client::target::Target;
 use shoal_disk::{DataDirectory, recover};
@@ -14,9 +16,6 @@ use shoal_master::State;
 use shoal_master::incarnation::{self, Replayed};
 use shoal_quorum::Recovered;
 use shoal_v1::quorum::Quorum;
-
-use crate::output::say;
-use crate::response::read;
 
 /// A stopped master's data directory, held so that the node cannot start meanwhile.
 #[derive(Debug)]

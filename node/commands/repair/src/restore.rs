@@ -7,6 +7,9 @@ use std::path::Path;
 
 use serde_json::json;
 use shoal_api::Index;
+use shoal_cli::flags::RestoreFlags;
+use shoal_cli::list::confirm;
+use shoal_cli::output::{OutputForm, say, warn};
 use shoal_disk::Minted;
 use shoal_disk::{Backup, BackupHeader, DataDirectory, SnapshotFile, System, append, recover};
 use shoal_host::clock;
@@ -20,10 +23,7 @@ use shoal_pki::Authority;
 use shoal_quorum::{Batch, EntryKind, HardState, LogEntry, Membership};
 use shoal_v1::warning::Code;
 
-use crate::flags::RestoreFlags;
-use crate::list::confirm;
 use crate::offline::{Life, ago, contents, failed, finalize_note, refuse_living, settle};
-use crate::output::{OutputForm, say, warn};
 
 /// Restores.
 ///

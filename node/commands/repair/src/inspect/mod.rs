@@ -10,14 +10,14 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use shoal_cli::flags::InspectFlags;
+use shoal_cli::output::{OutputForm, print_json, print_text};
 use shoal_disk::inspect::{self, Kind};
 use shoal_disk::{DataDirectory, recover};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 
-use crate::flags::InspectFlags;
 use crate::offline::failed;
-use crate::output::{OutputForm, print_json, print_text};
 use entries::Wanted;
 
 /// How often a log that its node writes is read again before what is missing counts as damage.

@@ -9,15 +9,15 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use shoal_api::Incarnation;
+use shoal_cli::list::confirm;
+use shoal_cli::output::{OutputForm, say};
 use shoal_disk::append;
 use shoal_host::clock;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::progress::during;
 use shoal_master::{Identity, MasterInfo, incarnation};
 
-use crate::list::confirm;
 use crate::offline::{Asked, AtRest, Life, ago, contents, failed, refuse_living, settle};
-use crate::output::{OutputForm, say};
 
 /// Everything that the operator is to know before it is done.
 struct Plan {
