@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use shoal_cli::join_tokens::TokenCommand;
 use shoal_cli::lifecycle::{self, LifecycleCommand};
 use shoal_cli::output::OutputForm;
 use shoal_client::client::Client;
@@ -10,7 +11,6 @@ use shoal_host::failure::Failure;
 use shoal_setup::flags::SetupFlags;
 use shoal_setup::join::JoinFlags;
 use shoal_setup::restore::RestoreFlags;
-use shoal_setup::token::TokenCommand;
 
 /// The subcommands of `shoal cluster`.
 #[derive(Debug, Subcommand)]
@@ -48,7 +48,9 @@ pub fn run(
     match command {
         ClusterCommand::Init(flags) => shoal_setup::init::run(form, flags)?,
         ClusterCommand::Join(flags) => shoal_setup::join::run(form, flags)?,
-        ClusterCommand::Token { command } => shoal_setup::token::run(&client()?, form, command)?,
+        ClusterCommand::Token { command } => {
+            shoal_cli::join_tokens::run(&client()?, form, command)?
+        }
         ClusterCommand::Backups => shoal_cli::backup::scheduled(&client()?, form)?,
         ClusterCommand::Restore(flags) => shoal_setup::restore::run(form, flags)?,
         ClusterCommand::AdminToken(flags) => shoal_setup::admin_token::run(form, flags)?,

@@ -55,7 +55,7 @@ pub fn main() -> ExitCode {
     match outcome {
         Ok(code) => code,
         Err(failure) => {
-            say(shoal_setup::redact(&format!("shoal: {failure}")));
+            say(shoal_auth::join_token::redact(&format!("shoal: {failure}")));
             ExitCode::from(failure.exit.code())
         }
     }
@@ -79,7 +79,9 @@ fn matches(mut typed: Vec<OsString>) -> ArgMatches {
         let words = typed
             .iter()
             .map(|word| output::escaped(&word.to_string_lossy()));
-        let words: Vec<String> = words.map(|word| shoal_setup::redact(&word)).collect();
+        let words: Vec<String> = words
+            .map(|word| shoal_auth::join_token::redact(&word))
+            .collect();
         // clap's `help` command takes no flags.
         if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
             && error.kind() == ErrorKind::InvalidSubcommand

@@ -2,12 +2,12 @@
 
 use prost::Message as _;
 use shoal_api::{HostPort, NodeId, Timestamp};
+use shoal_auth::join_token::{JoinToken, redact};
 use shoal_ledger::records::{Records, Transaction};
 use shoal_pki::records::JoinTokenRecord;
 use shoal_pki::token::Token;
 use shoal_security::enroll::admission::admit;
 use shoal_security::enroll::message::{Application, Challenge, Request};
-use shoal_security::join_token::{JoinToken, redact};
 
 use super::PLAIN;
 use crate::target::{Target, Verdict};
@@ -78,7 +78,7 @@ fn token_cluster(input: &[u8]) -> bool {
 fn parses_back(token: &JoinToken) -> bool {
     let text = token.text();
     // `from_parts` has no limit on the size.
-    if text.len() <= shoal_security::limits::JOIN_TOKEN_BYTES {
+    if text.len() <= shoal_auth::limits::JOIN_TOKEN_BYTES {
         assert_eq!(JoinToken::parse(&text).map(|it| it.text()), Ok(text));
     }
     true

@@ -87,7 +87,7 @@ fn refuse_bad_tokens(hosts: &SecureCluster, used: &str, for_agents: &str) {
     let brief = brief.unwrap();
     refused(&[used], "no uses left");
     refused(&[for_agents, "--roles=master"], "not master");
-    let mut forged = shoal_security::join_token::JoinToken::parse(for_agents).unwrap();
+    let mut forged = shoal_auth::join_token::JoinToken::parse(for_agents).unwrap();
     let guess = shoal_pki::token::Token::from_parts(forged.credential.id(), &"0".repeat(32));
     forged.credential = guess.unwrap();
     refused(&[&forged.text()], "join token");

@@ -33,6 +33,7 @@ pub mod job_run;
 pub mod job_show;
 
 pub mod jobs;
+pub mod join_tokens;
 pub mod keyring;
 pub mod kv;
 pub mod lanes;

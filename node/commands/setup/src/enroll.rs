@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use shoal_api::{ClusterId, HostPort};
+use shoal_auth::join_token::JoinToken;
 use shoal_cli::output::say;
 use shoal_host::failure::{Exit, Failure};
 use shoal_peer::{DialError, HandshakeError, Proxy};
@@ -10,7 +11,6 @@ use shoal_pki::{NodeKey, TrustStore};
 use shoal_security::enroll::message::{
     Application, Challenge, Grant, Hello, Outcome, Request, Response,
 };
-use shoal_security::join_token::JoinToken;
 
 use crate::files::pki_failure;
 use crate::limits;

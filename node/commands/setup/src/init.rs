@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use prost::Message;
 use shoal_api::FormatLevel;
+use shoal_auth::join_token::{JoinToken, Terms, is_expired};
 use shoal_cli::output::OutputForm;
 use shoal_client::client::Client;
 use shoal_host::clock;
@@ -13,7 +14,6 @@ use shoal_pki::founding::Founding;
 use shoal_pki::records::{JoinTokenRecord, NodeRecord};
 use shoal_pki::token::Token;
 use shoal_pki::{ClusterKey, PkiError, TrustStore};
-use shoal_security::join_token::{JoinToken, Terms, is_expired};
 use shoal_v1::join_tokens::{CreatedJoinToken, JoinTokenInfo, LIST_PATH};
 
 use crate::files::{self, cannot, pki_failure};

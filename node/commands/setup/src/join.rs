@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use shoal_api::{HostPort, NodeId};
+use shoal_auth::join_token::JoinToken;
 use shoal_cli::output::{OutputForm, warn};
 use shoal_config::key::node_name;
 use shoal_config::node::resolve;
@@ -14,7 +15,6 @@ use shoal_host::failure::{Exit, Failure};
 use shoal_host::text;
 use shoal_pki::{CertificateInfo, ClusterKey, TrustStore};
 use shoal_security::enroll::message::{Application, Grant};
-use shoal_security::join_token::JoinToken;
 use shoal_v1::warning::Code;
 
 use crate::enroll::{Enrollment, Rejection};

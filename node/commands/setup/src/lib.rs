@@ -1,4 +1,4 @@
-//! Sets a machine up as a node of a TLS cluster: `shoal cluster init`, `join` and `token`.
+//! Sets a machine up as a node of a TLS cluster: `shoal cluster init`, `join` and `restore`.
 //!
 //! A [`plan::Plan`] inspects the machine and writes nothing. Each command then writes its files in an order that lets
 //! a second run finish an interrupted one, and [`launch`] starts the node.
@@ -25,6 +25,3 @@ pub mod restore;
 mod systemd;
 #[cfg(test)]
 mod tests;
-pub mod token;
-
-pub use shoal_security::join_token::redact;

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
+use shoal_cli::join_tokens::{MEMBER_NOTICE, describe};
 use shoal_cli::list::confirm;
 use shoal_cli::output::OutputForm;
 use shoal_host::failure::Failure;
@@ -12,7 +13,6 @@ use shoal_v1::join_tokens::{CreatedJoinToken, role_names};
 
 use crate::launch::Launch;
 use crate::plan::{Plan, Stage};
-use crate::token::{MEMBER_NOTICE, describe};
 
 /// The roles of a node in a report. A plain member has none.
 pub(crate) fn listed_roles(roles: NodeRoles) -> Vec<String> {

@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use shoal_api::{ClusterId, FormatLevel, Name};
+use shoal_auth::join_token::JoinToken;
 use shoal_config::bind::Bind;
 use shoal_disk::DataDirectory;
 use shoal_host::roles::NodeRole;
 use shoal_pki::records::NodeRecord;
 use shoal_pki::{Authority, TrustStore};
 use shoal_security::enroll::message::Grant;
-use shoal_security::join_token::JoinToken;
 use tempfile::TempDir;
 
 use crate::flags::SetupFlags;

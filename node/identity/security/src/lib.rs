@@ -7,7 +7,6 @@
 pub mod damage;
 pub mod enroll;
 pub mod eviction;
-pub mod join_token;
 pub mod leader;
 pub mod limits;
 pub mod master;

@@ -4,20 +4,6 @@ use std::time::Duration;
 
 use shoal_controllers::limits::CA_ROTATION_AGE;
 
-/// How long a join token for masters is valid by default.
-pub const MASTER_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
-/// How many masters can join with one token by default.
-pub const MASTER_TOKEN_USES: u32 = 2;
-/// How long a join token for agents is valid by default.
-pub const AGENT_TOKEN_LIFETIME: Duration = Duration::from_hours(24);
-/// How long a join token can be valid.
-pub const JOIN_TOKEN_LIFETIME: Duration = Duration::from_hours(365 * 24);
-/// Join tokens that have not expired. More: refused.
-pub const JOIN_TOKENS: usize = 1_000;
-/// Addresses of masters in one join token. More: omitted.
-pub const JOIN_TOKEN_MASTERS: usize = 7;
-/// Bytes of a join token.
-pub const JOIN_TOKEN_BYTES: usize = 4 * 1024;
 /// Bytes in a node's join request.
 pub const APPLICATION_BYTES: usize = 16 * 1024;
 /// Nodes that have joined, including evicted ones. More: refused.

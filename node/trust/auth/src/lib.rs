@@ -10,6 +10,7 @@ pub mod credentials;
 mod denied;
 pub mod document;
 pub mod grant;
+pub mod join_token;
 pub mod key_text;
 pub mod limits;
 pub mod prefix;

@@ -29,3 +29,18 @@ pub const ACL_RULES: usize = 10_000;
 /// CA certificates that a node presents or follows. A node that missed more CA rotations must join again.
 /// Source: rustls, whose handshake messages hold 64 KiB.
 pub const TLS_CHAIN_CAS: usize = 100;
+
+/// How long a join token for masters is valid by default.
+pub const MASTER_TOKEN_LIFETIME: Duration = Duration::from_hours(1);
+/// How many masters can join with one token by default.
+pub const MASTER_TOKEN_USES: u32 = 2;
+/// How long a join token for agents is valid by default.
+pub const AGENT_TOKEN_LIFETIME: Duration = Duration::from_hours(24);
+/// How long a join token can be valid.
+pub const JOIN_TOKEN_LIFETIME: Duration = Duration::from_hours(365 * 24);
+/// Join tokens that have not expired. More: refused.
+pub const JOIN_TOKENS: usize = 1_000;
+/// Addresses of masters in one join token. More: omitted.
+pub const JOIN_TOKEN_MASTERS: usize = 7;
+/// Bytes of a join token.
+pub const JOIN_TOKEN_BYTES: usize = 4 * 1024;

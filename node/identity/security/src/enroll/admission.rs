@@ -10,8 +10,8 @@ use shoal_pki::records::{JoinTokenRecord, NodeRecord};
 use shoal_pki::token::Token;
 
 use super::message::Application;
+use crate::limits;
 use crate::trust::renewal;
-use crate::{join_token, limits};
 
 /// Why a node may not join. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -172,7 +172,7 @@ fn redeem(
     let token = records.get::<JoinTokenRecord>(credential.id());
     let token = token.filter(|token| credential.matches(&token.hash));
     let mut token = token.ok_or(Refusal::UnknownToken)?;
-    if join_token::is_expired(&token, now) {
+    if shoal_auth::join_token::is_expired(&token, now) {
         return Err(Refusal::Expired);
     }
     if application.roles & !token.roles != 0 {

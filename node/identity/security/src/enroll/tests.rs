@@ -7,7 +7,7 @@ use shoal_pki::records::JoinTokenRecord;
 use shoal_pki::{CertificateInfo, NodeKey};
 
 use super::*;
-use crate::join_token::{JoinToken, Terms};
+use shoal_auth::join_token::{JoinToken, Terms};
 
 const MASTER: u32 = 3;
 const AGENT: u32 = 2;

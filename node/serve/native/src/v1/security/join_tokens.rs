@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use shoal_api::Feature;
+use shoal_auth::join_token::{JoinToken, Terms, is_expired, make_room};
 use shoal_host::clock;
 use shoal_host::roles::NodeRoles;
 use shoal_http::reply::{self, Reply};
@@ -11,8 +12,7 @@ use shoal_ledger::records::Records;
 use shoal_master::Refused;
 use shoal_pki::Authority;
 use shoal_pki::records::JoinTokenRecord;
-use shoal_security::join_token::{JoinToken, Terms, is_expired, make_room};
-use shoal_security::{enroll, limits};
+use shoal_security::enroll;
 use shoal_serve_core::route::security::JoinTokenRoute;
 use shoal_v1::join_tokens::{CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList};
 
@@ -50,7 +50,10 @@ impl Call<'_> {
         let created = self.update_records(|records, transaction| {
             let now = clock::calendar();
             if !make_room(records, transaction, now) {
-                let error = format!("the cluster has {} join tokens", limits::JOIN_TOKENS);
+                let error = format!(
+                    "the cluster has {} join tokens",
+                    shoal_auth::limits::JOIN_TOKENS
+                );
                 return Err(problem(StatusCode::CONFLICT, error, "revoke one"));
             }
             let masters = enroll::masters(&self.api.board, records);

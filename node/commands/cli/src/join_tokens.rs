@@ -5,16 +5,17 @@ use std::time::Duration;
 use clap::Subcommand;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shoal_cli::list::confirm;
-use shoal_cli::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
+use shoal_auth::join_token::JoinToken;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::roles::{NodeRole, NodeRoles};
-use shoal_security::join_token::JoinToken;
 use shoal_v1::join_tokens::{
     CREATE_PATH, CreateJoinToken, CreatedJoinToken, JoinTokenInfo, JoinTokenList, LIST_PATH,
     revoke_path, role_names,
 };
+
+use crate::list::confirm;
+use crate::output::{ColumnOf, OutputForm, calendar, optional, print_rows, say};
 
 /// `shoal cluster token`.
 #[derive(Clone, Debug, Subcommand)]
@@ -34,7 +35,7 @@ pub enum TokenCommand {
         #[arg(long)]
         site: Option<String>,
         /// How long the token is valid, such as 30m, 12h or 7d [default: 1h for masters, 24h for others]
-        #[arg(long, value_name = "TIME", value_parser = shoal_cli::flags::ago)]
+        #[arg(long, value_name = "TIME", value_parser = crate::flags::ago)]
         ttl: Option<Duration>,
         /// How many nodes may join with it [default: 2 for masters, unlimited for others]
         #[arg(long, value_name = "COUNT")]
@@ -50,7 +51,7 @@ pub enum TokenCommand {
 }
 
 /// What an operator must know before a plain member joins.
-pub(crate) const MEMBER_NOTICE: &str = "A member runs no tasks and gets no secrets, but it receives the gossip key. With that key it can read \
+pub const MEMBER_NOTICE: &str = "A member runs no tasks and gets no secrets, but it receives the gossip key. With that key it can read \
     and forge gossip: report nodes as failed, and send events and queries that run the event handlers of other nodes.";
 
 const COLUMNS: [ColumnOf<JoinTokenInfo>; 5] = [
@@ -128,7 +129,7 @@ fn parse<T: DeserializeOwned>(document: &Value) -> Result<T, Failure> {
 }
 
 /// A token's limits, such as `2 uses, expires 2026-01-31T13:05:09Z`.
-pub(crate) fn describe(info: &JoinTokenInfo) -> String {
+pub fn describe(info: &JoinTokenInfo) -> String {
     let uses = match info.uses_left {
         Some(1) => "1 use, ".to_owned(),
         Some(uses) => format!("{uses} uses, "),
