@@ -52,8 +52,6 @@ pub const ADDRESS_REMINDER: Duration = Duration::from_secs(60);
 
 /// How long a node with existing cluster data looks for members of that cluster. Longer: it starts without them.
 pub const STRANGERS: Duration = Duration::from_secs(1);
-/// How long shell completion waits for the names of services and jobs. Longer: it offers none. Ours.
-pub const NAME_COMPLETION: Duration = Duration::from_secs(1);
 
 /// How long systemd may take to report whether the machine shuts down. Longer: tasks keep running. Ours.
 pub const SYSTEM_STATE: Duration = Duration::from_secs(30);

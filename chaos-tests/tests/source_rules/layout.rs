@@ -103,13 +103,14 @@ const SHELL_ARROWS: &[(&str, &str)] = &[
     ("serve-serf", "serve-native"),
     ("config", "agent-shell master-shell telemetry"),
     ("cli", "transfer v1"),
-    ("experiment", "chaos cli"),
+    ("experiment", "cli"),
+    ("commands", "experiment"),
     ("bench", "cli serve-core"),
     ("repair", "cli"),
     ("setup", "config repair security"),
     (
         "node",
-        "bench console dataplane experiment floating serve-chaos serve-edge serve-kv serve-marathon serve-mesos serve-serf setup",
+        "bench commands console dataplane floating serve-chaos serve-edge serve-kv serve-marathon serve-mesos serve-serf setup",
     ),
 ];
 
@@ -328,4 +329,19 @@ fn no_two_kinds_of_record_share_a_number() {
     let shared = kinds.values().filter(|users| users.len() > 1);
     let shared = shared.map(|users| users.join(", ")).collect();
     none("`Record::KIND` is unique", shared);
+}
+
+/// The client-only binary also runs on macOS and Windows.
+#[test]
+fn the_client_contains_no_part_of_a_node() {
+    let tree = super::tree("shoal-commands");
+    let parts = [
+        "agent", "chaos", "config", "disk", "images", "keeper", "volumes",
+    ];
+    let found = parts.map(|it| format!("shoal-{it}")).into_iter();
+    assert!(tree.contains("shoal-cli"));
+    none(
+        "the client needs no node",
+        found.filter(|it| tree.contains(it)).collect(),
+    );
 }

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args, Command};
+use shoal_commands::name_completion;
 use shoal_config::settings::flags::NodeFlags;
 use shoal_host::failure::{Exit, Failure};
 
-use crate::commands::name_completion;
 use crate::commands::tree::KeeperFlags;
 use crate::dev::flags::DevFlags;
 

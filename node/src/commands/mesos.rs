@@ -1,28 +1,15 @@
-//! The commands for Mesos frameworks, and the process of `shoal mesos-gateway`.
+//! `shoal mesos-gateway`.
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use shoal_auth::credentials::{Credentials, Realm};
-use shoal_cli::output::OutputForm;
 use shoal_client::target::Target;
 use shoal_host::failure::{Exit, Failure};
 use shoal_serve_mesos::libprocess::gateway::{self, Callers, Masters};
 use tokio::signal::unix::{SignalKind, signal};
-
-/// These are top-level commands.
-#[derive(Clone, Debug, Subcommand)]
-pub enum FrameworksCommand {
-    /// List frameworks.
-    Frameworks,
-    /// Connect a framework that uses libmesos to a secure cluster.
-    ///
-    /// Run it on the framework's machine, and give the framework its address as the master. The framework
-    /// authenticates with CRAM-MD5. The gateway calls the masters over TLS with the token of its context.
-    MesosGateway(GatewayFlags),
-}
 
 /// The flags of `shoal mesos-gateway`.
 #[derive(Clone, Debug, Args)]
@@ -41,17 +28,8 @@ pub struct GatewayFlags {
     insecure: bool,
 }
 
-impl FrameworksCommand {
-    pub(super) fn run(&self, target: &Target, form: OutputForm) -> Result<(), Failure> {
-        match self {
-            FrameworksCommand::Frameworks => shoal_cli::frameworks::list(&target.client()?, form),
-            FrameworksCommand::MesosGateway(flags) => flags.run(target),
-        }
-    }
-}
-
 impl GatewayFlags {
-    fn run(&self, target: &Target) -> Result<(), Failure> {
+    pub(super) fn run(&self, target: &Target) -> Result<(), Failure> {
         super::log_of_environment("info")?;
         let callers = self.callers()?;
         // The default context of a master's machine has the admin token.

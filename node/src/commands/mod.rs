@@ -1,96 +1,53 @@
-//! The `shoal` command line: reads flags, hands each command to its own file, maps the outcome to
-//! an exit code.
+//! The command line of the node's binary: the commands that need a node, and the dispatch of the others to
+//! `shoal_commands`.
 
-mod access;
 pub mod cluster;
 pub mod config;
 pub mod direct;
 pub mod doctor;
-pub mod examples;
-mod examples_backup;
-mod examples_kv;
-mod groups;
-mod hosting;
 mod mesos;
-mod name_completion;
 pub mod node;
-pub mod pages;
 #[cfg(test)]
 mod reference;
-mod target;
+#[cfg(test)]
+mod tests;
 pub mod tree;
-pub mod version;
 
-use std::ffi::OsString;
+use std::net::SocketAddr;
 use std::path::Path;
 use std::process::ExitCode;
 
-use clap::error::{ContextKind, ErrorKind};
-use clap::{ArgMatches, CommandFactory as _, FromArgMatches};
-use shoal_auth::credentials::Credential;
-use shoal_cli::agents::undrain;
-use shoal_cli::output::{self, say};
-use shoal_cli::{
-    agents, backup, context, dashboards, events, frameworks, jobs, keyring, list, maintenance,
-    members, quorum, resources, roles, run, services, upgrade,
-};
-use shoal_client::client;
+use clap::CommandFactory as _;
+use shoal_cli::flags::QuorumCommand;
+use shoal_cli::output;
+use shoal_commands::{ClientCommand, Invocation, Program, target};
 use shoal_host::failure::{Exit, Failure};
 use shoal_host::telemetry::log::{self, LogFilter, LogFormat};
 use shoal_repair::{inspect, recover, reset, restore};
+use shoal_v1::chaos::Halted;
 
 use crate::dev::flags::DevFlags;
-use tree::{Command, Flags, KeeperFlags};
+use tree::{Command, Flags, ImportSource, KeeperFlags};
+
+const PROGRAM: Program = Program {
+    tree: Flags::command,
+    commit: option_env!("SHOAL_BUILD_COMMIT"),
+};
 
 /// The program. Flags come from the process; the result is its exit code.
 pub fn main() -> ExitCode {
-    let outcome = direct::run().unwrap_or_else(|| {
+    shoal_commands::exit(direct::run().unwrap_or_else(|| {
         crate::upgrade::launcher::command()?;
-        let matches = matches(std::env::args_os().collect());
-        let flags = Flags::from_arg_matches(&matches);
-        let flags = flags.unwrap_or_else(|error| error.exit());
-        speak(&flags)?;
-        execute(flags, &matches)
-    });
-    match outcome {
-        Ok(code) => code,
-        Err(failure) => {
-            say(shoal_auth::join_token::redact(&format!("shoal: {failure}")));
-            ExitCode::from(failure.exit.code())
+        let (flags, call) = PROGRAM.parse::<Command>();
+        let has_credential = flags.credential.as_ref().is_some_and(|it| !it.is_empty());
+        if has_credential && matches!(flags.command, Command::Node(_)) && is_named("--credential") {
+            let why = "--credential authenticates a client command and does not apply to a node";
+            let hint = "use --credentials for the file of credentials that the node accepts";
+            return Err(Failure::new(Exit::Usage, why, hint));
         }
-    }
-}
-
-/// What was typed. An error quotes it, so it is made again of the same words with control characters escaped
-/// and join tokens redacted.
-fn matches(mut typed: Vec<OsString>) -> ArgMatches {
-    // Only help and errors show the examples, and adding them takes longer than parsing.
-    let parsed = Flags::command().try_get_matches_from(typed.clone());
-    parsed.unwrap_or_else(|error| {
-        // A global `--json` would collide with `shoal chaos run --json FILE`.
-        if error.kind() == ErrorKind::UnknownArgument
-            && let Some(unknown) = error.get(ContextKind::InvalidArg).map(ToString::to_string)
-            && unknown == "--json"
-            && let Some(at) = typed.iter().position(|word| word == "--json")
-        {
-            typed[at] = "--output=json".into();
-            return matches(typed);
-        }
-        let words = typed
-            .iter()
-            .map(|word| output::escaped(&word.to_string_lossy()));
-        let words: Vec<String> = words
-            .map(|word| shoal_auth::join_token::redact(&word))
-            .collect();
-        // clap's `help` command takes no flags.
-        if matches!(&words[..], [.., help, all] if help == "help" && all == "--all")
-            && error.kind() == ErrorKind::InvalidSubcommand
-        {
-            return groups::all(examples::command()).get_matches_from([words[0].as_str(), "-h"]);
-        }
-        let again = examples::command().try_get_matches_from(words);
-        again.err().unwrap_or(error).exit()
-    })
+        flags.authenticate()?;
+        execute(&flags.command, &call)
+    }))
 }
 
 /// Whether a flag stands on the command line, and not in the environment.
@@ -99,27 +56,11 @@ fn is_named(flag: &str) -> bool {
     words.any(|word| word.split('=').next() == Some(flag))
 }
 
-/// Takes the credential that all calls of this command are made with.
-fn speak(flags: &Flags) -> Result<(), Failure> {
-    // A variable that is set to nothing says nothing.
-    if let Some(file) = flags.credential.as_ref().filter(|file| !file.is_empty()) {
-        if matches!(flags.command, Command::Node(_)) && is_named("--credential") {
-            let why = "--credential authenticates a client command and does not apply to a node";
-            let hint = "use --credentials for the file of credentials that the node accepts";
-            return Err(Failure::new(Exit::Usage, why, hint));
-        }
-        let credential = Credential::read(Path::new(file))
-            .map_err(|why| Failure::new(Exit::Usage, format!("--credential: {why}"), ""))?;
-        client::speak_as(credential);
-    }
-    Ok(())
-}
-
-fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let (target, typed) = (target::given(matches).install(), target::typed(matches));
+fn execute(command: &Command, call: &Invocation) -> Result<ExitCode, Failure> {
+    let (target, form) = (call.target, call.form);
     shoal_cli::trash::unpack_with(|from, root| shoal_volumes::archive::unpack(from, root));
-    let (form, client) = (flags.output, || target.client());
-    match &flags.command {
+    match command {
+        Command::Client(command) => return on_node(command, call),
         Command::Node(flags) => return node::run(flags),
         Command::Dev(flags) => return dev(flags),
         Command::Bench(flags) => return bench(flags, form),
@@ -127,80 +68,66 @@ fn execute(flags: Flags, matches: &ArgMatches) -> Result<ExitCode, Failure> {
         Command::Keeper(flags) => return keeper(flags),
         Command::Enter => return Ok(enter()),
         Command::InitProgram => return init_program(),
-        Command::Task(command) => return command.run(&client()?, form),
         Command::Doctor(flags) => return doctor::run(target, form, flags),
-        Command::Cluster { command } => return cluster::run(&client, form, command),
-        Command::Chaos { command } => return command.run(&client, form),
         Command::Config { command } => return config::run(form, command),
-        Command::Context { command } => context::run(target, &typed, form, command),
-        Command::Login(command) => command.run(target, form),
-        Command::Dashboards(flags) => dashboards::write(&client()?, flags),
-        Command::Members(command) => members::run(&target::member(target, command)?, form, command),
-        Command::Leader => list::leader(&client()?, form),
-        Command::Tasks(flags) => shoal_cli::task_list::tasks(&client()?, form, flags),
-        Command::Offers(flags) => frameworks::offers(&client()?, form, flags),
-        Command::Agents(flags) => agents::agents(&client()?, form, flags),
-        Command::Drain(flags) => shoal_cli::drain::run(&client()?, form, flags),
-        Command::Cordon(flags) => agents::cordon(&client()?, form, &flags.agent),
-        Command::Rebalance(flags) => shoal_cli::rebalance::run(&client()?, form, flags),
-        Command::Undrain(flags) | Command::Uncordon(flags) => undrain(&client()?, form, flags),
-        Command::Gone(flags) => agents::gone(&client()?, form, flags),
-        Command::Maintenance { command } => maintenance::run(&client()?, form, command.as_ref()),
-        Command::Services(command) => services::run(&client()?, form, command),
-        Command::Get(flags) => shoal_cli::get::get(&client()?, form, flags),
-        Command::Files(command) => shoal_cli::files::run(form, command),
-        Command::Jobs => jobs::jobs(&client()?, form),
-        Command::Import { command } => command.run(&client()?, form),
-        Command::Kv { command } => command.run(&client()?, form),
-        Command::Lock(flags) => return flags.run(&client()?),
-        Command::Job { command } => return jobs::run(&client()?, form, command).map(Into::into),
-        Command::Lanes(command) => command.run(&client()?, form),
-        Command::Mesos(command) => command.run(target, form),
-        Command::Run(flags) => return run::run(&client()?, form, flags).map(ExitCode::from),
-        Command::Backup(flags) => backup::run(&client()?, form, flags),
-        Command::Upgrade { command } => upgrade::run(&client()?, form, command),
-        Command::Version => version::run(form),
+        Command::Cluster { command } => cluster::run(call, command),
+        Command::Import { command } => match command {
+            ImportSource::Client(source) => source.run(call),
+            ImportSource::Serf(flags) => flags.run(form),
+        },
+        Command::MesosGateway(flags) => flags.run(target),
         Command::Restore(flags) => restore::run(form, flags),
         Command::Reset(data) => reset::run(form, data.path()),
         Command::Inspect(flags) => inspect::run(form, flags),
-        Command::Quorum { command } => on_quorum(target, form, command),
-        Command::Keyring { command } => return keyring::run(target, form, command),
-        Command::Roles => roles::roles(&client()?, form),
-        Command::Weights { command } => roles::weights(&client()?, form, command.as_ref()),
-        Command::Quota { command } => roles::quota(&client()?, form, command.as_ref()),
-        Command::Status(flags) => shoal_cli::status::status(&client()?, form, flags),
-        Command::Site { command } => shoal_cli::site::run(&client()?, form, command),
-        Command::Why(flags) => shoal_cli::why::why(&client()?, form, flags),
-        Command::Teardown(flags) => frameworks::teardown(&client()?, form, flags),
-        Command::Reserve(flags) => resources::reserve(&client()?, form, flags),
-        Command::Unreserve(flags) => resources::unreserve(&client()?, form, flags),
-        Command::Volumes { command } => resources::volumes(&client()?, form, command.as_ref()),
-        Command::Secret { command } => shoal_cli::secret::run(&client()?, form, command.as_ref()),
-        Command::Trash { command } => shoal_cli::trash::run(&client()?, form, command.as_ref()),
-        Command::Hosting(command) => command.run(&client()?, form),
-        Command::Access(command) => command.run(&client()?, form),
-        Command::Completions(flags) => pages::completions(flags),
-        Command::Man(flags) => pages::man(flags),
-        Command::Audit(flags) => shoal_cli::audit::run(&client()?, form, flags),
-        Command::Events(flags) => events::events(&client()?, form, flags),
     }?;
     Ok(ExitCode::SUCCESS)
 }
 
-fn on_quorum(
-    target: &shoal_client::target::Target,
-    form: output::OutputForm,
-    command: &shoal_cli::flags::QuorumCommand,
-) -> Result<(), Failure> {
-    use shoal_cli::flags::QuorumCommand::{Recover, Reset};
+/// Runs a client's command. Some of their forms use the files of the node on this machine.
+fn on_node(command: &ClientCommand, call: &Invocation) -> Result<ExitCode, Failure> {
     match command {
-        Recover {
-            data,
-            yes_i_lose_data,
-        } => recover::run(form, data.path(), *yes_i_lose_data),
-        Reset { data } => reset::master(form, data.path()),
-        other => quorum::run(target, form, other),
-    }
+        ClientCommand::Members(command) => target::on_member(call, command, secure_api),
+        ClientCommand::Quorum {
+            command:
+                QuorumCommand::Recover {
+                    data,
+                    yes_i_lose_data,
+                },
+        } => recover::run(call.form, data.path(), *yes_i_lose_data),
+        ClientCommand::Quorum {
+            command: QuorumCommand::Reset { data },
+        } => reset::master(call.form, data.path()),
+        ClientCommand::Chaos { command: chaos } => match &**chaos {
+            shoal_experiment::ChaosCommand::Halt {
+                data: Some(data), ..
+            } => shoal_experiment::halted(call.form, &halt_locally(data)?),
+            _ => return command.run(call),
+        },
+        _ => return command.run(call),
+    }?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The API address of the node with this configuration file, if it uses TLS.
+fn secure_api(config: &Path) -> Option<SocketAddr> {
+    let node = shoal_config::load_file(config).ok()?;
+    node.settings.tls.then_some(node.settings.http.primary)
+}
+
+fn halt_locally(data: &Path) -> Result<Halted, Failure> {
+    let ended = shoal_chaos::halt_all(data).map_err(|error| {
+        let error = format!("cannot read the faults in {}: {error}", data.display());
+        Failure::new(
+            Exit::Failed,
+            error,
+            "pass a node's data directory, as the user that runs the node",
+        )
+    })?;
+    let is_left = ended.iter().any(|(_, has_ended)| !has_ended);
+    Ok(Halted {
+        faults: ended.into_iter().map(|(name, _)| name).collect(),
+        unreached: Vec::from_iter(is_left.then(|| "this machine".to_owned())),
+    })
 }
 
 /// Logs at `level`, unless the variables of a node say otherwise.

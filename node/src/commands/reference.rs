@@ -6,8 +6,6 @@ use std::path::Path;
 use clap::Command;
 use shoal_config::settings::KEYS;
 
-use super::examples;
-
 const INTRODUCTION: &str = "\
 # Command reference
 
@@ -76,7 +74,7 @@ impl Page {
                 Some(("Arguments:", rest)) => items.extend(entries(rest).iter().map(item)),
                 Some(("Options:", rest)) => items += &self.options(&name, entries(rest)),
                 Some(("Commands:" | "Examples:", _)) => {}
-                _ if block == examples::CODES => {}
+                _ if block == shoal_commands::examples::CODES => {}
                 _ => match block.strip_prefix("Usage:") {
                     Some(usage) => self.usage(&name, usage),
                     None => self.text += &format!("\n{}.\n", block.trim_end_matches('.')),
@@ -139,7 +137,7 @@ impl Page {
 }
 
 fn page() -> String {
-    let root = examples::command();
+    let root = super::PROGRAM.help();
     let mut page = Page::default();
     let mut index = Vec::new();
     for command in visible(&root) {

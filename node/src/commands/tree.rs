@@ -1,99 +1,27 @@
-//! The command tree: the global flags and the list of commands.
+//! The command tree of the node's binary.
 
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Subcommand};
 use shoal_bench::flags::BenchFlags;
-use shoal_cli::agents_flags::{AgentsFlags, DrainFlags, GoneFlags, UndrainFlags};
-use shoal_cli::context::ContextCommand;
-use shoal_cli::flags::{
-    BackupFlags, DashboardsFlags, EventsFlags, InspectFlags, KeyringCommand, OffersFlags,
-    QuorumCommand, QuotaCommand, RestoreFlags, RunFlags, TasksFlags, TeardownFlags, WeightsCommand,
-    WhyFlags,
-};
-use shoal_cli::import::ImportCommand;
-use shoal_cli::jobs::JobCommand;
-use shoal_cli::maintenance::MaintenanceCommand;
-use shoal_cli::members_flags::MembersCommand;
-use shoal_cli::output::OutputForm;
-use shoal_cli::resource_flags::{ReserveFlags, VolumesCommand};
-use shoal_cli::secret::SecretCommand;
-use shoal_cli::services::ServicesCommand;
-use shoal_cli::trash::TrashCommand;
-use shoal_cli::upgrade::UpgradeCommand;
+use shoal_cli::flags::{InspectFlags, RestoreFlags};
+use shoal_commands::ClientCommand;
+use shoal_commands::import::ClientImport;
 use shoal_config::settings::flags::NodeFlags;
 
 use super::cluster::ClusterCommand;
 use super::config::ConfigCommand;
-use super::pages::{CompletionsFlags, ManFlags};
 use crate::dev::flags::DevFlags;
 
-/// Turn many machines into one.
-#[derive(Debug, Parser)]
-#[command(
-    name = "shoal",
-    version,
-    propagate_version = true,
-    arg_required_else_help = true
-)]
-pub struct Flags {
-    /// The API of a master: HOST:PORT, or https://HOST:PORT for TLS. Separate several with commas. Overrides the addresses of a context. unix:DIR selects the site agent with that data directory.
-    #[arg(
-        long,
-        global = true,
-        env = "SHOAL_ADDR",
-        value_name = "ADDR",
-        default_value = shoal_client::target::DEFAULT_ADDRESS,
-        hide_env_values = true
-    )]
-    pub addr: String,
-    /// The cluster to use: a name from `shoal context list`, or a file such as admin.toml.
-    #[arg(
-        long,
-        global = true,
-        env = "SHOAL_CONTEXT",
-        value_name = "NAME|FILE",
-        hide_env_values = true
-    )]
-    pub context: Option<String>,
-    /// A file with an API token, or `-` for standard input. Overrides SHOAL_TOKEN and the token of a context.
-    #[arg(long, global = true, value_name = "FILE")]
-    pub token_file: Option<PathBuf>,
-    /// The CA certificates, in PEM, that verify an https:// address of --addr.
-    #[arg(
-        long,
-        global = true,
-        env = "SHOAL_CA_FILE",
-        value_name = "FILE",
-        hide_env_values = true
-    )]
-    pub ca_file: Option<String>,
-    /// Authenticate with the principal and secret in this Mesos credential file.
-    #[arg(
-        long,
-        global = true,
-        env = "SHOAL_CREDENTIAL",
-        value_name = "FILE",
-        hide_env_values = true
-    )]
-    pub credential: Option<String>,
-    /// The output format. `--json` is short for `-o json`.
-    #[arg(
-        short = 'o',
-        long = "output",
-        global = true,
-        value_enum,
-        default_value = "table"
-    )]
-    pub output: OutputForm,
-    /// What to do.
-    #[command(subcommand)]
-    pub command: Command,
-}
+/// A whole command line.
+pub type Flags = shoal_commands::Flags<Command>;
 
-/// The commands.
+/// The commands. Each visible one needs a placeholder in `shoal_commands::standalone`.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Those that need no node.
+    #[command(flatten)]
+    Client(Box<ClientCommand>),
     /// Run one node of a cluster.
     Node(Box<NodeFlags>),
     /// Create, join and manage a secure cluster.
@@ -101,35 +29,6 @@ pub enum Command {
         /// What to do.
         #[command(subcommand)]
         command: ClusterCommand,
-    },
-    /// Signing in and out.
-    #[command(flatten)]
-    Login(shoal_cli::login::LoginCommand),
-    /// Manage contexts: the addresses, CA and token of each cluster.
-    Context {
-        /// What to do.
-        #[command(subcommand)]
-        command: ContextCommand,
-    },
-    /// Tokens, teams and single sign-on.
-    #[command(flatten)]
-    Access(super::access::AccessCommand),
-    /// Images, private networks and the ingress.
-    #[command(flatten)]
-    Hosting(super::hosting::HostingCommand),
-    /// Read, write and watch the key-value store.
-    Kv {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::kv::KvCommand,
-    },
-    /// Run a command while holding a cluster-wide lock.
-    Lock(shoal_cli::kv::LockFlags),
-    /// Inject faults, and run chaos experiments.
-    Chaos {
-        /// What to do.
-        #[command(subcommand)]
-        command: Box<shoal_experiment::ChaosCommand>,
     },
     /// Run a whole cluster on this machine, for development.
     Dev(DevFlags),
@@ -145,149 +44,21 @@ pub enum Command {
     /// Write the init process of containers to standard output; used to build the container image.
     #[command(hide = true)]
     InitProgram,
-    /// Members of the gossip.
-    #[command(flatten)]
-    Members(MembersCommand),
-    /// Show the leading master.
-    Leader,
-    /// List tasks.
-    #[command(visible_alias = "ps")]
-    Tasks(TasksFlags),
-    /// List outstanding resource offers.
-    Offers(OffersFlags),
-    /// List agents.
-    #[command(visible_alias = "nodes")]
-    Agents(AgentsFlags),
-    /// Migrate the services off an agent, then stop its other tasks.
-    Drain(DrainFlags),
-    /// Cancel a drain and resume scheduling on the agent.
-    Undrain(UndrainFlags),
-    /// Stop scheduling on an agent; its tasks keep running.
-    Cordon(UndrainFlags),
-    /// Resume scheduling on an agent; the same as `undrain`.
-    Uncordon(UndrainFlags),
-    /// Spread the instances of services evenly over the agents.
-    Rebalance(shoal_cli::rebalance::RebalanceFlags),
-    /// Mark an agent as permanently gone and give up its tasks.
-    Gone(GoneFlags),
-    /// Schedule, start and end maintenance windows.
-    Maintenance {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: Option<MaintenanceCommand>,
-    },
-    /// Services.
-    #[command(flatten)]
-    Services(ServicesCommand),
-    /// Print deployed services and jobs in the native format.
-    Get(shoal_cli::get::GetFlags),
-    /// Definition files.
-    #[command(flatten)]
-    Files(shoal_cli::files::FilesCommand),
-    /// List jobs.
-    Jobs,
-    /// Run, inspect, disable or remove a job.
-    Job {
-        /// What to do.
-        #[command(subcommand)]
-        command: JobCommand,
-    },
     /// Import workloads from Compose, Marathon, Chronos or Aurora, ZooKeeper data, or Serf settings.
     Import {
         /// The source.
         #[command(subcommand)]
         command: ImportSource,
     },
-    /// Mesos frameworks.
-    #[command(flatten)]
-    Mesos(super::mesos::FrameworksCommand),
-    /// Run a one-off command in the cluster and print its output.
-    Run(RunFlags),
-    /// Lanes.
-    #[command(flatten)]
-    Lanes(shoal_cli::lanes::LanesCommand),
-    /// Tasks.
-    #[command(flatten)]
-    Task(shoal_cli::task_commands::TaskCommand),
-    /// Explain why a service, job, task or framework is waiting.
-    Why(WhyFlags),
-    /// Show the cluster's problems, or the health of one service or job.
-    Status(shoal_cli::status::StatusFlags),
-    /// List edge sites, or show the status of one.
-    Site {
-        /// What to do.
-        #[command(subcommand)]
-        command: shoal_cli::site::SiteCommand,
-    },
-    /// List roles with their weights, quotas and allocations.
-    Roles,
-    /// List or set the weights of roles.
-    Weights {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: Option<WeightsCommand>,
-    },
-    /// List, set or remove the quotas of roles.
-    Quota {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: Option<QuotaCommand>,
-    },
-    /// Remove a framework permanently and kill its tasks.
-    Teardown(TeardownFlags),
-    /// Reserve free or offered resources of an agent for a role.
-    Reserve(ReserveFlags),
-    /// Release a dynamic reservation.
-    Unreserve(ReserveFlags),
-    /// Manage persistent volumes.
-    Volumes {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: Option<VolumesCommand>,
-    },
-    /// Store, read, list and delete the cluster's secrets.
-    #[command(visible_alias = "secrets")]
-    Secret {
-        /// What to do; `list` by default.
-        #[command(subcommand)]
-        command: Option<SecretCommand>,
-    },
-    /// List, restore or purge the volumes of removed services.
-    Trash {
-        /// What to do; `list` by default.
-        #[command(subcommand)]
-        command: Option<TrashCommand>,
-    },
-    /// Print or follow cluster events.
-    Events(EventsFlags),
-    /// Show or verify the audit log.
-    Audit(shoal_cli::audit::AuditFlags),
-    /// Manage the Raft quorum of masters.
-    Quorum {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: QuorumCommand,
-    },
-    /// Manage the gossip encryption keys.
-    Keyring {
-        /// The subcommand.
-        #[command(subcommand)]
-        command: KeyringCommand,
-    },
-    /// Save the ledger to a file, or manage off-site backups.
-    Backup(BackupFlags),
+    /// Connect a framework that uses libmesos to a secure cluster.
+    ///
+    /// Run it on the framework's machine, and give the framework its address as the master. The framework
+    /// authenticates with CRAM-MD5. The gateway calls the masters over TLS with the token of its context.
+    MesosGateway(super::mesos::GatewayFlags),
     /// Restore a backup into an empty data directory.
     Restore(RestoreFlags),
     /// Give a stopped or cloned node a new identity; deletes nothing.
     Reset(shoal_cli::flags::DataFolder),
-    /// Apply, check or finalize an upgrade of the cluster.
-    Upgrade {
-        /// What to do.
-        #[command(subcommand)]
-        command: UpgradeCommand,
-    },
-    /// Print the version, the commit and the supported data formats.
-    Version,
     /// Inspect a data directory, log segment, snapshot or backup.
     Inspect(InspectFlags),
     /// Check, show or document a node's configuration.
@@ -296,14 +67,8 @@ pub enum Command {
         #[command(subcommand)]
         command: ConfigCommand,
     },
-    /// Write Grafana dashboards, alert rules, runbooks, a prometheus.yml and an alertmanager.yml.
-    Dashboards(DashboardsFlags),
     /// Diagnose this node; takes the flags of `shoal node`.
     Doctor(Box<NodeFlags>),
-    /// Print a shell completion script.
-    Completions(CompletionsFlags),
-    /// Write the manual pages, one per command.
-    Man(ManFlags),
     /// Run benchmarks.
     Bench(BenchFlags),
 }
@@ -322,33 +87,17 @@ pub struct KeeperFlags {
 /// What `shoal import` reads.
 #[derive(Debug, Subcommand)]
 pub enum ImportSource {
-    /// Services or jobs.
+    /// The sources that need no node.
     #[command(flatten)]
-    Workloads(ImportCommand),
+    Client(Box<ClientImport>),
     /// Print the configuration of a Serf agent as a shoal.toml. It needs no cluster.
     Serf(shoal_setup::import_serf::SerfFlags),
-    /// Copy the nodes of a running ZooKeeper ensemble into the key-value store.
-    Zookeeper(shoal_cli::kv::ImportFlags),
-}
-
-impl ImportSource {
-    pub(super) fn run(
-        &self,
-        client: &shoal_client::client::Client,
-        form: OutputForm,
-    ) -> Result<(), shoal_host::failure::Failure> {
-        match self {
-            ImportSource::Workloads(command) => shoal_cli::import::run(client, form, command),
-            ImportSource::Serf(flags) => flags.run(form),
-            ImportSource::Zookeeper(flags) => flags.run(client, form),
-        }
-    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
+    use clap::{CommandFactory, Parser as _};
     use std::path::Path;
 
     #[test]
@@ -401,7 +150,10 @@ mod tests {
     fn a_command_to_run_keeps_its_own_flags() {
         let flags =
             Flags::try_parse_from(["shoal", "run", "--cpus", "1", "--", "ls", "-o", "x"]).unwrap();
-        let Command::Run(run) = flags.command else {
+        let Command::Client(command) = flags.command else {
+            panic!("not a client's command");
+        };
+        let ClientCommand::Run(run) = *command else {
             panic!("not a run");
         };
         assert_eq!(run.command, ["ls", "-o", "x"]);

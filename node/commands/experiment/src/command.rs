@@ -30,9 +30,9 @@ impl ChaosCommand {
         match self {
             ChaosCommand::Run(flags) => return run(client, form, flags),
             ChaosCommand::Inject(flags) => inject(client, form, flags),
-            ChaosCommand::Halt {
-                data: Some(data), ..
-            } => halted(form, &halt_locally(data)?),
+            ChaosCommand::Halt { data: Some(_), .. } => {
+                Err(Failure::needs_node("chaos halt --data"))
+            }
             ChaosCommand::Halt { name, data: None } => {
                 halted(form, &faults::halt(&client()?, name.as_deref())?)
             }
@@ -103,23 +103,11 @@ fn inject(client: Connect<'_>, form: OutputForm, flags: &InjectFlags) -> Result<
     confirm(form, &to_json(&fault), &text)
 }
 
-fn halt_locally(data: &Path) -> Result<Halted, Failure> {
-    let ended = shoal_chaos::halt_all(data).map_err(|error| {
-        let error = format!("cannot read the faults in {}: {error}", data.display());
-        Failure::new(
-            Exit::Failed,
-            error,
-            "pass a node's data directory, as the user that runs the node",
-        )
-    })?;
-    let is_left = ended.iter().any(|(_, has_ended)| !has_ended);
-    Ok(Halted {
-        faults: ended.into_iter().map(|(name, _)| name).collect(),
-        unreached: Vec::from_iter(is_left.then(|| "this machine".to_owned())),
-    })
-}
-
-fn halted(form: OutputForm, halted: &Halted) -> Result<(), Failure> {
+/// Prints the result of `shoal chaos halt`.
+///
+/// # Errors
+/// A node was not reached.
+pub fn halted(form: OutputForm, halted: &Halted) -> Result<(), Failure> {
     let text = match (halted.faults.is_empty(), halted.unreached.is_empty()) {
         (true, _) => "no fault to halt\n".to_owned(),
         (false, true) => format!("halted {}\n", halted.faults.join(", ")),

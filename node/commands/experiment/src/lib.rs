@@ -24,4 +24,5 @@ mod request;
 mod runner;
 mod series;
 
+pub use command::halted;
 pub use flags::ChaosCommand;

@@ -1,6 +1,7 @@
 //! Chooses the cluster and the node that a command talks to.
 
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -8,6 +9,11 @@ use shoal_cli::members_flags::MembersCommand;
 use shoal_client::client::Client;
 use shoal_client::target::{TOKEN_VARIABLE, Target};
 use shoal_host::failure::{Exit, Failure};
+
+use crate::Invocation;
+
+/// Reads the API address of a TLS node from its configuration file.
+pub type NodeApi = fn(&Path) -> Option<SocketAddr>;
 
 /// What the global flags and their environment variables select.
 pub fn given(matches: &ArgMatches) -> Target {
@@ -43,14 +49,19 @@ fn from_sources(matches: &ArgMatches, sources: &[ValueSource]) -> Target {
     }
 }
 
+/// Runs a membership command.
+///
+/// # Errors
+/// The command's.
+pub fn on_member(call: &Invocation, command: &MembersCommand, api: NodeApi) -> Result<(), Failure> {
+    shoal_cli::members::run(&member(call.target, command, api)?, call.form, command)
+}
+
 /// The client of a membership command.
 ///
 /// Some of these act on the node that receives them. With a context, that is the node whose configuration is beside
 /// the context file. A command that changes a node never falls back to whichever master answers.
-///
-/// # Errors
-/// The context is invalid, or the command needs `--addr`.
-pub fn member(target: &Target, command: &MembersCommand) -> Result<Client, Failure> {
+fn member(target: &Target, command: &MembersCommand, api: NodeApi) -> Result<Client, Failure> {
     let changes_node = match command {
         MembersCommand::Leave => true,
         MembersCommand::Tags(flags) => !flags.set.is_empty() || !flags.delete.is_empty(),
@@ -68,9 +79,8 @@ pub fn member(target: &Target, command: &MembersCommand) -> Result<Client, Failu
     let Some(located) = target.located()? else {
         return target.client();
     };
-    let node = shoal_config::load_file(&located.path.with_file_name("shoal.toml"));
-    match node.ok().filter(|node| node.settings.tls) {
-        Some(node) => target.local_node(node.settings.http.primary),
+    match api(&located.path.with_file_name("shoal.toml")) {
+        Some(address) => target.local_node(address),
         None if changes_node => Err(Failure::new(
             Exit::Usage,
             format!(

@@ -3,11 +3,12 @@
 use clap::{Arg, Command};
 
 /// Headings with their commands, in the order in which they are shown.
-type Groups = &'static [(&'static str, &'static str)];
+pub type Groups = &'static [(&'static str, &'static str)];
 
 const GLOBAL_OPTIONS: &str = "Global options";
 
-const COMMON: Groups = &[
+/// The commands that `shoal --help` lists.
+pub const COMMON: Groups = &[
     (
         "Deploy",
         "init plan apply scale restart rollback stop run job secret",
@@ -116,45 +117,4 @@ fn template(root: &Command, groups: Groups) -> String {
         }
     }
     template + &format!("\n{header}{GLOBAL_OPTIONS}:{header:#}\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use clap::CommandFactory;
-
-    use crate::commands::tree::Flags;
-
-    #[test]
-    fn the_common_commands_fit_on_one_screen() {
-        let help = common(Flags::command()).render_long_help().to_string();
-        assert!(help.lines().count() <= 45, "{help}");
-        for name in COMMON.iter().flat_map(|(_, names)| names.split(' ')) {
-            assert!(
-                help.contains(&format!("\n  {name} ")),
-                "`{name}` is no command"
-            );
-        }
-    }
-
-    #[test]
-    fn global_flags_follow_the_flags_of_a_command() {
-        let help = common(Flags::command()).try_get_matches_from(["shoal", "logs", "-h"]);
-        let help = help.unwrap_err().to_string();
-        let (own, global) = help.split_once("\nGlobal options:\n").unwrap();
-        assert!(own.contains("--follow") && !own.contains("--addr"), "{own}");
-        assert!(global.contains("--addr"), "{global}");
-    }
-
-    #[test]
-    fn every_visible_command_is_in_one_group() {
-        let mut root = all(Flags::command());
-        let help = root.render_help().to_string();
-        let visible = root.get_subcommands().filter(|it| !it.is_hide_set());
-        for name in visible.map(Command::get_name).filter(|it| *it != "help") {
-            let start = format!("  {name} ");
-            let lines = help.lines().filter(|line| line.starts_with(&start));
-            assert_eq!(lines.count(), 1, "add `{name}` to one entry of ALL");
-        }
-    }
 }

@@ -1,8 +1,6 @@
 //! Examples of every command: shown by `--help` and on the manual pages, and each one a test.
 
-use clap::{Command, CommandFactory};
-
-use crate::commands::tree::Flags;
+use clap::Command;
 
 /// A command, and what its help shows. `MASTER`, `TASK` and the like are for the reader to replace.
 const EXAMPLES: &[(&[&str], &[&str])] = &[
@@ -756,14 +754,15 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
 ];
 
 /// What the exit codes mean, below the examples.
-pub(super) const CODES: &str =
+pub const CODES: &str =
     "Exit codes: 0 success, 1 failure, 2 invalid usage, 3 no master is reachable, 4 not found.";
 const RUN_CODES: &str = "Exit codes: the first non-zero exit code of a task; 128 plus the signal number if a signal killed it; 125 if \
  Shoal failed; 2 invalid usage.";
 const EXEC_CODES: &str = "Exit codes: the command's exit code; 128 plus the signal number if a signal killed it; 125 if Shoal failed; 2 \
  invalid usage.";
 
-fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'static str])> {
+/// Each command that has examples, with them.
+pub fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'static str])> {
     EXAMPLES
         .iter()
         .chain(super::examples_kv::EXAMPLES)
@@ -771,9 +770,8 @@ fn all() -> impl Iterator<Item = &'static (&'static [&'static str], &'static [&'
         .chain(super::examples_backup::EXAMPLES)
 }
 
-/// The command line with its examples.
-pub fn command() -> Command {
-    let mut command = super::groups::common(Flags::command());
+/// Adds the examples of those commands that a tree has.
+pub(crate) fn add(mut command: Command) -> Command {
     command = command.after_help(CODES);
     for (path, examples) in all() {
         let codes = match path {
@@ -790,57 +788,7 @@ pub fn command() -> Command {
 fn with(command: Command, path: &[&str], text: &str) -> Command {
     match path {
         [] => command.after_help(text.to_owned()),
+        [first, ..] if command.find_subcommand(first).is_none() => command,
         [first, rest @ ..] => command.mut_subcommand(first, |inner| with(inner, rest, text)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Calls `look` with the path of every command that a user sees.
-    fn walk(command: &Command, path: &[String], look: &mut impl FnMut(&[String], &Command)) {
-        look(path, command);
-        for inner in command.get_subcommands().filter(|c| !c.is_hide_set()) {
-            let path = [path, &[inner.get_name().to_owned()]].concat();
-            walk(inner, &path, look);
-        }
-    }
-
-    #[test]
-    fn every_command_and_flag_says_what_it_is_for() {
-        walk(&command(), &[], &mut |path, command| {
-            assert!(command.get_about().is_some(), "{path:?} has no about text");
-            for argument in command.get_arguments() {
-                let help = argument.get_help().is_some();
-                assert!(help, "{path:?} does not explain {}", argument.get_id());
-            }
-        });
-    }
-
-    #[test]
-    fn every_command_has_an_example_that_is_accepted() {
-        let mut missing = Vec::new();
-        walk(&command(), &[], &mut |path, command| {
-            let leaf = command.get_subcommands().next().is_none();
-            if leaf && !all().any(|(of, _)| *of == path) {
-                missing.push(path.join(" "));
-            }
-        });
-        assert!(missing.is_empty(), "no example in EXAMPLES: {missing:?}");
-        for (path, examples) in all() {
-            for example in *examples {
-                let words = example.split(" > ").next().unwrap_or_default();
-                let words: Vec<&str> = words.split(' ').map(|it| it.trim_matches('\'')).collect();
-                assert_eq!(&words[1..=path.len()], *path, "{example}");
-                let read = command().try_get_matches_from(&words);
-                assert!(read.is_ok(), "{example}: {}", read.unwrap_err());
-            }
-        }
-    }
-
-    #[test]
-    fn the_definition_is_consistent() {
-        command().debug_assert();
     }
 }

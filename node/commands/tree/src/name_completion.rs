@@ -15,9 +15,9 @@ use shoal_cli::output::print_text;
 use shoal_client::client;
 use shoal_client::resolve::{NAMES_PATH, Names};
 
-use super::target;
-use super::tree::Flags;
-use crate::limits;
+use crate::{ClientCommand, limits, target};
+
+type Flags = crate::Flags<ClientCommand>;
 
 /// The first argument that selects [`run`].
 pub const COMMAND: &str = "complete-names";

@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use clap::Args;
+use clap::{Args, Command};
 use shoal_cli::output::print_text;
 use shoal_host::failure::{Exit, Failure};
 
-use super::{examples, name_completion};
+use crate::name_completion;
 
 /// `shoal completions`.
 ///
 /// # Errors
 /// Standard output cannot be written.
-pub fn completions(flags: &CompletionsFlags) -> Result<(), Failure> {
+pub fn completions(flags: &CompletionsFlags, mut tree: Command) -> Result<(), Failure> {
     let mut text = Vec::new();
-    clap_complete::generate(flags.shell, &mut examples::command(), "shoal", &mut text);
+    clap_complete::generate(flags.shell, &mut tree, "shoal", &mut text);
     let script = String::from_utf8_lossy(&text);
     print_text(&name_completion::extend(flags.shell, &script))
 }
@@ -24,8 +24,8 @@ pub fn completions(flags: &CompletionsFlags) -> Result<(), Failure> {
 ///
 /// # Errors
 /// [`Exit::Failed`] if the directory cannot be written.
-pub fn man(flags: &ManFlags) -> Result<(), Failure> {
-    let count = write(&flags.dir).map_err(|error| {
+pub fn man(flags: &ManFlags, tree: Command) -> Result<(), Failure> {
+    let count = write(&flags.dir, tree).map_err(|error| {
         Failure::new(
             Exit::Failed,
             format!(
@@ -41,9 +41,9 @@ pub fn man(flags: &ManFlags) -> Result<(), Failure> {
     ))
 }
 
-fn write(dir: &Path) -> io::Result<usize> {
+fn write(dir: &Path, tree: Command) -> io::Result<usize> {
     fs::create_dir_all(dir)?;
-    clap_mangen::generate_to(examples::command(), dir)?;
+    clap_mangen::generate_to(tree, dir)?;
     let pages = fs::read_dir(dir)?.filter_map(Result::ok);
     let pages = pages.filter(|entry| entry.file_name().to_string_lossy().starts_with("shoal"));
     Ok(pages.count())

@@ -19,10 +19,10 @@ struct Version {
 ///
 /// # Errors
 /// Standard output cannot be written.
-pub fn run(form: OutputForm) -> Result<(), Failure> {
+pub fn run(form: OutputForm, commit: Option<&'static str>) -> Result<(), Failure> {
     let build = Version {
         version: env!("CARGO_PKG_VERSION"),
-        commit: option_env!("SHOAL_BUILD_COMMIT"),
+        commit,
         min_level: FormatLevel::FIRST,
         max_level: FormatLevel::NEWEST,
     };

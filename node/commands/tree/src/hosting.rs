@@ -29,7 +29,7 @@ pub enum HostingCommand {
 }
 
 impl HostingCommand {
-    pub(super) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
+    pub(crate) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
         match self {
             HostingCommand::Image { command } => shoal_cli::images::run(client, form, command),
             HostingCommand::Networks { command } => {

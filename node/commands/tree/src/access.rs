@@ -29,7 +29,7 @@ pub enum AccessCommand {
 }
 
 impl AccessCommand {
-    pub(super) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
+    pub(crate) fn run(&self, client: &Client, form: OutputForm) -> Result<(), Failure> {
         match self {
             AccessCommand::Token { command } => shoal_cli::tokens::run(client, form, command),
             AccessCommand::Team { command } => shoal_cli::teams::run(client, form, command),
@@ -38,7 +38,7 @@ impl AccessCommand {
     }
 }
 
-pub(super) const EXAMPLES: &[(&[&str], &[&str])] = &[
+pub(crate) const EXAMPLES: &[(&[&str], &[&str])] = &[
     (
         &["token", "create"],
         &[

@@ -1,0 +1,37 @@
+//! The subcommands of `shoal cluster` that only call the API.
+
+use clap::Subcommand;
+use shoal_cli::join_tokens::{self, TokenCommand};
+use shoal_cli::lifecycle::{self, LifecycleCommand};
+use shoal_host::failure::Failure;
+
+use crate::Invocation;
+
+/// Join tokens, backups, certificates, evictions and key rotations.
+#[derive(Debug, Subcommand)]
+pub enum ClientCluster {
+    /// Create, list and revoke join tokens.
+    Token {
+        /// The token operation.
+        #[command(subcommand)]
+        command: TokenCommand,
+    },
+    /// List the scheduled backups of a master.
+    Backups,
+    /// Certificates, evictions and key rotations.
+    #[command(flatten)]
+    Lifecycle(LifecycleCommand),
+}
+
+impl ClientCluster {
+    /// # Errors
+    /// The subcommand's.
+    pub fn run(&self, call: &Invocation) -> Result<(), Failure> {
+        let (client, form) = (&call.target.client()?, call.form);
+        match self {
+            ClientCluster::Token { command } => join_tokens::run(client, form, command),
+            ClientCluster::Backups => shoal_cli::backup::scheduled(client, form),
+            ClientCluster::Lifecycle(command) => lifecycle::run(client, form, command),
+        }
+    }
+}

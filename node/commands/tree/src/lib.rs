@@ -1,0 +1,29 @@
+//! The commands that need no node, with their help, and the client-only `shoal` binary.
+//!
+//! Both binaries flatten [`ClientCommand`] into their trees. The node's binary adds its own commands in
+//! `node/src/commands`. The client-only binary adds placeholders for those in [`standalone`].
+
+// `eprintln!` panics when standard error is closed.
+#![warn(clippy::print_stderr)]
+
+mod access;
+mod client;
+pub mod cluster;
+pub mod examples;
+mod examples_backup;
+mod examples_kv;
+mod flags;
+pub mod groups;
+mod hosting;
+pub mod import;
+pub mod limits;
+pub mod name_completion;
+mod pages;
+mod program;
+pub mod standalone;
+pub mod target;
+mod version;
+
+pub use client::ClientCommand;
+pub use flags::Flags;
+pub use program::{Invocation, Program, exit};
