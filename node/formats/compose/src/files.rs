@@ -95,7 +95,8 @@ pub(crate) fn read(files: &dyn Files, path: &Path, limit: usize) -> Result<Vec<u
     content.map_err(|why| format!("cannot read {}: {why}", path.display()))
 }
 
-/// `path` as seen from `directory`, without `.` and `..`.
+/// `path` as seen from `directory`, without `.` and `..`. Its separator is `/` on every system, because many of these paths
+/// are a container's.
 pub(crate) fn join(directory: &Path, path: &str) -> PathBuf {
     let mut joined = PathBuf::new();
     for part in directory.join(path).components() {
@@ -104,7 +105,10 @@ pub(crate) fn join(directory: &Path, path: &str) -> PathBuf {
             part => joined.push(part),
         }
     }
-    joined
+    match cfg!(windows) {
+        true => joined.to_string_lossy().replace('\\', "/").into(),
+        false => joined,
+    }
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark.

@@ -330,15 +330,17 @@ impl Loader<'_> {
     /// Makes the paths absolute, and looks up the variables that are only named.
     fn resolve(&mut self, root: &mut Node, directory: &Path, variables: &Variables) -> Option<()> {
         let mut resolve = |node: &mut Node, key: &str| {
-            let path = match (node.str(key), variables.get("HOME")) {
+            let profile = variables.get("USERPROFILE").filter(|_| cfg!(windows));
+            let path = match (node.str(key), profile.or(variables.get("HOME"))) {
                 (path, _)
-                    if path.is_empty() || path.starts_with('/') || short::is_windows(path) =>
+                    if path.is_empty() || path.starts_with('/') || short::is_foreign(path) =>
                 {
                     return;
                 }
-                (path, Some(home)) if path.starts_with('~') => {
-                    join(Path::new(home), path[1..].trim_start_matches('/'))
-                }
+                (path, Some(home)) if path.starts_with('~') => join(
+                    Path::new(home),
+                    path[1..].trim_start_matches(std::path::is_separator),
+                ),
                 (path, _) => {
                     self.relative.insert(join(directory, path));
                     join(directory, path)

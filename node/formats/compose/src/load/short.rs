@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
@@ -168,25 +169,36 @@ pub(super) fn ports(text: &str) -> Parsed {
 }
 
 /// Whether a path starts with a drive or a server.
-pub(crate) fn is_windows(path: &str) -> bool {
+fn is_windows(path: &str) -> bool {
     matches!(
         path.as_bytes(),
         [_, b':', b'\\', ..] | [b'A'..=b'Z', b':', b'/', ..] | [b'\\', b'\\', ..]
     )
 }
 
+/// Whether it is a Windows path on another system. On Windows it is local, like a relative path.
+pub(crate) fn is_foreign(path: &str) -> bool {
+    !cfg!(windows) && is_windows(path)
+}
+
 pub(super) fn mount(text: &str) -> Parsed {
-    if is_windows(text) {
+    if is_foreign(text) {
         return Err("a Linux path, or one that is relative to the Compose file".to_owned());
     }
-    let parts = Vec::from_iter(text.split(':'));
+    let mut parts = Vec::from_iter(text.split(':'));
+    let has_drive =
+        cfg!(windows) && parts.len() > 2 && parts[0].len() == 1 && Path::new(text).is_absolute();
+    if has_drive {
+        parts.remove(0);
+        parts[0] = &text[..2 + parts[0].len()];
+    }
     if parts.len() > 3 || parts.contains(&"") {
         return Err("[SOURCE:]TARGET[:OPTIONS] without an empty part".to_owned());
     }
     let [source, target, options @ ..] = &parts[..] else {
         return Ok(json!({ "type": "volume", "target": text }));
     };
-    let kind = if source.starts_with(['.', '/', '~']) {
+    let kind = if source.starts_with(['.', '/', '~']) || Path::new(source).is_absolute() {
         "bind"
     } else {
         "volume"

@@ -510,7 +510,7 @@ impl Source<'_> {
                         names
                             .iter()
                             .filter(|it| *it != ".git")
-                            .map(|it| Path::new(&name).join(it).display().to_string()),
+                            .map(|it| join(Path::new(&name), it).display().to_string()),
                     );
                 }
                 Entry::File { bytes, mode } => {

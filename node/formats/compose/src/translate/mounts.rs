@@ -211,7 +211,7 @@ fn host(service: &mut Service<'_>, mount: &Node, path: &str) -> Option<Node> {
         service.refuse(mount, "volumes", SOCKET);
         return None;
     }
-    if short::is_windows(mount.str("source")) {
+    if short::is_foreign(mount.str("source")) {
         service.refuse(
             mount,
             "volumes",
