@@ -1,8 +1,9 @@
 //! `shoal cluster`: its subcommands, and the dispatch to their crates.
 
 use clap::Subcommand;
+use shoal_cli::ssh::{SiteFlag, SshFlags};
 use shoal_commands::Invocation;
-use shoal_commands::cluster::ClientCluster;
+use shoal_commands::cluster::{self, ClientCluster};
 use shoal_host::failure::Failure;
 use shoal_setup::flags::SetupFlags;
 use shoal_setup::join::JoinFlags;
@@ -12,9 +13,21 @@ use shoal_setup::restore::RestoreFlags;
 #[derive(Debug, Subcommand)]
 pub enum ClusterCommand {
     /// Create a secure cluster with this machine as its first master, and print the commands that add machines.
-    Init(SetupFlags),
-    /// Add this machine to a secure cluster.
-    Join(JoinFlags),
+    Init {
+        #[command(flatten)]
+        setup: SetupFlags,
+        #[command(flatten)]
+        remote: SshFlags,
+    },
+    /// Add this machine to a secure cluster, or other machines over SSH.
+    Join {
+        #[command(flatten)]
+        flags: JoinFlags,
+        #[command(flatten)]
+        remote: SshFlags,
+        #[command(flatten)]
+        site: SiteFlag,
+    },
     /// Restore a secure cluster from a backup and the recovery key, with this machine as its first master.
     Restore(RestoreFlags),
     /// Create an admin token with the cluster key, and write it to admin.toml. Run it as root on a master.
@@ -30,8 +43,14 @@ pub enum ClusterCommand {
 /// The subcommand's.
 pub fn run(call: &Invocation, command: &ClusterCommand) -> Result<(), Failure> {
     match command {
-        ClusterCommand::Init(flags) => shoal_setup::init::run(call.form, flags),
-        ClusterCommand::Join(flags) => shoal_setup::join::run(call.form, flags),
+        ClusterCommand::Init { setup, remote } if remote.ssh.is_empty() => {
+            shoal_setup::init::run(call.form, setup)
+        }
+        ClusterCommand::Init { remote, .. } => cluster::init(call, remote),
+        ClusterCommand::Join { flags, remote, .. } if remote.ssh.is_empty() => {
+            shoal_setup::join::run(call.form, flags)
+        }
+        ClusterCommand::Join { remote, site, .. } => cluster::join(call, remote, site),
         ClusterCommand::Restore(flags) => shoal_setup::restore::run(call.form, flags),
         ClusterCommand::AdminToken(flags) => shoal_setup::admin_token::run(call.form, flags),
         ClusterCommand::Client(command) => command.run(call),

@@ -71,6 +71,7 @@ pub mod services;
 pub mod site;
 mod site_rollouts;
 pub mod site_settings;
+pub mod ssh;
 pub mod sso;
 pub mod status;
 pub mod style;

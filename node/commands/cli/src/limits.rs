@@ -110,3 +110,9 @@ pub const OPERATION_POLL: Duration = Duration::from_millis(100);
 pub const OPERATION_GRACE: Duration = Duration::from_secs(60);
 /// How long a command that has seen a stage fail waits for the master to end the operation. Ours.
 pub const OPERATION_VERDICT: Duration = Duration::from_secs(3);
+/// Machines that `shoal cluster join --ssh` sets up at once. More: they wait. Ours.
+pub const SSH_PARALLEL: usize = 8;
+/// Bytes that are read from each output of a command over SSH. More: the command fails. Ours.
+pub const SSH_OUTPUT_BYTES: u64 = 1024 * 1024;
+/// How long `shoal cluster init --ssh` waits for the new master at each of its addresses. Ours.
+pub const SSH_API: Duration = Duration::from_secs(5);

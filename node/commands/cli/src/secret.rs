@@ -128,7 +128,7 @@ fn set(
         Some(path) => File::open(path)
             .and_then(read_all)
             .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))),
-        None if io::stdin().is_terminal() => prompt(name),
+        None if io::stdin().is_terminal() => prompt(&format!("Value of {name}")),
         None => read_all(io::stdin().lock()),
     };
     let value = read.map_err(|error| {
@@ -158,9 +158,9 @@ fn read_all(source: impl Read) -> io::Result<SecretValue> {
 }
 
 /// Reads one line without echo. Raw mode avoids the terminal's limit on the length of a line.
-fn prompt(name: &SecretName) -> io::Result<SecretValue> {
+pub(crate) fn prompt(question: &str) -> io::Result<SecretValue> {
     let raw = Raw::set().ok_or_else(|| io::Error::other("cannot turn off the terminal's echo"))?;
-    write!(io::stderr(), "Value of {name}: ")?;
+    write!(io::stderr(), "{question}: ")?;
     let line = read_line(io::stdin().lock());
     drop(raw);
     writeln!(io::stderr())?;

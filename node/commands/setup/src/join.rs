@@ -30,9 +30,9 @@ use crate::report::Report;
 #[group(skip)]
 pub struct JoinFlags {
     /// The join token, or - to read it from standard input
-    #[arg(required_unless_present = "token_file", conflicts_with = "token_file")]
+    #[arg(required_unless_present_any = ["token_file", "ssh"], conflicts_with_all = ["token_file", "ssh"])]
     token: Option<String>,
-    /// Read the join token from a file, which keeps it out of the process list
+    /// Read the join token from a file, which keeps it out of the process list. With --ssh, the file has an API token
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
     /// How long to retry while no master answers

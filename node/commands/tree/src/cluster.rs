@@ -1,8 +1,9 @@
-//! The subcommands of `shoal cluster` that only call the API.
+//! The subcommands of `shoal cluster` that only call the API, or work over SSH.
 
 use clap::Subcommand;
 use shoal_cli::join_tokens::{self, TokenCommand};
 use shoal_cli::lifecycle::{self, LifecycleCommand};
+use shoal_cli::ssh::{self, SiteFlag, SshFlags};
 use shoal_host::failure::Failure;
 
 use crate::Invocation;
@@ -34,4 +35,20 @@ impl ClientCluster {
             ClientCluster::Lifecycle(command) => lifecycle::run(client, form, command),
         }
     }
+}
+
+/// `shoal cluster init --ssh`.
+///
+/// # Errors
+/// The command's.
+pub fn init(call: &Invocation, flags: &SshFlags) -> Result<(), Failure> {
+    ssh::init(call.form, flags, &call.node, call.typed.context.as_deref())
+}
+
+/// `shoal cluster join --ssh`.
+///
+/// # Errors
+/// The command's.
+pub fn join(call: &Invocation, flags: &SshFlags, site: &SiteFlag) -> Result<(), Failure> {
+    ssh::join(&call.target.client()?, call.form, (flags, site), &call.node)
 }

@@ -20,6 +20,7 @@ pub mod limits;
 pub mod name_completion;
 mod pages;
 mod program;
+mod remote;
 pub mod standalone;
 pub mod target;
 mod version;

@@ -9,6 +9,7 @@ use clap::{ArgMatches, Command, FromArgMatches as _, Subcommand};
 use shoal_auth::credentials::Credential;
 use shoal_auth::join_token::redact;
 use shoal_cli::output::{self, OutputForm, say};
+use shoal_cli::ssh::NodeSettings;
 use shoal_client::client;
 use shoal_client::target::Target;
 use shoal_host::failure::{Exit, Failure};
@@ -33,6 +34,8 @@ pub struct Invocation {
     /// What the global flags select without the environment.
     pub typed: Target,
     pub form: OutputForm,
+    /// The flags that `--ssh` passes on.
+    pub node: NodeSettings,
 }
 
 impl Program {
@@ -50,6 +53,7 @@ impl Program {
             target: crate::target::given(&matches).install(),
             typed: crate::target::typed(&matches),
             form: flags.output,
+            node: NodeSettings::of(&matches),
         };
         (flags, call)
     }

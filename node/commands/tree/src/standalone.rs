@@ -4,10 +4,11 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, CommandFactory as _, Subcommand};
-use shoal_host::failure::Failure;
+use shoal_host::failure::{Exit, Failure};
 
-use crate::cluster::ClientCluster;
+use crate::cluster::{self, ClientCluster};
 use crate::import::ClientImport;
+use crate::remote::{RemoteJoin, RemoteSetup};
 use crate::{ClientCommand, Flags, Invocation, Program, limits, name_completion};
 
 #[derive(Debug, Subcommand)]
@@ -33,8 +34,10 @@ enum Command {
 
 #[derive(Debug, Subcommand)]
 enum Cluster {
-    Init(NeedsNode),
-    Join(NeedsNode),
+    /// Create a secure cluster on another machine over SSH, and save its context and its recovery key.
+    Init(Box<RemoteSetup>),
+    /// Add other machines to the cluster over SSH.
+    Join(Box<RemoteJoin>),
     #[command(flatten)]
     Client(ClientCluster),
     AdminToken(NeedsNode),
@@ -91,8 +94,12 @@ fn execute(command: &Command, call: &Invocation) -> Result<ExitCode, Failure> {
     let needs_node = |name| Err(Failure::needs_node(name));
     match command {
         Command::Client(command) => return command.run(call),
-        Command::Cluster(Cluster::Init(_)) => needs_node("cluster init"),
-        Command::Cluster(Cluster::Join(_)) => needs_node("cluster join"),
+        Command::Cluster(Cluster::Init(setup)) if setup.remote.ssh.is_empty() => needs_ssh(),
+        Command::Cluster(Cluster::Join(flags)) if flags.setup.remote.ssh.is_empty() => needs_ssh(),
+        Command::Cluster(Cluster::Init(setup)) => cluster::init(call, &setup.remote),
+        Command::Cluster(Cluster::Join(flags)) => {
+            cluster::join(call, &flags.setup.remote, &flags.site)
+        }
         Command::Cluster(Cluster::Client(command)) => command.run(call),
         Command::Cluster(Cluster::AdminToken(_)) => needs_node("cluster admin-token"),
         Command::Cluster(Cluster::Restore(_)) => needs_node("cluster restore"),
@@ -109,4 +116,10 @@ fn execute(command: &Command, call: &Invocation) -> Result<ExitCode, Failure> {
         Command::Restore(_) => needs_node("restore"),
     }?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn needs_ssh() -> Result<(), Failure> {
+    let why = "this binary is only a client, so this machine cannot be a node";
+    let hint = "pass --ssh HOST, or run it on a Linux node";
+    Err(Failure::new(Exit::Usage, why, hint))
 }
