@@ -23,6 +23,8 @@ enum Way {
     HostPort(String),
     /// An unprotected route of another host name, which serves the same paths.
     Route(String),
+    /// This entry is published or has a host port. The protected route is closed, so its socket is unknown.
+    BesideClosed(String),
 }
 
 fn bypasses(own: &Definition<'_>) -> BTreeSet<Bypass> {
@@ -61,6 +63,16 @@ fn bypasses(own: &Definition<'_>) -> BTreeSet<Bypass> {
         all.extend(ways.map(|way| Bypass {
             protected: name.clone(),
             way,
+        }));
+    }
+    for (name, _) in service.all_ports().filter(|it| it.1.http.closed.is_some()) {
+        let direct = service.all_ports().filter(|(_, it)| {
+            let is_direct = it.publish.is_some() || is_private && it.host_port().is_some();
+            is_direct && it.hostnames.is_empty() && it.protocol != Some(Protocol::Udp)
+        });
+        all.extend(direct.map(|(key, _)| Bypass {
+            protected: name.clone(),
+            way: Way::BesideClosed(key.clone()),
         }));
     }
     all
@@ -112,6 +124,10 @@ fn describe(own: &Definition<'_>, Bypass { protected, way }: &Bypass) -> Warning
         Way::HostPort(key) => (
             format!("the entry `{key}` gives the same socket a host port"),
             "remove that entry from `ports`; the route does not need it".to_owned(),
+        ),
+        Way::BesideClosed(key) => (
+            format!("its route is closed, but the entry `{key}` accepts every client"),
+            "remove that entry from `ports` if it serves the same pages".to_owned(),
         ),
         Way::Route(entry) => (
             format!("the unprotected route {entry} reaches the same paths"),

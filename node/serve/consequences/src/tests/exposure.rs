@@ -52,6 +52,23 @@ fn a_second_way_into_a_protected_socket_is_reported_once() {
 }
 
 #[test]
+fn a_published_port_beside_a_closed_route_is_a_bypass() {
+    let mut cluster = Cluster::new(&["a"]);
+    let mut is_bypassed = |port: &str| {
+        let closed = "ports.admin = { container = 1, hostnames = ['a.test'], http.closed = 'why' }";
+        let text = format!("[service.web]\ncommand = 'x'\nprivate_network = 'n'\n{closed}\n{port}");
+        let found = cluster.plan(&text);
+        found
+            .iter()
+            .any(|it| it == "Warning ProtectionBypassed /web")
+    };
+    assert!(is_bypassed(
+        "ports.other = { container = 80, publish = 8080 }"
+    ));
+    assert!(!is_bypassed("ports.other = { container = 80 }"));
+}
+
+#[test]
 fn a_protected_path_can_fall_to_another_service_or_to_a_trusted_proxy() {
     let mut cluster = Cluster::new(&["a"]);
     cluster.apply(&(web("") + "[service.shop]\ncommand = 'x'\nports.http.hostnames = ['a.test']"));
