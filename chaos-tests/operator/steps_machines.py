@@ -209,6 +209,9 @@ def restore_masters(op: Operator) -> None:
         machine.power_on()
 
     first, *others = masters = fleet.named([it.name for it in fleet.masters])
+    # Outside a site, masters grant the lease of a database with failover. Its apply has announced that it stops without them.
+    databases = [it.services["db"] for it in projects.values()]
+    op.judges.replaceable |= {it.key for it in databases if it.snapshots == "failover" and not it.site}
     act(op, "wipe", masters, reinstall)()
     op.terminal.note(f"shoal cluster restore {backup.name} --recovery-key recovery.key")
     first.enrol("master", "restore", str(backup), "--recovery-key", str(fleet.directory / "recovery.key"))
