@@ -563,6 +563,7 @@ impl Node {
                 version: Arc::from(shoal_host::trial::version()),
             }
             .with_host_pid(self.isolation.permits_host_pid())
+            .with_architectures(&shoal_images::architectures())
             .with_mounts(&network, &local),
             lends: self.config.oversubscribe,
             generation: self.me.generation,

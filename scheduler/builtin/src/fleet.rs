@@ -39,6 +39,16 @@ pub trait Fleet {
         true
     }
 
+    /// Whether the format level keeps an image off the agents that cannot run it.
+    fn checks_platforms(&self) -> bool {
+        true
+    }
+
+    /// For each image of a service that requests no `platform`, the architectures that the definition records.
+    fn image_architectures(&self, _spec: &shoal_api::ServiceSpec) -> Vec<Vec<String>> {
+        Vec::new()
+    }
+
     /// Whether the format level applies constraints to the target of a named volume that has moved before.
     fn checks_every_move(&self) -> bool {
         true

@@ -19,6 +19,7 @@ use crate::model::{
 
 /// A stored definition.
 #[derive(Debug, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "it is shared through an `Arc`")]
 pub enum Decoded {
     /// A [`Workload`]. The summary of a job is empty.
     Native(Summary),
@@ -56,6 +57,8 @@ pub struct Summary {
     pub is_in_project: bool,
     /// Whether `unreachable.replace_after` or `unreachable.give_up_after` is set.
     pub sets_unreachable_timers: bool,
+    /// See [`Service::architectures`].
+    pub architectures: Vec<Vec<String>>,
     /// The key `owner`.
     pub owner: Option<String>,
     /// The key `snapshots`.
@@ -179,6 +182,7 @@ impl Summary {
             max_error_rate: service.update.max_error_rate,
             notify: service.notify.clone(),
             is_in_project: service.project.is_some(),
+            architectures: service.architectures(),
             sets_unreachable_timers: service.unreachable.replace_after.is_some()
                 || service.unreachable.give_up_after.is_some(),
             owner: service.owner.clone(),

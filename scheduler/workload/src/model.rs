@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 pub const KEY_LEVELS: &[(&str, Feature)] = &[
     ("colocate", Feature::HostDirectories),
     ("digests", Feature::DockerRules),
+    ("digests.*.architectures", Feature::ImagePlatforms),
     ("dns", Feature::DockerRules),
     ("expose", Feature::NeighbourFailures),
     ("groups", Feature::DockerRules),

@@ -26,6 +26,9 @@ pub struct Description {
     /// The digest under which a registry serves it to all platforms.
     #[serde(skip)]
     pub manifest: Option<Digest>,
+    /// The architectures that it has. Empty if they are unknown.
+    #[serde(skip)]
+    pub architectures: Vec<String>,
     /// Whether the cache has the same build under this name.
     #[serde(skip)]
     pub matches_cache: bool,
@@ -46,7 +49,14 @@ impl Description {
 impl Images {
     /// Describes a cached image.
     pub fn inspect_cached(&self, wanted: &Image) -> Option<Description> {
-        self.describe(&ImageName::of(wanted).ok()?)
+        let name = ImageName::of(wanted).ok()?;
+        let architectures = name
+            .loaded_id()
+            .and_then(|it| self.loaded_architectures(it));
+        Some(Description {
+            architectures: architectures.unwrap_or_default(),
+            ..self.describe(&name)?
+        })
     }
 
     fn describe(&self, name: &ImageName) -> Option<Description> {
@@ -62,6 +72,10 @@ impl Images {
         self.layers.make().map_err(|error| error.to_string())?;
         let allowance = Allowance::new(&self.home, cancel.clone());
         let found = self.search(wanted, &name, &allowance, &|found| {
+            let indexed = match &found {
+                Found::Local(_, draft) => Some(draft.architectures.clone()),
+                Found::Remote(_, _, registry) => registry.map(|it| it.architectures.clone()),
+            };
             let (count, bytes, manifest) = match found {
                 Found::Local(_, draft) => (draft.layers.len(), draft.config.clone(), None),
                 Found::Remote(_, resolved, registry) => {
@@ -90,6 +104,11 @@ impl Images {
                 health,
                 lowest_port: lowest_port(&bytes),
                 manifest,
+                // A site's copy of a registry's answer lacks the index.
+                architectures: indexed.map_or_else(Vec::new, |all| match all.is_empty() {
+                    true => crate::platform::of_config(&bytes),
+                    false => all,
+                }),
                 matches_cache,
             })
         });

@@ -12,13 +12,14 @@ use rustix::io::Errno;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use shoal_agent::image::{
-    Descriptor, Digest, Document, ImageName, Naming, Parts, Version, of_name, of_platform,
+    Descriptor, Digest, Document, ImageName, Naming, Parts, Version, of_name,
 };
 use shoal_keeper::openat2;
 use shoal_transfer::Gate;
 use tar::EntryType;
 
 use crate::limits;
+use crate::platform;
 use crate::sum::digest_of;
 
 /// Something with parts by name.
@@ -37,6 +38,8 @@ pub struct Draft<Layer> {
     pub config: Vec<u8>,
     /// The lowest first.
     pub layers: Vec<Layer>,
+    /// Those of its index, or of a loaded image. Empty if they are unknown.
+    pub architectures: Vec<String>,
 }
 
 /// A layer in a folder or an archive.
@@ -205,6 +208,7 @@ impl Layout {
         name: &ImageName,
         naming: Naming,
     ) -> Result<Option<Draft<Part>>, String> {
+        let mut architectures = Vec::new();
         for depth in 0..limits::LISTS {
             match document.parts()? {
                 Parts::Image(config, layers) => {
@@ -214,7 +218,11 @@ impl Layout {
                         known: Some((layer.digest, layer.size)),
                     });
                     let layers = layers.collect();
-                    return Ok(Some(Draft { config, layers }));
+                    return Ok(Some(Draft {
+                        config,
+                        layers,
+                        architectures,
+                    }));
                 }
                 Parts::List(list) => {
                     let list = match depth {
@@ -224,7 +232,10 @@ impl Layout {
                     if list.is_empty() {
                         return Ok(None);
                     }
-                    let next = of_platform(list, name.platform())?;
+                    let next = platform::select(&list, name)?;
+                    if architectures.is_empty() {
+                        architectures = platform::of_index(&list);
+                    }
                     document = parse(&self.blob(&next)?)?;
                 }
             }
@@ -256,6 +267,7 @@ impl Layout {
         let layers = saved.layers.into_iter();
         Ok(Some(Draft {
             config: read(config)?,
+            architectures: Vec::new(),
             layers: layers.map(|name| Part { name, known: None }).collect(),
         }))
     }

@@ -72,6 +72,7 @@ use crate::root::spare::Spare;
 
 pub use self::inspect::Description;
 pub use self::pax::Headers as PaxHeaders;
+pub use self::platform::architectures;
 pub use self::remove::remove_tree;
 pub use self::root::Root;
 pub use self::root::data::Directory;

@@ -94,3 +94,5 @@ pub const REPLICAS: usize = 4;
 pub const BUNDLE_ARCHIVE_BYTES: u64 = BUNDLE_BYTES + BUNDLE_ENTRIES * 2048;
 /// How long a credential helper may run. Longer: it is killed.
 pub const CREDENTIAL_HELPER: Duration = Duration::from_secs(30);
+/// Architectures of one image that are recorded. More: its platforms count as unknown. Ours.
+pub const IMAGE_ARCHITECTURES: usize = 16;

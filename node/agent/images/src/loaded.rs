@@ -9,9 +9,7 @@ use std::path::PathBuf;
 
 use flate2::bufread::MultiGzDecoder;
 use serde_json::json;
-use shoal_agent::image::{
-    Config, Descriptor, Digest, Document, ImageName, Naming, Parts, of_platform,
-};
+use shoal_agent::image::{Config, Descriptor, Digest, Document, ImageName, Naming, Parts};
 use shoal_host::cancel::Cancel;
 
 use crate::allowance::Allowance;
@@ -197,7 +195,7 @@ impl Images {
         self.await_blobs(id, allowance)?;
         let directory = File::open(self.home.join("loaded")).map_err(|error| error.to_string())?;
         let (layout, gone) = (Layout::Folder(directory.into()), "the image was removed");
-        let draft = layout
+        let mut draft = layout
             .of_oci(self.manifest(id).ok_or(gone)?, name, Naming::Whole)?
             .ok_or(gone)?;
         // `docker save` writes the platform of the developer's machine.
@@ -209,8 +207,16 @@ impl Images {
             platform,
             annotations: None,
         };
-        of_platform(vec![own], name.platform())?;
+        crate::platform::select(&[own], name)?;
+        draft.architectures = crate::platform::of_config(&draft.config);
         Ok((layout, draft))
+    }
+
+    /// The architecture of a loaded image that this agent has.
+    pub(crate) fn loaded_architectures(&self, id: &Digest) -> Option<Vec<String>> {
+        let config = self.blobs_of(id)?.last()?;
+        let config = fs::read(self.blob(&config.digest)).ok()?;
+        Some(crate::platform::of_config(&config))
     }
 
     fn manifest(&self, id: &Digest) -> Option<Document> {

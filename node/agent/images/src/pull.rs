@@ -57,8 +57,12 @@ impl Images {
             return self.pull_bundle(name, id, first, allowance);
         }
         self.search(wanted, name, allowance, &|found| match found {
-            Found::Local(layout, draft) => self.build_from(layout, draft, name, first, allowance),
+            Found::Local(layout, draft) => {
+                crate::platform::check_runnable(&draft.architectures)?;
+                self.build_from(layout, draft, name, first, allowance)
+            }
             Found::Remote(place, resolved, registry) => {
+                crate::platform::check_runnable(registry.map_or(&[][..], |it| &it.architectures))?;
                 self.build_resolved(Source { name, place }, resolved, registry, first, allowance)
             }
         })

@@ -25,12 +25,12 @@ pub struct Resolved {
 /// The identity of an answer.
 pub fn key(host: &str, name: &ImageName, login: &Login) -> Blob {
     let credentials = [&login.basic, &login.identity_token, &login.registry_token];
-    Blob::new(
-        Kind::Manifest,
-        &(host, name.cache_key(), credentials),
-        None,
-        None,
-    )
+    // An answer has the layers of one architecture. That of x86-64 has the key that released agents share.
+    let key = match name.platform.is_some() || cfg!(target_arch = "x86_64") {
+        true => name.cache_key(),
+        false => format!("{} {}", name.cache_key(), name.platform()),
+    };
+    Blob::new(Kind::Manifest, &(host, key, credentials), None, None)
 }
 
 /// The identity of a layer of a registry.
@@ -79,6 +79,7 @@ impl Resolved {
         Draft {
             config: self.config.into_bytes(),
             layers: self.layers,
+            architectures: Vec::new(),
         }
     }
 }

@@ -261,6 +261,9 @@ pub struct InspectedImage {
     /// The lowest TCP port of its `EXPOSE`.
     #[serde(default)]
     pub lowest_port: Option<u16>,
+    /// The architectures that it has. Empty if they are unknown.
+    #[serde(default)]
+    pub architectures: Vec<String>,
 }
 
 /// One line of a response. An empty line is a heartbeat.

@@ -57,6 +57,9 @@ pub struct ProjectPlan {
     pub additions: BTreeMap<String, Vec<ContainerAddition>>,
     /// The value of the key `digests`, by id.
     pub digests: BTreeMap<String, BTreeMap<String, ImageDigest>>,
+    /// The entries of that key which have `architectures`, by id. They replace those in `digests`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub placed_digests: BTreeMap<String, BTreeMap<String, ImageDigest>>,
     /// The ids of the services in which a recorded digest changes.
     pub moved: std::collections::BTreeSet<String>,
     /// The deployed services in the project's group that the request omits.
@@ -211,14 +214,21 @@ impl ProjectPlan {
         let Workload::Service(service) = workload else {
             return Ok(());
         };
-        let (all, digests) = (self.additions.get(id), self.digests.get(id));
+        let all = self.additions.get(id);
+        let entries = self
+            .digests
+            .get(id)
+            .into_iter()
+            .chain(self.placed_digests.get(id))
+            .flatten();
+        let digests = BTreeMap::from_iter(entries.map(|(name, it)| (name.clone(), it.clone())));
         if let Some(all) = all {
             *service = completed(service, all)?;
         }
-        service.digests = digests.cloned().unwrap_or_default();
+        service.digests = digests.clone();
         if let Some(sites) = sites {
             sites.definition = completed(&sites.definition, all.map_or(&[][..], Vec::as_slice))?;
-            match digests.filter(|it| !it.is_empty()) {
+            match Some(digests).filter(|it| !it.is_empty()) {
                 Some(digests) => sites
                     .definition
                     .insert("digests".to_owned(), json!(digests)),

@@ -176,6 +176,8 @@ pub enum Feature {
     ProviderOptions,
     /// Renewal information, external account binding and DNS-01 through a CNAME.
     AcmeExtensions,
+    /// Agents advertise the architectures that they run, and placement matches images with them.
+    ImagePlatforms,
 }
 
 impl Feature {

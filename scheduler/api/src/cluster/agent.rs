@@ -15,6 +15,9 @@ use crate::resource::{Amount, Range, Resources};
 
 /// The attribute that says whether an agent permits `pid = "host"`.
 const HOST_PID: &str = "shoal_host_pid";
+/// The attribute that lists the architectures whose programs an agent runs, unless they are [`USUAL_ARCHITECTURES`].
+const ARCHITECTURES: &str = "shoal_architectures";
+const USUAL_ARCHITECTURES: &str = "amd64,386";
 /// The attribute that repeats for each mount point of a network file system.
 const NETWORK_MOUNT: &str = "shoal_network_mount";
 /// The attribute that repeats for each mount point of a local file system below those.
@@ -152,6 +155,32 @@ impl AgentInfo {
             self.attributes.push(Attribute {
                 name: Arc::from(HOST_PID),
                 value: AttributeValue::Text(is_permitted.to_string().into()),
+            });
+        }
+        self
+    }
+
+    /// Whether it runs the programs of an architecture, natively or with an emulator. An agent that is too old to
+    /// advertise this counts as running all.
+    pub fn runs_architecture(&self, name: &str) -> bool {
+        let own = self.attributes.iter().find(|it| &*it.name == ARCHITECTURES);
+        let list = match own.map(|it| &it.value) {
+            Some(AttributeValue::Text(list)) => &**list,
+            _ if self.supports(Feature::ImagePlatforms) => USUAL_ARCHITECTURES,
+            _ => return true,
+        };
+        list.split(',').any(|it| it == name)
+    }
+
+    /// Sets the results of [`AgentInfo::runs_architecture`].
+    #[must_use]
+    pub fn with_architectures(mut self, names: &[&str]) -> AgentInfo {
+        self.attributes.retain(|it| &*it.name != ARCHITECTURES);
+        let list = names.join(",");
+        if list != USUAL_ARCHITECTURES {
+            self.attributes.push(Attribute {
+                name: Arc::from(ARCHITECTURES),
+                value: AttributeValue::Text(list.into()),
             });
         }
         self

@@ -8,7 +8,7 @@ use shoal_api::{AgentId, AgentInfo, Amount, InstanceId, host_ports};
 use super::search::Progress;
 use super::spread::Spread;
 use super::volumes::VolumeAffinity;
-use super::{Fit, Needs, Obstacle, Subnets, Target};
+use super::{Fit, Needs, Obstacle, Platforms, Subnets, Target};
 use crate::fleet::Fleet;
 use crate::services::supports_level;
 
@@ -30,6 +30,7 @@ pub struct Filter<'a> {
     pub(crate) affinities: BTreeMap<InstanceId, Affinity>,
     pub(crate) volumes: VolumeAffinity,
     pub(crate) subnets: Subnets,
+    platforms: Platforms,
     /// Whether a service follows a moved named volume to an agent that its constraints may exclude. Apply refuses later
     /// constraints that exclude that agent.
     follows_move: bool,
@@ -64,6 +65,7 @@ impl<'a> Filter<'a> {
                 true => fleet.subnets(),
                 false => Subnets::default(),
             },
+            platforms: Platforms::of(needs.service, needs.platform, fleet),
             follows_move: needs.service.is_some()
                 && needs.volumes.iter().any(|it| was_moved(&it.name)),
             checks_every_move: fleet.checks_every_move(),
@@ -159,6 +161,7 @@ impl<'a> Filter<'a> {
         let own = [
             (!supports_level(info, self.needs.level)).then_some(Obstacle::Outdated),
             (self.needs.host_pid && !info.permits_host_pid()).then_some(Obstacle::HostPid),
+            self.platforms.obstacle(info),
             (!self.subnets.allows(agent)).then_some(Obstacle::NoSubnet),
             self.occupied.contains(&agent).then_some(Obstacle::Occupied),
             is_elsewhere.then_some(Obstacle::AssignedElsewhere),

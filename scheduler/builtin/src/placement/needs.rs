@@ -29,6 +29,8 @@ pub struct Needs<'a> {
     pub level: FormatLevel,
     /// Whether the agent must permit `pid = "host"`. Only services set it.
     pub host_pid: bool,
+    /// The `platform` of a job or a run. A service has its own in `service`.
+    pub platform: Option<&'a str>,
     /// Whether the agent needs a subnet for private networks.
     pub subnet: bool,
     /// Its service, which adds ports and volumes.
@@ -69,6 +71,7 @@ impl<'a> Needs<'a> {
             role: Role::any(),
             level: FormatLevel::FIRST,
             host_pid: false,
+            platform: None,
             subnet: false,
             service: None,
             draws_host_ports: false,
@@ -105,6 +108,7 @@ impl<'a> Needs<'a> {
 
     fn with(mut self, demands: &'a [Demand]) -> Needs<'a> {
         self.volumes.extend(named::mounts(demands));
+        self.platform = shoal_api::container::Settings::among(demands).platform;
         self.subnet = PrivateNetworks::among(demands).is_some();
         for demand in demands {
             if let Demand::Role(role) = demand {

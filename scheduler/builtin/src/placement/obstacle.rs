@@ -72,6 +72,8 @@ pub enum Obstacle {
     Outdated,
     /// The agent forbids `pid = "host"`.
     HostPid,
+    /// The agent runs none of these architectures of an image.
+    Platform(Arc<str>),
     /// The agent has no subnet for private networks, and their range has none left.
     NoSubnet,
     /// The agent accepts no new task, so it makes no offers.
@@ -108,7 +110,8 @@ impl Obstacle {
             | Obstacle::Remote
             | Obstacle::Confined
             | Obstacle::Outdated
-            | Obstacle::HostPid => true,
+            | Obstacle::HostPid
+            | Obstacle::Platform(_) => true,
             Obstacle::Short(scope, ..) | Obstacle::Port(scope, _) => *scope == Scope::Total,
             Obstacle::Unavailable(_)
             | Obstacle::Crowded(_)
@@ -145,6 +148,7 @@ impl Cause {
             | Obstacle::Confined
             | Obstacle::Outdated
             | Obstacle::HostPid
+            | Obstacle::Platform(_)
             | Obstacle::Unavailable(_)
             | Obstacle::Crowded(_)
             | Obstacle::Occupied

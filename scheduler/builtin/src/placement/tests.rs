@@ -61,6 +61,30 @@ fn fill(fleet: &Agents, needs: Needs<'_>, placed: &[usize], count: usize) -> (Ve
 }
 
 #[test]
+fn an_image_goes_only_to_agents_that_run_its_platform_or_are_too_old_to_say() {
+    let (mut fleet, mut spec) = (agents(4, LARGE), spec(1, 1));
+    let kinds: [&[&str]; 3] = [
+        &["amd64", "386"],
+        &["arm64", "arm"],
+        &["amd64", "386", "arm64"],
+    ];
+    for ((_, info), names) in fleet.iter_mut().zip(kinds) {
+        info.version = "0.5.0".into();
+        *info = info.clone().with_architectures(names);
+    }
+    for (platform, loads) in [
+        ("linux/aarch64", [0, 1, 1, 1]),
+        ("linux/amd64", [1, 0, 1, 1]),
+    ] {
+        let setting = shoal_api::container::Setting::Platform(platform.into());
+        spec.demands = vec![shoal_api::task::Demand::Container(vec![setting])];
+        let mut needs = Needs::service(&spec);
+        needs.level = shoal_api::FormatLevel::FIRST;
+        assert_eq!(fill(&fleet, needs, &[], 3).0, loads, "{platform}");
+    }
+}
+
+#[test]
 fn instances_go_to_the_emptiest_agents_and_other_tasks_to_the_first_fit() {
     let (fleet, mut spec) = (agents(4, LARGE), spec(1, 1));
     let service = |placed, count| fill(&fleet, Needs::service(&spec), placed, count).0;

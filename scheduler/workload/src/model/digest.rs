@@ -12,6 +12,8 @@ table! {
         pub local: bool,
         /// Whether the instances already ran this build, so that recording it replaces none.
         pub adopted: bool,
+        /// The architectures that the image has, such as `arm64`. If it is empty, every agent counts as fitting.
+        pub architectures: Vec<String>,
     }
 }
 
@@ -45,6 +47,13 @@ impl Service {
         self.image.iter_mut().chain(of_sidecars).map(|it| &mut it.0)
     }
 
+    /// The recorded architectures of each image that requests no `platform`.
+    pub fn architectures(&self) -> Vec<Vec<String>> {
+        let images = self.images().filter(|it| it.platform.is_none());
+        let all = images.filter_map(|it| Some(self.digests.get(&it.name)?.architectures.clone()));
+        all.filter(|it| !it.is_empty()).collect()
+    }
+
     /// Whether a container can write data that outlives it, which a new build might migrate.
     pub fn keeps_data(&self) -> bool {
         let mut volumes = self
@@ -67,9 +76,10 @@ impl Service {
                     digests: Default::default(),
                     ..deployed.clone()
                 };
-            let kept = self
-                .images()
-                .filter(|it| it.is_pinnable() && (is_same || it.pull != Some(Pull::Always)));
+            let kept = self.images().filter(|it| {
+                it.name.contains('@')
+                    || it.is_pinnable() && (is_same || it.pull != Some(Pull::Always))
+            });
             self.digests = kept
                 .filter_map(|it| Some((it.name.clone(), deployed.digests.get(&it.name)?.clone())))
                 .collect();

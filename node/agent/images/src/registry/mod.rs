@@ -10,7 +10,7 @@ mod session;
 mod token;
 
 use http::StatusCode;
-use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, Version, of_platform};
+use shoal_agent::image::{Descriptor, Digest, Document, ImageName, Parts, Version};
 use shoal_http::client;
 
 use self::endpoint::Endpoint;
@@ -35,6 +35,8 @@ pub struct Registry<'a> {
     session: Session<'a>,
     /// The digest of the index or the manifest that the name refers to.
     pub manifest: Option<Digest>,
+    /// The architectures of that index.
+    pub architectures: Vec<String>,
 }
 
 impl<'a> Registry<'a> {
@@ -53,6 +55,7 @@ impl<'a> Registry<'a> {
             Registry {
                 session,
                 manifest: None,
+                architectures: Vec::new(),
             },
             None,
         );
@@ -84,10 +87,17 @@ impl<'a> Registry<'a> {
             match document.parts()? {
                 Parts::Image(config, layers) => {
                     let config = self.verified("blobs", ANYTHING, &config).await?;
-                    return Ok(Some(Draft { config, layers }));
+                    return Ok(Some(Draft {
+                        config,
+                        layers,
+                        architectures: self.architectures.clone(),
+                    }));
                 }
                 Parts::List(list) => {
-                    let next = of_platform(list, name.platform())?;
+                    let next = crate::platform::select(&list, name)?;
+                    if self.architectures.is_empty() {
+                        self.architectures = crate::platform::of_index(&list);
+                    }
                     document = parse(&self.verified("manifests", MANIFESTS, &next).await?)?;
                 }
             }

@@ -24,19 +24,25 @@ impl Platform {
         let (name, variant) = rest
             .split_once('/')
             .map_or((rest, None), |(name, it)| (name, Some(it)));
-        let (architecture, usual) = match name {
-            "x86_64" | "x86-64" => ("amd64", None),
-            "aarch64" | "arm64" => ("arm64", Some("v8")),
-            "arm" | "armhf" => ("arm", Some("v7")),
-            "x86" | "i386" => ("386", None),
-            "powerpc64" => ("ppc64le", None),
-            other => (other, None),
+        let architecture = shoal_api::image::architecture_name(name);
+        let usual = match architecture {
+            "arm64" => Some("v8"),
+            "arm" => Some("v7"),
+            _ => None,
         };
         Platform {
             architecture: architecture.to_owned(),
             os: os.to_owned(),
             variant: variant.or(usual).map(str::to_owned),
         }
+    }
+
+    /// Its architecture, if it is a platform of Linux with a plain name.
+    pub fn linux_architecture(&self) -> Option<&str> {
+        let name = shoal_api::image::architecture_name(&self.architecture);
+        let is_plain =
+            (1..=16).contains(&name.len()) && name.bytes().all(|it| it.is_ascii_alphanumeric());
+        (self.os == "linux" && is_plain).then_some(name)
     }
 
     /// Whether it has the operating system and the architecture of `other`.

@@ -13,6 +13,7 @@ pub fn kind(obstacle: &Obstacle) -> &str {
         Obstacle::Confined => "site",
         Obstacle::Outdated => "version",
         Obstacle::HostPid => "permission",
+        Obstacle::Platform(_) => "platform",
         Obstacle::NoSubnet => "subnet",
         Obstacle::Unavailable(_) => "agent_state",
         Obstacle::Occupied => "occupied",
@@ -50,6 +51,7 @@ pub fn describe(
         Obstacle::Confined => "the agent accepts only work that names its `site`".to_owned(),
         Obstacle::Outdated => "the agent's version is too old for this definition".to_owned(),
         Obstacle::HostPid => "`pid = \"host\"` needs an agent with `allow_privileged`".to_owned(),
+        Obstacle::Platform(names) => format!("the image is built for {names}, which the agent cannot run"),
         Obstacle::NoSubnet => {
             "the range of private networks has no subnet left for the agent; widen it with `shoal networks set-range`".to_owned()
         }

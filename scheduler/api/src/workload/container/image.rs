@@ -138,3 +138,22 @@ impl fmt::Debug for DaemonOptions {
             .finish()
     }
 }
+
+/// The name that OCI images use for an architecture. Source: containerd, for the aliases.
+pub fn architecture_name(name: &str) -> &str {
+    match name {
+        "x86_64" | "x86-64" => "amd64",
+        "aarch64" => "arm64",
+        "armhf" => "arm",
+        "x86" | "i386" => "386",
+        "powerpc64" => "ppc64le",
+        other => other,
+    }
+}
+
+/// The architecture in `OS/ARCHITECTURE[/VARIANT]` or `ARCHITECTURE`. `linux` alone stands for the agent's.
+pub fn architecture_of(platform: &str) -> Option<String> {
+    let platform = platform.to_ascii_lowercase();
+    let name = platform.split('/').nth(1).unwrap_or(&platform);
+    (name != "linux").then(|| architecture_name(name).to_owned())
+}

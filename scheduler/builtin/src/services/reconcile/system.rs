@@ -264,6 +264,7 @@ struct Matcher<'a> {
     spec: &'a ServiceSpec,
     fleet: &'a dyn Fleet,
     needs_host_pid: bool,
+    platforms: crate::placement::Platforms,
     subnets: Option<crate::placement::Subnets>,
     newest: Spread<'a>,
     former: Option<Spread<'a>>,
@@ -277,6 +278,7 @@ impl<'a> Matcher<'a> {
             spec: &row.goal.spec,
             fleet,
             needs_host_pid: fleet.checks_host_pid() && row.goal.spec.needs_host_pid(),
+            platforms: crate::placement::Platforms::of(Some(&row.goal.spec), None, fleet),
             subnets: row.goal.spec.private_networks().map(|_| fleet.subnets()),
             newest: spread(&row.goal.spec),
             former: row.goal.former.as_ref().map(|former| spread(&former.spec)),
@@ -287,8 +289,8 @@ impl<'a> Matcher<'a> {
     fn readiness(&mut self, agent: AgentId, member: Option<&Member>) -> Option<Readiness> {
         let info = self.fleet.agent(agent)?;
         let generation = member.map(|member| member.generation);
-        let is_forbidden = self.needs_host_pid
-            && !info.permits_host_pid()
+        let is_forbidden = (self.needs_host_pid && !info.permits_host_pid()
+            || self.platforms.obstacle(info).is_some())
             && generation != Some(Generation::Newest);
         if is_forbidden || !self.newest.allows(info) {
             // The old instance stays until the update has succeeded, in case the new constraints are wrong.

@@ -92,6 +92,18 @@ impl Fleet for Agents<'_> {
         self.level.supports(Feature::StartChecks)
     }
 
+    fn checks_platforms(&self) -> bool {
+        self.level.supports(Feature::ImagePlatforms)
+    }
+
+    fn image_architectures(&self, spec: &shoal_api::ServiceSpec) -> Vec<Vec<String>> {
+        let decoded = shoal_workload::Decoded::of(spec);
+        decoded
+            .native()
+            .map(|it| it.architectures.clone())
+            .unwrap_or_default()
+    }
+
     fn checks_host_pid(&self) -> bool {
         self.level.supports(Feature::HostPidPermissions)
     }

@@ -217,6 +217,7 @@ impl AgentHandle {
                 .map(|it| format!("/{it}"))
                 .collect(),
             lowest_port: found.lowest_port,
+            architectures: found.architectures,
             user: found.process.user.unwrap_or_default(),
             retries: check.map(|it| it.timing(Default::default()).failures),
             manifest: found.manifest.map(|it| it.to_string()),

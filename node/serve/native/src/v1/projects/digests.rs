@@ -31,6 +31,8 @@ pub(super) struct Resolver {
     deployed: BTreeMap<String, Option<ImageDigest>>,
     /// Whether recording a digest could restart the service, or the ledger cannot store one.
     is_disabled: bool,
+    /// Whether the ledger can store the architectures of an image.
+    stores_architectures: bool,
     follows_changes: bool,
     has_instance: bool,
     pulls: bool,
@@ -68,6 +70,7 @@ impl Resolver {
             is_disabled: !state.level().supports(Feature::DockerRules)
                 || is_foreign
                 || rules != Rules::Docker,
+            stores_architectures: state.level().supports(Feature::ImagePlatforms),
             follows_changes: old.is_some_and(|old| {
                 !old.keeps_data()
                     && !new.keeps_data()
@@ -137,7 +140,7 @@ impl Resolver {
             digests.extend(found.or(kept).map(|it| (image.name.clone(), it)));
         }
         for Image { name, .. } in service.images().filter(|it| it.pin == Some(false)) {
-            if self.deployed.get(name).is_some_and(Option::is_some) {
+            if !name.contains('@') && self.deployed.get(name).is_some_and(Option::is_some) {
                 let message = format!(
                     "{id}: without its digest, {name} may return to an older build that an agent has cached"
                 );
@@ -151,6 +154,36 @@ impl Resolver {
         }
         plan.digests.insert(id.to_owned(), digests);
         moved
+    }
+
+    /// Records the architectures of the images whose names contain their digests, such as loaded ones. A deployed name
+    /// keeps what it has, so that an unchanged file changes nothing.
+    pub fn plan_fixed<'a>(
+        &self,
+        id: &str,
+        service: &Service,
+        found: impl Fn(&str) -> Option<&'a Vec<String>>,
+        plan: &mut ProjectPlan,
+    ) {
+        for Image { name, .. } in service.images() {
+            let digest = name.split_once('@').map(|it| it.1);
+            let Some(digest) = digest.filter(|it| it.starts_with("sha256:")) else {
+                continue;
+            };
+            let own = self.deployed.get(name).cloned().unwrap_or_else(|| {
+                Some(ImageDigest {
+                    digest: digest.to_owned(),
+                    architectures: found(name)
+                        .filter(|_| self.stores_architectures && !self.is_disabled)?
+                        .clone(),
+                    ..ImageDigest::default()
+                })
+            });
+            if let Some(own) = own {
+                let all = plan.placed_digests.entry(id.to_owned()).or_default();
+                all.insert(name.clone(), own);
+            }
+        }
     }
 
     /// The digest that an answer gives the release, if it gives one.
@@ -193,6 +226,13 @@ impl Resolver {
             adopted: self.deployed.get(name) == Some(&None)
                 && self.has_instance
                 && found.matches_cache,
+            architectures: Vec::from_iter(
+                found
+                    .architectures
+                    .iter()
+                    .filter(|_| self.stores_architectures)
+                    .cloned(),
+            ),
         };
         let short = format!("{:.19}", new.digest);
         let message = match old {
@@ -240,6 +280,20 @@ pub(super) fn written(service: &Service) -> serde_json::Value {
     let mut keys = serde_json::json!(own);
     keys.as_object_mut().into_iter().for_each(clear_contents);
     keys
+}
+
+/// Moves the architectures out of `digests`, whose entries the command line of 0.4.0 reads strictly.
+pub(super) fn separate_architectures(plan: &mut ProjectPlan) {
+    for (id, digests) in &mut plan.digests {
+        for (name, own) in digests
+            .iter_mut()
+            .filter(|it| !it.1.architectures.is_empty())
+        {
+            let all = plan.placed_digests.entry(id.clone()).or_default();
+            all.insert(name.clone(), own.clone());
+            own.architectures.clear();
+        }
+    }
 }
 
 /// Warns of services that share a tag but not its build.
@@ -290,6 +344,7 @@ mod tests {
             pulls: trigger == "--pull",
             has_instance: true,
             is_disabled: false,
+            stores_architectures: true,
         };
         let answer = answer.map(|matches_cache| InspectedImage {
             manifest: Some("new".to_owned()),

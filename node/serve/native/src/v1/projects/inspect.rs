@@ -233,6 +233,14 @@ impl<'a> Inspections<'a> {
             .collect()
     }
 
+    /// The architectures of the image with this name, if an agent has found them.
+    pub fn architectures(&self, name: &str) -> Option<&Vec<String>> {
+        let all = self.questions.iter().zip(&self.answers);
+        let own = all.filter(|(question, _)| &*question.0.image.name == name);
+        let mut found = own.filter_map(|(_, answer)| Some(&answer.as_ref().ok()?.architectures));
+        found.find(|it| !it.is_empty())
+    }
+
     /// The lowest port that the image of each container declares, with its service and its sidecar.
     pub fn lowest_ports(&self) -> impl Iterator<Item = (&str, &str, u16)> {
         let wanted = self.uses.iter().filter(|it| it.1 != Version::Running);

@@ -133,27 +133,22 @@ pub fn plan(
         let latest = inspections.latest(subject.id);
         additions::warn_of_discarded(subject, &latest, &mut plan);
         let moved = resolver.plan(subject.id, &subject.wanted.service, &latest, &mut plan);
+        let architectures = |name: &str| inspections.architectures(name);
+        resolver.plan_fixed(
+            subject.id,
+            &subject.wanted.service,
+            architectures,
+            &mut plan,
+        );
         let found = inspections.results(subject.id, &moved);
         match rules {
             Rules::Docker => additions::plan(subject, &found, &mut plan),
-            Rules::OldAgent => {
-                plan.earlier.push(subject.id.to_owned());
-                for (code, why) in [
-                    (Code::NeedsUpgrade, nfs::on_old_agent(subject)),
-                    (
-                        Code::ImageVolumeDiscarded,
-                        additions::loss_on_old_agent(subject, &found),
-                    ),
-                ] {
-                    if let Some(why) = why {
-                        plan.add(Warning::refusal(code, why).about_service(subject.id));
-                    }
-                }
-            }
+            Rules::OldAgent => plan_for_old_agent(subject, &found, &mut plan),
             Rules::Unchanged | Rules::NotFinalized => plan.earlier.push(subject.id.to_owned()),
         }
     }
     digests::check(&mut plan);
+    digests::separate_architectures(&mut plan);
     plan.traefik = traefik::context(state, &sight, request, &inspections);
     let current = subjects.iter().zip(&rules);
     let current = current.filter(|(it, rules)| is_current(it, rules));
@@ -162,6 +157,22 @@ pub fn plan(
     additions::inherit(&subjects, request, &mut plan);
     orphans::plan(state, request, (&subjects, &deployed), &mut plan);
     Ok(plan)
+}
+
+/// Keeps the earlier rules for a service on an old agent, and refuses what would lose data there.
+fn plan_for_old_agent(subject: &Subject<'_>, found: &inspect::Answers, plan: &mut ProjectPlan) {
+    plan.earlier.push(subject.id.to_owned());
+    for (code, why) in [
+        (Code::NeedsUpgrade, nfs::on_old_agent(subject)),
+        (
+            Code::ImageVolumeDiscarded,
+            additions::loss_on_old_agent(subject, found),
+        ),
+    ] {
+        if let Some(why) = why {
+            plan.add(Warning::refusal(code, why).about_service(subject.id));
+        }
+    }
 }
 
 /// A plan that only says which keys the cluster can store.

@@ -247,6 +247,9 @@ fn describe((obstacle, has): (Obstacle, Amount), spec: &ServiceSpec) -> String {
         Obstacle::Confined => "accepts only work that names its `site`".into(),
         Obstacle::Outdated => "is too old for this definition; upgrade it".into(),
         Obstacle::HostPid => "lacks `allow_privileged`, which `pid = \"host\"` needs".into(),
+        Obstacle::Platform(names) => {
+            format!("cannot run an image for {names}; build it for that agent's architecture")
+        }
         Obstacle::Short(_, name, needed) => {
             let unit = match &*name {
                 "mem" => "MiB of memory",

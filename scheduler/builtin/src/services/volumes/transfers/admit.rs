@@ -189,6 +189,9 @@ fn objection((obstacle, has): (Obstacle, Amount), start: &Start) -> Option<Strin
         }
         Obstacle::Port(_, port) => format!("needs host port {port}, which is not available"),
         Obstacle::HostPid => "needs `pid = \"host\"`, which the agent forbids".to_owned(),
+        Obstacle::Platform(names) => {
+            format!("has an image for {names}, which the agent cannot run")
+        }
         Obstacle::NoSubnet => {
             "has a private network, and no subnet is left for the agent; see `shoal status`"
                 .to_owned()
