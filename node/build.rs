@@ -15,7 +15,9 @@ fn main() {
     // Other linkers take minutes for it, or do not read it.
     let is_usual = said("RUSTC_LINKER").is_empty() && !flags.contains("link");
     let has_lld = said("TARGET") == "x86_64-unknown-linux-gnu" && is_usual;
-    let is_told = said("CARGO_CFG_TARGET_OS") == "linux" && flags.contains("-fuse-ld=lld");
+    // cargo-zigbuild links with Zig's copy of lld.
+    let is_chosen = flags.contains("-fuse-ld=lld") || said("RUSTC_LINKER").contains("zigcc");
+    let is_told = said("CARGO_CFG_TARGET_OS") == "linux" && is_chosen;
     // Relocating an unoptimized binary takes a large part of each start, and the tests start it thousands of times.
     if said("PROFILE") == "debug" && has_lld && !flags.contains("crt-static") {
         println!("cargo::rustc-link-arg-bins=-no-pie");
