@@ -1,10 +1,11 @@
-"""Prints the licence notices of the crates in the `shoal` binary. Usage: notices.py TARGET-TRIPLE"""
+"""Prints the licence notices of the crates in the `shoal` binary. Usage: notices.py TARGET-TRIPLE [PACKAGE]"""
 
 import json
 import re
 import subprocess
 import sys
 from pathlib import Path
+from typing import Any
 
 HEADER = """\
 The shoal binary contains the Rust standard library (MIT OR Apache-2.0), the
@@ -26,16 +27,19 @@ def notice_files(crate: Path) -> list[Path]:
     )
 
 
-def main(triple: str) -> None:
-    tree = cargo("tree", "--package=shoal-node", "--edges=normal,no-proc-macro", "--prefix=none", f"--target={triple}")
+def linked_crates(triple: str, root: str) -> list[dict[str, Any]]:
+    """The metadata of the third-party crates in the binary of a package."""
+    tree = cargo("tree", f"--package={root}", "--edges=normal,no-proc-macro", "--prefix=none", f"--target={triple}")
     linked = {tuple(line.split()[:2]) for line in tree.splitlines()}
     packages = json.loads(cargo("metadata", "--format-version=1", f"--filter-platform={triple}"))["packages"]
+    found = [it for it in packages if it["source"] is not None and (it["name"], "v" + it["version"]) in linked]
+    return sorted(found, key=lambda it: (it["name"], it["version"]))
 
+
+def main(triple: str, root: str = "shoal-node") -> None:
     print(HEADER)
     crates_by_text: dict[str, list[str]] = {}
-    for package in sorted(packages, key=lambda package: (package["name"], package["version"])):
-        if package["source"] is None or (package["name"], "v" + package["version"]) not in linked:
-            continue
+    for package in linked_crates(triple, root):
         crate = f"{package['name']} {package['version']}"
         files = notice_files(Path(package["manifest_path"]).parent)
         # Without a licence file, the manifest is the only attribution.
@@ -48,4 +52,4 @@ def main(triple: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])
