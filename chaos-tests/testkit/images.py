@@ -149,12 +149,12 @@ def fill(root: Path, image: Image, packages: Path) -> None:
         inside(path).chmod(0o755 if text.startswith("#!") else 0o644)
 
 
-def pack(tag: str, config: dict[str, Any], layer: bytes, archive: Path) -> None:
+def pack(tag: str, config: dict[str, Any], layer: bytes, archive: Path, architecture: str = ARCHITECTURE) -> None:
     """Writes an image with one layer in the format of `docker save`."""
     rootfs = {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(layer).hexdigest()}"]}
     documents = {
         "manifest.json": [{"Config": "config.json", "RepoTags": [tag], "Layers": ["layer.tar"]}],
-        "config.json": {"architecture": ARCHITECTURE, "os": "linux", "config": config, "rootfs": rootfs},
+        "config.json": {"architecture": architecture, "os": "linux", "config": config, "rootfs": rootfs},
     }
     files = {name: json.dumps(document).encode() for name, document in documents.items()} | {"layer.tar": layer}
     with tarfile.open(archive, "w") as output:
