@@ -71,6 +71,11 @@ class Machine(Host):
     def wipe(self) -> None:
         run("find", self.disk, "-mindepth", "1", "-not", "-name", "srv", "-delete")
 
+    def unique_name(self) -> str:
+        """Its name, or its node's id if an earlier node of this machine has that name too."""
+        ids = re.findall(r"node started .*\bid=(\w+)", self.log.read_text())
+        return ids[-1] if len(set(ids)) > 1 else self.name
+
     def sessions(self) -> int:
         return self.log.read_text().count("the session with a master is open")
 

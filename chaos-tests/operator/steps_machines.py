@@ -180,7 +180,7 @@ def replace_machine(op: Operator) -> None:
     op.judges.watch(op.draws.pick("seconds", [4, 12]))
     op.judges.truth()
     if is_master or op.draws.chance("evicts it", 0.4):
-        op.change(f"shoal cluster evict --yes {machine.name}")
+        op.change(f"shoal cluster evict --yes {machine.unique_name()}")
     else:
         op.change(f"shoal gone --yes {machine.name}")
     if is_master:
