@@ -118,6 +118,13 @@ def harms_to(keys: list[str], kinds: Iterable[Kind]) -> frozenset[Harm]:
     return frozenset(harms | pairs)
 
 
+def same_site_pairs(projects: Iterable[Project]) -> set[Harm]:
+    """The connections between services that share a site, or have none, in every version of their project."""
+    pairs = [(one, other) for project in projects for one in project.services.values() for other in project.services.values()]
+    same, split = ({Harm(Kind.NEIGHBOUR, a.key, b.key) for a, b in pairs if (a.site == b.site) == it} for it in (True, False))
+    return same - split
+
+
 def is_named_by_file(service: Service, message: str) -> bool:
     return f"{service.project}/compose.yaml" in message and f"services.{service.name}." in message
 
@@ -133,7 +140,9 @@ def announced(findings: list[dict[str, Any]], projects: list[Project]) -> list[A
             named = named or [it.key for own in projects for it in own.services.values() if is_named_by_file(it, finding["message"])]
             # These findings make the same statement about each of their services.
             groups = [[it] for it in named] if code in ("service_stops", "route_removed", "volumes_lost") else [named]
-            result += [Announcement(f"{code}: {finding['message']}", harms_to(it, CODES[code])) for it in groups]
+            # The finding names the services on both sides of the border. Those on one side still reach each other.
+            spared = same_site_pairs(projects) if code == "cut_off_by_site" else set()
+            result += [Announcement(f"{code}: {finding['message']}", harms_to(it, CODES[code]) - spared) for it in groups]
     return result
 
 

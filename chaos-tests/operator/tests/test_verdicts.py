@@ -36,6 +36,14 @@ class Excuses(unittest.TestCase):
         self.assertFalse(is_excused(LOST, {DOWN}))
         self.assertFalse(is_excused(Harm(Kind.ROUTE, "shop1/web"), {DOWN}))
 
+    def test_a_site_cuts_only_the_connections_that_cross_its_border(self):
+        services = SHOP.services | {"auth": Service("shop1", "auth", "auth", site="home")}
+        objects = [{"kind": "service", "name": it.id} for it in services.values()]
+        finding = {"code": "cut_off_by_site", "severity": "warning", "message": "", "objects": objects}
+        (warning,) = announced([finding], [Project("shop1", 1, "compose", "private", services)])
+        self.assertIn(Harm(Kind.NEIGHBOUR, "shop1/auth", "shop1/web"), warning.harms)
+        self.assertNotIn(Harm(Kind.NEIGHBOUR, "shop1/db", "shop1/web"), warning.harms)
+
     def test_a_warning_without_its_harm_is_refuted(self):
         (warning,) = announcement("volumes_lost", "volume", "/shop1/data")
         self.assertTrue(warning.is_refuted({LOST}, set()))
