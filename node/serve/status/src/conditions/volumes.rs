@@ -135,10 +135,7 @@ fn unavailable_snapshot(
     let message = format!(
         "{name} has no available snapshot on another agent: {id} was stored on {holder}, which {why}"
     );
-    let next = match state.has_session(owner) {
-        true => format!("shoal volumes snapshot {name}"),
-        false => format!("shoal volumes snapshots {name}"),
-    };
+    let next = snapshot_remedy(state, owner, &name);
     Some(
         problem(
             Severity::Warning,
@@ -148,6 +145,18 @@ fn unavailable_snapshot(
         )
         .about(inspector.volume(&name)),
     )
+}
+
+/// A new snapshot needs the volume's agent, and another connected one in its site, or like it in none.
+fn snapshot_remedy(state: &shoal_master::State, owner: AgentId, name: &str) -> String {
+    let site = state.offers.agent(owner).and_then(|it| it.info.site());
+    let mut agents = state.offers.agents();
+    let has_holder =
+        agents.any(|(id, it)| id != owner && it.info.site() == site && state.has_session(id));
+    match has_holder && state.has_session(owner) {
+        true => format!("shoal volumes snapshot {name}"),
+        false => format!("shoal volumes snapshots {name}"),
+    }
 }
 
 /// A move or a restore can put a volume on the agent that stores its snapshots.
@@ -166,7 +175,7 @@ fn colocated_snapshots(
     let message = format!(
         "{name} and all its snapshots are on agent {agent}, so they would be lost together"
     );
-    let next = format!("shoal volumes snapshot {name}");
+    let next = snapshot_remedy(state, owner, &name);
     Some(
         problem(
             Severity::Warning,

@@ -48,6 +48,14 @@ pub(super) fn snapshot_unavailable(case: &mut Case) {
     case.is_quiet();
     case.kill("b");
     case.fires(Warning, &["volume /data"]);
+    // No agent is left that could store a new snapshot.
+    let remedies = Vec::from_iter(case.problems().into_iter().map(|it| it.next));
+    assert!(
+        remedies
+            .iter()
+            .any(|it| it == "shoal volumes snapshots /data"),
+        "{remedies:?}"
+    );
     case.revive("b");
     case.is_quiet();
 }
