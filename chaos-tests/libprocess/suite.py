@@ -256,7 +256,7 @@ def gateway_authentication() -> str:
         assert cluster.nodes["gateway"].wait() == 0
         start_gateway(cluster, "--uid", str(os.getuid() + 1))
         libmesos(cluster, GATEWAY, 1, PRINCIPAL, SECRET).expect("error", message=refused)
-        cluster.until_logged("gateway", f"the driver runs as uid {os.getuid()}")
+        cluster.until_logged("gateway", f"the scheduler runs as uid {os.getuid()}")
         return "wrong and missing credentials and another user are refused; drivers abort when the gateway restarts"
 
 

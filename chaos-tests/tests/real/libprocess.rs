@@ -401,3 +401,82 @@ fn the_gateway_lends_its_token_only_to_an_authenticated_connection() {
     );
     cluster.end();
 }
+
+/// Posts a call of the v1 API without TLS, and returns the head of the response and the rest of the connection.
+fn post_call(address: &str, headers: &str, call: &Value) -> (String, BufReader<TcpStream>) {
+    let mut stream = until("the gateway listens", seconds(20), || {
+        TcpStream::connect(address).map_err(|why| why.to_string())
+    });
+    stream.set_read_timeout(Some(seconds(60))).unwrap();
+    let body = call.to_string();
+    let head = "POST /api/v1/scheduler HTTP/1.1\r\nHost: gateway\r\nContent-Type: application/json";
+    let length = body.len();
+    write!(
+        stream,
+        "{head}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+    )
+    .unwrap();
+    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    while !head.ends_with("\r\n\r\n") {
+        assert_ne!(stream.read_line(&mut head).unwrap(), 0, "{head}");
+    }
+    (head, stream)
+}
+
+#[test]
+fn the_gateway_relays_an_http_scheduler_of_its_user() {
+    let mut cluster = SecureCluster::start(1, 0);
+    let [context, credentials] =
+        ["batch.toml", "credentials.json"].map(|it| cluster.path(it).display().to_string());
+    let create = ["token", "create", "batch", "--role=deployer"];
+    cluster.run(&[&create[..], &["--context-file", &context]].concat());
+    let known = json!({"credentials": [{"principal": "batch", "secret": "right"}]});
+    std::fs::write(&credentials, known.to_string()).unwrap();
+    std::fs::set_permissions(&credentials, std::fs::Permissions::from_mode(0o600)).unwrap();
+    let [open, guarded, foreign] = [
+        (5055, &[][..]),
+        (5056, &["--credentials", &credentials]),
+        (5057, &["--uid", "54321"]),
+    ]
+    .map(|(port, flags)| {
+        let address = format!("{}:{port}", cluster.address(FIRST));
+        let mut command = cluster.command(&["mesos-gateway", "--listen", &address]);
+        command.args(["--context", &context]).args(flags);
+        cluster.spawn(&format!("gateway-{port}"), command);
+        address
+    });
+    let info = json!({"user": "nobody", "name": "relayed", "principal": "another"});
+    let subscribe = json!({"type": "SUBSCRIBE", "subscribe": {"framework_info": info}});
+    for (address, headers, status) in [
+        (&foreign, "", "403"),
+        (&open, "Origin: http://example.com\r\n", "403"),
+        (&guarded, "", "401"),
+        (&guarded, "Authorization: Basic YmF0Y2g6d3Jvbmc=\r\n", "401"),
+        (&guarded, "Authorization: Basic YmF0Y2g6cmlnaHQ=\r\n", "200"),
+    ] {
+        let (head, _) = post_call(address, headers, &subscribe);
+        assert_eq!(&head[9..12], status, "{address} {headers}: {head}");
+    }
+
+    let (head, mut events) = post_call(&open, "", &subscribe);
+    let stream_id = head.lines().find(|it| it.starts_with("mesos-stream-id:"));
+    let mut lines = events.by_ref().lines().map_while(Result::ok);
+    let subscribed = lines.find(|line| line.contains("SUBSCRIBED")).unwrap();
+    let mut values = serde_json::Deserializer::from_str(&subscribed).into_iter::<Value>();
+    let id = values.next().unwrap().unwrap()["subscribed"]["framework_id"].clone();
+    let task = json!({"task_id": {"value": "unknown"}});
+    let call = json!({"type": "RECONCILE", "framework_id": id, "reconcile": {"tasks": [task]}});
+    let (head, _) = post_call(&open, &format!("{}\r\n", stream_id.unwrap()), &call);
+    assert_eq!(&head[9..12], "202", "{head}");
+    assert!(lines.any(|line| line.contains("TASK_LOST")));
+
+    // Its failover timeout is 0, so the framework ends with the scheduler's connection.
+    let id = id["value"].as_str().unwrap();
+    assert!(cluster.run(&["frameworks"]).contains(id));
+    drop(events);
+    until("the framework is removed", seconds(10), || {
+        let listed = cluster.run(&["frameworks"]);
+        check(!listed.contains(id), || listed.clone())
+    });
+    cluster.end();
+}

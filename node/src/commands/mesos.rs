@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use shoal_auth::credentials::{Credentials, Realm};
@@ -14,16 +14,16 @@ use tokio::signal::unix::{SignalKind, signal};
 /// The flags of `shoal mesos-gateway`.
 #[derive(Clone, Debug, Args)]
 pub struct GatewayFlags {
-    /// A Mesos credentials file with the principals and secrets that frameworks may use.
+    /// A Mesos credentials file with the principals and secrets that schedulers must use. A v0 driver needs it.
     #[arg(long, value_name = "FILE")]
-    credentials: PathBuf,
+    credentials: Option<PathBuf>,
     /// The address to listen on.
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:5055")]
     listen: SocketAddr,
     /// The user id that the framework runs as, if it is not that of the gateway.
     #[arg(long)]
     uid: Option<u32>,
-    /// Allow a --listen address other than loopback. Its traffic is unencrypted, and the user id is not checked.
+    /// Allow a --listen address other than loopback, for v0 drivers. Its traffic is unencrypted, and the user id is not checked.
     #[arg(long)]
     insecure: bool,
 }
@@ -88,21 +88,21 @@ impl GatewayFlags {
             let hint = "run the gateway on the framework's machine, or pass --insecure on a trusted network";
             return Err(Failure::new(Exit::Usage, why, hint));
         }
-        if self
-            .credentials
-            .metadata()
-            .is_ok_and(|it| it.permissions().mode() & 0o006 != 0)
-        {
-            let why = format!("all users have access to {}", self.credentials.display());
-            return Err(Failure::new(Exit::Usage, why, "run chmod 600 on it"));
-        }
-        let credentials = Credentials::read(&self.credentials, &[Realm::Frameworks]);
         Ok(Callers {
-            credentials: credentials
-                .map_err(|why| Failure::new(Exit::Usage, format!("--credentials: {why}"), ""))?,
+            credentials: self.credentials.as_deref().map(credentials).transpose()?,
             uid: self
                 .uid
                 .unwrap_or_else(|| rustix::process::geteuid().as_raw()),
         })
     }
+}
+
+fn credentials(file: &Path) -> Result<Credentials, Failure> {
+    let metadata = file.metadata();
+    if metadata.is_ok_and(|it| it.permissions().mode() & 0o006 != 0) {
+        let why = format!("all users have access to {}", file.display());
+        return Err(Failure::new(Exit::Usage, why, "run chmod 600 on it"));
+    }
+    Credentials::read(file, &[Realm::Frameworks])
+        .map_err(|why| Failure::new(Exit::Usage, format!("--credentials: {why}"), ""))
 }

@@ -50,10 +50,10 @@ pub enum Command {
         #[command(subcommand)]
         command: ImportSource,
     },
-    /// Connect a framework that uses libmesos to a secure cluster.
+    /// Connect a Mesos scheduler that has no TLS or token to a secure cluster.
     ///
-    /// Run it on the framework's machine, and give the framework its address as the master. The framework
-    /// authenticates with CRAM-MD5. The gateway calls the masters over TLS with the token of its context.
+    /// Run it on the scheduler's machine, and give the scheduler its address as the master. The gateway serves the v1
+    /// HTTP API and v0 drivers to one user, and calls the masters over TLS with the token of its context.
     MesosGateway(super::mesos::GatewayFlags),
     /// Restore a backup into an empty data directory.
     Restore(RestoreFlags),

@@ -267,7 +267,7 @@ const EXAMPLES: &[(&[&str], &[&str])] = &[
     (&["frameworks"], &["shoal frameworks"]),
     (
         &["mesos-gateway"],
-        &["shoal mesos-gateway --context spark.toml --credentials credentials.json"],
+        &["shoal mesos-gateway --context toil.toml"],
     ),
     (
         &["run"],

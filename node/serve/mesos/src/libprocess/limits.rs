@@ -50,6 +50,8 @@ pub const RECORD_BYTES: u64 = 4096;
 pub const GATEWAY_SCHEDULERS: usize = 64;
 /// Calls of one driver that wait in the gateway. Full: further calls wait in the driver.
 pub const GATEWAY_CALLS: usize = 256;
+/// Chunks of a response that wait for an HTTP scheduler. Full: the gateway stops reading from the master.
+pub const GATEWAY_CHUNKS: usize = 16;
 /// Tasks of one framework that the gateway reconciles by id. More: a launch that was lost with a master is not reported.
 pub const GATEWAY_TASKS: usize = 100_000;
 /// Tasks in one RECONCILE of the gateway. More: it sends several.

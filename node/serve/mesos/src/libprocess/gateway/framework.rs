@@ -10,13 +10,10 @@ use shoal_mesos::proto::v1::scheduler::{Call, Event};
 use shoal_mesos::proto::v1::{AgentId, FrameworkId, TaskId, TaskState};
 
 use crate::libprocess::limits;
-use crate::libprocess::wire::Writer;
 
-/// Decodes a translated call. It removes the framework's principal, so that the masters use that of the token.
-pub(super) fn decode(call: &Writer) -> Result<Call, String> {
-    let mut call: Call = Codec::Protobuf
-        .decode(call.as_ref())
-        .map_err(|error| error.to_string())?;
+/// Decodes a call. It removes the framework's principal, so that the masters use that of the token.
+pub(super) fn decode(codec: Codec, body: &[u8]) -> Result<Call, String> {
+    let mut call: Call = codec.decode(body).map_err(|error| error.to_string())?;
     let first = call.subscribe.iter_mut().map(|it| &mut it.framework_info);
     let updated = call
         .update_framework

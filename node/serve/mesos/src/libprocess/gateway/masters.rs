@@ -20,6 +20,9 @@ use crate::libprocess::limits;
 use crate::libprocess::registry::lock;
 use crate::v1::STREAM_ID;
 
+/// The path of the scheduler API.
+pub(super) const SCHEDULER: &str = "/api/v1/scheduler";
+
 /// The masters of a cluster, and the token for them.
 #[derive(Debug)]
 pub struct Masters {
@@ -38,6 +41,35 @@ pub(super) enum Problem {
     Token(String),
     /// Repeating the call does not help.
     Refused(String),
+}
+
+/// A request to one master.
+#[derive(Clone, Debug)]
+pub(super) struct MasterRequest {
+    pub(super) method: &'static str,
+    pub(super) path: &'static str,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Vec<u8>,
+    pub(super) subscribes: bool,
+}
+
+impl MasterRequest {
+    pub(super) fn get(path: &'static str) -> MasterRequest {
+        MasterRequest {
+            method: "GET",
+            path,
+            headers: Vec::new(),
+            body: Vec::new(),
+            subscribes: false,
+        }
+    }
+
+    async fn send(&self, master: &Client) -> Result<Response, String> {
+        let (it, master) = (self.clone(), master.clone());
+        let send = move || master.send_once(it.method, it.path, it.headers, it.body);
+        let sent = spawn_blocking(send).await;
+        sent.unwrap_or_else(|error| Err(error.to_string()))
+    }
 }
 
 /// A confirmed subscription.
@@ -119,12 +151,50 @@ impl Masters {
         }
         Err(rejection.unwrap_or_else(|| Problem::Unavailable(causes.join("; "))))
     }
+
+    /// Relays a request. A call goes once to the master of the last subscription, because a repeated call could be
+    /// applied twice. Any other request goes to the first master that is healthy.
+    pub(super) async fn relay(&self, request: &MasterRequest) -> Result<Response, String> {
+        let first = self.turn.load(Ordering::Relaxed);
+        if request.path == SCHEDULER && !request.subscribes {
+            let masters = lock(&self.client).each(limits::GATEWAY_CALL);
+            let last = (first + masters.len() - 1) % masters.len();
+            return request.send(&masters[last]).await;
+        }
+        let masters = self.reload().await.each(CLIENT_READ);
+        let mut causes = Vec::new();
+        for index in (first..first + masters.len()).map(|turn| turn % masters.len()) {
+            let master = &masters[index];
+            let sent = async {
+                probe(master).await?;
+                request.send(master).await
+            };
+            let why = match sent.await {
+                Ok(response) if response.status().is_server_error() => {
+                    response.status().to_string()
+                }
+                Ok(response) => {
+                    if request.subscribes {
+                        self.turn.store(index + 1, Ordering::Relaxed);
+                    }
+                    return Ok(response);
+                }
+                Err(why) => why,
+            };
+            causes.push(format!("{}: {why}", master.first_address()));
+        }
+        Err(causes.join("; "))
+    }
+}
+
+/// A frozen master would apply a subscription when it resumes, and so replace a later one.
+async fn probe(master: &Client) -> Result<(), String> {
+    let master = with_timeout(master, CLIENT_LOOK);
+    MasterRequest::get("/health").send(&master).await.map(drop)
 }
 
 async fn subscribe_at(master: &Client, call: &Call) -> Result<Subscription, Problem> {
-    // A frozen master would apply the subscription when it resumes, and so replace a later one.
-    let probe = with_timeout(master, CLIENT_LOOK);
-    blocking(move || probe.send_once("GET", "/health", Vec::new(), Vec::new())).await?;
+    probe(master).await.map_err(Problem::Unavailable)?;
     let response = post(master, None, call).await?;
     let stream = response.headers().get(STREAM_ID);
     let stream = stream.and_then(|id| id.to_str().ok()).map(str::to_owned);
@@ -152,22 +222,18 @@ fn with_timeout(master: &Client, timeout: Duration) -> Client {
     master.widened([], timeout)
 }
 
-async fn blocking(
-    send: impl FnOnce() -> Result<Response, String> + Send + 'static,
-) -> Result<Response, Problem> {
-    let sent = spawn_blocking(send)
-        .await
-        .unwrap_or_else(|error| Err(error.to_string()));
-    sent.map_err(Problem::Unavailable)
-}
-
 async fn post(master: &Client, stream: Option<String>, call: &Call) -> Result<Response, Problem> {
     let protobuf = |name| (name, Codec::Protobuf.media_type().to_owned());
     let mut headers = vec![protobuf("content-type"), protobuf("accept")];
     headers.extend(stream.map(|id| ("mesos-stream-id", id)));
-    let (master, body) = (master.clone(), call.encode_to_vec());
-    let response =
-        blocking(move || master.send_once("POST", "/api/v1/scheduler", headers, body)).await?;
+    let request = MasterRequest {
+        method: "POST",
+        path: SCHEDULER,
+        headers,
+        body: call.encode_to_vec(),
+        subscribes: call.subscribe.is_some(),
+    };
+    let response = request.send(master).await.map_err(Problem::Unavailable)?;
     let status = response.status();
     if status.is_success() {
         return Ok(response);

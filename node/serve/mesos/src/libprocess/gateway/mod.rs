@@ -1,11 +1,13 @@
-//! `shoal mesos-gateway`: a master to the scheduler drivers on its machine, and a v1 client to the real masters.
+//! `shoal mesos-gateway`: a master to the schedulers on its machine, and a v1 client to the real masters.
 //!
 //! This file decides which messages may use the gateway's token. A driver must run as the configured user and pass
-//! CRAM-MD5. Its session then accepts messages only on the connection that subscribed.
+//! CRAM-MD5. Its session then accepts messages only on the connection that subscribed. [`relay`] serves and checks
+//! HTTP schedulers.
 
 mod framework;
 mod masters;
 mod owner;
+mod relay;
 mod session;
 
 use std::net::SocketAddr;
@@ -17,6 +19,7 @@ use shoal_auth::credentials::Credentials;
 use shoal_host::stop::Stop;
 use shoal_http::reply::{self, Reply};
 use shoal_http::server::{self, Held};
+use shoal_mesos::codec::Codec;
 use tokio::net::TcpListener;
 
 use super::authentication::{Authentication, Verifier};
@@ -31,11 +34,11 @@ use framework::Framework;
 pub use masters::Masters;
 use session::Session;
 
-/// The drivers that may use a gateway.
+/// The schedulers that may use a gateway.
 #[derive(Debug)]
 pub struct Callers {
-    /// A driver must prove one of these.
-    pub credentials: Credentials,
+    /// A scheduler must prove one of these. Without them, only HTTP schedulers are served.
+    pub credentials: Option<Credentials>,
     /// The user that must own a connection to a loopback address.
     pub uid: u32,
 }
@@ -68,6 +71,9 @@ pub async fn serve(socket: TcpListener, callers: Callers, masters: Masters, stop
 
 impl Gateway {
     async fn answer(self: Arc<Self>, from: SocketAddr, request: Request<Incoming>) -> Reply {
+        if relay::handles(&request) {
+            return relay::answer(&self.callers, &self.masters, from, request).await;
+        }
         // mesos-go looks up its master here.
         if request.method() == Method::GET && request.uri().path() == "/state" {
             return reply::json(
@@ -93,12 +99,16 @@ impl Gateway {
         }
         let (peer, receiver) = (&message.peer, &message.receiver);
         if message.name.starts_with("Authenticat") {
-            if let Err(why) = owner::check(from, self.callers.uid).await {
-                Link::refuse(peer, receiver, ("AuthenticationFailed", Writer::new())).await;
-                return Err(Refused::dropped(why));
-            }
-            let verifier = Verifier::Gateway(&self.callers.credentials);
-            return self.authentication.receive(verifier, &message).await;
+            return match self.credentials_for(from).await {
+                Ok(known) => {
+                    let verifier = Verifier::Gateway(known);
+                    self.authentication.receive(verifier, &message).await
+                }
+                Err(why) => {
+                    Link::refuse(peer, receiver, ("AuthenticationFailed", Writer::new())).await;
+                    Err(Refused::dropped(why))
+                }
+            };
         }
         let result = match calls::translate(&message.name, &message.body) {
             None => return Err(Refused::malformed(&message.name)),
@@ -113,6 +123,13 @@ impl Gateway {
         result.map_err(Refused::dropped)
     }
 
+    /// The credentials that a driver must prove, if its user may use the gateway.
+    async fn credentials_for(&self, from: SocketAddr) -> Result<&Credentials, String> {
+        owner::check(from, self.callers.uid).await?;
+        let missing = "a v0 driver must authenticate: start the gateway with --credentials";
+        Ok(self.callers.credentials.as_ref().ok_or(missing)?)
+    }
+
     async fn subscribe(
         &self,
         from: SocketAddr,
@@ -120,12 +137,12 @@ impl Gateway {
         call: &Writer,
     ) -> Result<(), String> {
         let peer = &message.peer;
-        owner::check(from, self.callers.uid).await?;
+        self.credentials_for(from).await?;
         let Some(principal) = self.authentication.proof(peer).and_then(|it| it.principal) else {
             return Err(format!("Framework at {} is not authenticated", peer.pid));
         };
         self.authentication.forget(peer);
-        let framework = Framework::new(framework::decode(call)?);
+        let framework = Framework::new(framework::decode(Codec::Protobuf, call.as_ref())?);
         let (session, calls) = Session::open(message, framework);
         let session = self.sessions.insert(peer, || session);
         let session = session.ok_or("the gateway has too many drivers")?;

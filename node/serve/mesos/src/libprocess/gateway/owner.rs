@@ -23,8 +23,8 @@ pub(super) async fn check(from: SocketAddr, uid: u32) -> Result<(), String> {
     let lookup = move || (0..limits::OWNER_LOOKUPS).find_map(|_| find(canonical(from), to));
     match tokio::task::spawn_blocking(lookup).await.ok().flatten() {
         Some(owner) if owner == uid => Ok(()),
-        Some(owner) => Err(format!("the driver runs as uid {owner}, and the gateway's --uid is {uid}")),
-        None => Err("/proc/net/tcp lists no open connection of the driver: start the gateway before the framework".to_owned()),
+        Some(owner) => Err(format!("the scheduler runs as uid {owner}, and the gateway's --uid is {uid}")),
+        None => Err("/proc/net/tcp lists no open connection of the scheduler: start the gateway before the framework".to_owned()),
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use shoal_host::stop::Stop;
 use shoal_http::server::Held;
+use shoal_mesos::codec::Codec;
 use shoal_mesos::proto::v1::scheduler::Call;
 use shoal_mesos::proto::v1::scheduler::call::Type;
 use tokio::sync::mpsc;
@@ -88,7 +89,7 @@ impl Session {
     }
 
     async fn enqueue(&self, call: &Writer) -> Result<(), Refused> {
-        let call = framework::decode(call).map_err(Refused::dropped)?;
+        let call = framework::decode(Codec::Protobuf, call.as_ref()).map_err(Refused::dropped)?;
         let queued = self.queue.send(call).await;
         queued.map_err(|_| Refused::dropped("the driver's session has ended"))
     }
