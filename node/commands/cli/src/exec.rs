@@ -17,7 +17,6 @@ use crate::limits;
 use crate::names::{self, Need};
 use crate::output::warn;
 use crate::response::to_json;
-use crate::run::as_run;
 use crate::tasks::task_path;
 use crate::terminal::{self, Raw};
 
@@ -294,6 +293,17 @@ fn show(
 }
 
 const _: () = assert!(limits::EXEC_SILENCE.as_secs() > 2 * limits::EXEC_ALIVE.as_secs());
+
+/// `shoal run` and `shoal exec` exit with the task's code, so their own failures share one reserved code.
+pub(crate) fn as_run(failure: Failure) -> Failure {
+    let exit = match failure.exit {
+        Exit::Usage => Exit::Usage,
+        Exit::Failed | Exit::NoMaster | Exit::NotFound | Exit::Gone | Exit::RunFailed => {
+            Exit::RunFailed
+        }
+    };
+    Failure { exit, ..failure }
+}
 
 #[cfg(test)]
 mod tests {

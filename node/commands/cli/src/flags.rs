@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use shoal_client::secrets::SecretName;
+use shoal_workload::model::Size;
 
 /// `shoal dashboards`.
 #[derive(Args, Clone, Debug)]
@@ -513,6 +514,15 @@ pub fn ago(text: &str) -> Result<Duration, String> {
     let time = number.and_then(|it| Duration::try_from_secs_f64(it).ok()?.checked_mul(unit));
     time.or_else(|| shoal_api::units::duration(text))
         .ok_or_else(|| format!("'{text}' is not a duration such as 90s, 10m, 1h30m or 1d"))
+}
+
+/// Parses a size into bytes. `unlimited` is 0, and any size is at least 1.
+pub(crate) fn quota(text: &str) -> Result<u64, String> {
+    if text == "unlimited" {
+        return Ok(0);
+    }
+    let Size(mebibytes) = serde_json::from_value(text.into()).map_err(|why| why.to_string())?;
+    Ok(((mebibytes * f64::from(1 << 20)) as u64).max(1))
 }
 
 #[cfg(test)]

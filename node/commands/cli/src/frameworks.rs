@@ -1,6 +1,5 @@
 //! `shoal frameworks`, `shoal offers` and `shoal teardown`.
 
-use shoal_api::framework::SERVICES_FRAMEWORK;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
 use shoal_http::query::encode;
@@ -12,14 +11,9 @@ use shoal_v1::responses::Empty;
 use crate::ask;
 use crate::flags::{OffersFlags, TeardownFlags};
 use crate::list::{confirm, filtered};
+use crate::names::framework_label;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows, printable, sums};
 use crate::response::{parse, read, to_json};
-
-/// A framework's name in text output. Those of services and jobs appear by id, because their names exist for Mesos' clients.
-pub(crate) fn label(id: &str, name: &str) -> String {
-    let is_alias = [SERVICES_FRAMEWORK, shoal_api::job::FRAMEWORK_ID].contains(&id);
-    if is_alias { id } else { name }.to_owned()
-}
 
 /// `shoal frameworks`.
 ///
@@ -28,7 +22,7 @@ pub(crate) fn label(id: &str, name: &str) -> String {
 pub fn list(client: &Client, form: OutputForm) -> Result<(), Failure> {
     let column = |heading, cell| ColumnOf::<FrameworkSummary> { heading, cell };
     let columns = [
-        column("NAME", |row| label(&row.id, &row.name)),
+        column("NAME", |row| framework_label(&row.id, &row.name)),
         column("STATUS", |row| row.status.clone()),
         column("ROLES", |row| row.roles.join(",")),
         column("TASKS", |row| row.tasks.to_string()),
@@ -48,7 +42,7 @@ pub fn offers(client: &Client, form: OutputForm, flags: &OffersFlags) -> Result<
     let column = |heading, cell| ColumnOf::<OfferSummary> { heading, cell };
     let columns = [
         column("FRAMEWORK", |row| {
-            label(&row.framework, &row.framework_name)
+            framework_label(&row.framework, &row.framework_name)
         }),
         column("AGENT", |row| optional(row.agent_name.as_ref())),
         column("ROLE", |row| row.role.clone()),
@@ -86,7 +80,7 @@ fn confirmed(client: &Client, framework: &str) -> Result<(), Failure> {
     let what = match meant.as_slice() {
         [one] => format!(
             "{} ({}) with {} tasks",
-            printable(&label(&one.id, &one.name)),
+            printable(&framework_label(&one.id, &one.name)),
             one.id,
             one.tasks
         ),

@@ -124,7 +124,7 @@ fn content(path: &str) -> std::io::Result<String> {
 fn body_limit(text: &str) -> Result<u64, String> {
     match serde_json::from_value(text.into()) {
         Ok(Size(0.0)) => Ok(0),
-        Ok(_) | Err(_) => crate::teams::quota(text),
+        Ok(_) | Err(_) => crate::flags::quota(text),
     }
 }
 
@@ -313,6 +313,6 @@ mod tests {
         }
         assert_eq!(body_limit("2KiB"), Ok(2048));
         assert!(body_limit("-1").is_err() && body_limit("none").is_err());
-        assert_eq!(crate::teams::quota("0"), Ok(1));
+        assert_eq!(crate::flags::quota("0"), Ok(1));
     }
 }

@@ -3,6 +3,7 @@
 //! A master resolves the name. This module chooses among the tasks that the master returns.
 
 use serde_json::Value;
+use shoal_api::framework::SERVICES_FRAMEWORK;
 use shoal_client::client::Client;
 use shoal_client::resolve::{self, Phase};
 pub use shoal_client::resolve::{Kind, Resolved, ResolvedTask};
@@ -271,6 +272,12 @@ pub fn no_task(resolved: &Resolved, need: Need) -> Failure {
         ),
     };
     Failure::new(Exit::NotFound, error, hint)
+}
+
+/// A framework's name in text output. Those of services and jobs appear by id, because their names exist for Mesos' clients.
+pub(crate) fn framework_label(id: &str, name: &str) -> String {
+    let is_alias = [SERVICES_FRAMEWORK, shoal_api::job::FRAMEWORK_ID].contains(&id);
+    if is_alias { id } else { name }.to_owned()
 }
 
 #[cfg(test)]

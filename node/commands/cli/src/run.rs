@@ -18,6 +18,7 @@ use shoal_v1::tasks::TaskExit;
 use shoal_v1::warning::Code;
 use tokio::task::{JoinSet, spawn_blocking};
 
+use crate::exec::as_run;
 use crate::flags::RunFlags;
 use crate::job_run::{self, RunJobFlags};
 use crate::limits;
@@ -133,17 +134,6 @@ fn secrets(flags: &RunFlags) -> Vec<RunSecret> {
         file: Some(path.clone()),
     });
     variables.chain(files).collect()
-}
-
-/// The task's code is what `run` returns, so its own failures have one code apart.
-pub(super) fn as_run(failure: Failure) -> Failure {
-    let exit = match failure.exit {
-        Exit::Usage => Exit::Usage,
-        Exit::Failed | Exit::NoMaster | Exit::NotFound | Exit::Gone | Exit::RunFailed => {
-            Exit::RunFailed
-        }
-    };
-    Failure { exit, ..failure }
 }
 
 /// What the user wants of a run that goes on.

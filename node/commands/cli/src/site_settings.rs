@@ -36,7 +36,7 @@ fn bandwidth(text: &str) -> Result<u64, String> {
     let size = text.strip_suffix("/s").unwrap_or(text);
     // Links are sold in bits per second, so a bare number or `Mb` is probably not meant as bytes.
     match size.ends_with('B') || size == "unlimited" {
-        true => crate::teams::quota(size),
+        true => crate::flags::quota(size),
         false => Err(
             "expected bytes per second with a unit, such as 500KiB or 2MiB, or `unlimited`"
                 .to_owned(),

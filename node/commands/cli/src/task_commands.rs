@@ -5,13 +5,17 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use shoal_client::client::Client;
 use shoal_host::failure::Failure;
+use shoal_v1::tasks::KillTask;
 
 use crate::flags::{ExplainFlags, KillFlags, LogsFlags};
 use crate::inside_flags::{
     CopyFlags, ExecFlags, FsCommand, PortForwardFlags, StatsFlags, TopFlags,
 };
+use crate::list::confirm;
 use crate::output::OutputForm;
-use crate::{copy, exec, explain, fs, logs, port_forward, tasks, top, top_history};
+use crate::response::to_json;
+use crate::tasks::task_path;
+use crate::{copy, exec, explain, fs, logs, port_forward, top, top_history};
 
 /// A command for tasks.
 #[derive(Clone, Debug, Subcommand)]
@@ -57,9 +61,17 @@ impl TaskCommand {
                 Some(period) => top_history::run(client, form, flags, period),
                 None => top::top(client, form, flags),
             },
-            TaskCommand::Kill(flags) => tasks::kill(client, form, flags),
+            TaskCommand::Kill(flags) => kill(client, form, flags),
             TaskCommand::Explain(flags) => explain::explain(client, form, flags),
         }?;
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// `shoal kill`.
+fn kill(client: &Client, form: OutputForm, flags: &KillFlags) -> Result<(), Failure> {
+    let path = task_path(&flags.task).replacen('?', "/kill?", 1);
+    let grace = flags.grace.map(|grace| grace.as_secs_f64());
+    let document = client.post(&path, &to_json(&KillTask { grace }))?;
+    confirm(form, &document, &format!("stopping {}\n", flags.task))
 }

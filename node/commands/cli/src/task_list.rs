@@ -70,7 +70,7 @@ fn columns(tasks: &[TaskSummary]) -> Vec<ColumnOf<TaskSummary>> {
             name.unwrap_or_default()
         }),
         column("FRAMEWORK", |task| {
-            crate::frameworks::label(&task.framework, &task.framework_name)
+            crate::names::framework_label(&task.framework, &task.framework_name)
         }),
         column("RESOURCES", |task| sums(&task.resources)),
     ];

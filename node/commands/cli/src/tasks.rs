@@ -1,4 +1,4 @@
-//! `shoal kill`, and the reader of a task's log that `shoal logs` and `shoal run` share.
+//! The reader of a task's log that `shoal logs` and `shoal run` share.
 
 use std::io::{self, Write};
 use std::ops::Range;
@@ -7,14 +7,10 @@ use std::time::Duration;
 use shoal_client::client::Client;
 use shoal_host::failure::{Exit, Failure};
 use shoal_http::query::encode;
-use shoal_v1::tasks::{KillTask, LogTimes};
+use shoal_v1::tasks::LogTimes;
 
-use crate::flags::KillFlags;
 use crate::limits;
-use crate::list::confirm;
 use crate::log_position::{Advance, LogPosition};
-use crate::output::OutputForm;
-use crate::response::to_json;
 
 /// The API path of `TASK` or `FRAMEWORK/TASK`, with an open query.
 pub(super) fn task_path(task: &str) -> String {
@@ -36,17 +32,6 @@ fn logs_path(task: &str, file: &str, begin: &str) -> String {
         .map(|(path, query)| (path.to_owned(), query.to_owned()))
         .unwrap_or_default();
     format!("{path}/logs?{query}file={file}&{begin}")
-}
-
-/// `shoal kill`.
-///
-/// # Errors
-/// Any error of the API.
-pub fn kill(client: &Client, form: OutputForm, flags: &KillFlags) -> Result<(), Failure> {
-    let path = task_path(&flags.task).replacen('?', "/kill?", 1);
-    let grace = flags.grace.map(|grace| grace.as_secs_f64());
-    let document = client.post(&path, &to_json(&KillTask { grace }))?;
-    confirm(form, &document, &format!("stopping {}\n", flags.task))
 }
 
 /// The result of one read of a log.

@@ -7,8 +7,8 @@ use shoal_v1::teams::{
     HOSTNAMES_PATH, HostnameList, HostnameRelease, LIST_PATH, OwnedHostname, RELEASE_PATH, Team,
     TeamChange, TeamList, path,
 };
-use shoal_workload::model::Size;
 
+use crate::flags::quota;
 use crate::list::confirm;
 use crate::output::{ColumnOf, OutputForm, optional, print_rows};
 use crate::response::{read, to_json};
@@ -48,14 +48,6 @@ pub enum TeamCommand {
         /// The team's prefix.
         prefix: String,
     },
-}
-
-pub(crate) fn quota(text: &str) -> Result<u64, String> {
-    if text == "unlimited" {
-        return Ok(0);
-    }
-    let Size(mebibytes) = serde_json::from_value(text.into()).map_err(|why| why.to_string())?;
-    Ok(((mebibytes * f64::from(1 << 20)) as u64).max(1))
 }
 
 const COLUMNS: [ColumnOf<Team>; 6] = [

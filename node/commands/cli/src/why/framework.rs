@@ -2,14 +2,14 @@
 
 use shoal_v1::why::{FrameworkDiagnosis, OfferObstacles, RoleDiagnosis, TaskDiagnosis};
 
-use crate::frameworks::label;
+use crate::names::framework_label;
 use crate::output::printable;
 use crate::placement::{self, counted};
 
 pub(super) fn describe(framework: &FrameworkDiagnosis) -> String {
     let mut text = framework.task.as_ref().map(task).unwrap_or_default();
     let id = &framework.framework;
-    let name = match label(id, framework.name.as_deref().unwrap_or_default()) {
+    let name = match framework_label(id, framework.name.as_deref().unwrap_or_default()) {
         name if name == *id => name,
         name => format!("{name} ({id})"),
     };
