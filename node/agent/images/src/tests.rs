@@ -5,6 +5,7 @@ mod kept;
 mod layering;
 mod loaded;
 mod registries;
+mod trees;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Write as _};
